@@ -18,11 +18,13 @@ import Testing
         table.apply(Values.delta(rows, types, weights: rows.map { _ in weight }), epoch: 1)
     }
 
-    private static func write(_ table: ViewTable, place: StatePlace = .columns([0])) -> [StateBlock] {
+    private static func write(_ table: ViewTable) -> [StateBlock] {
+        write([table.stateTable(name: "v", place: .columns([0]))])
+    }
+
+    private static func write(_ tables: [StateTable]) -> [StateBlock] {
         var blocks: [StateBlock] = []
-        let snapshot = StateSnapshot([table.stateTable(name: "v", place: place)], worker: 0) {
-            blocks.append($0)
-        }
+        let snapshot = StateSnapshot(tables, worker: 0) { blocks.append($0) }
         while snapshot.advance() {}
         return blocks
     }
@@ -67,31 +69,35 @@ import Testing
 
     /// The bug: a key's new row belongs to another worker, and its old row comes back from an older file.
     @Test func aRowThatMovesDoesNotComeBack() throws {
-        let table = ViewTable(types: Self.types, key: [0])
-        func put(_ text: String, _ weight: Int64) {
-            let rows = (0..<200).map { [Datum.bigint($0), .text("\(text) \($0)")] }
-            table.apply(Values.delta(rows, Self.types, weights: rows.map { _ in weight }), epoch: 1)
+        // Rows lie by their text, and are kept by their number.
+        let kinds: [OperatorKind] = [.source(table: "t"), .exchange(key: [1]), .upsert(key: [0])]
+        let nodes = kinds.enumerated().map { id, kind in
+            GraphNode(
+                id: OperatorID(id + 1), kind: kind, inputs: id == 0 ? [] : [OperatorID(id)], types: Self.types,
+                owner: "t")
         }
-        put("old", 1)
-        let first = Self.write(table, place: .columns([1]))
-        put("old", -1)
-        put("new", 1)
-        let second = Self.write(table, place: .columns([1]))
-        var found = Bag()
         let owners = (0..<VNode.count).map { Int32($0 % 2) }
-        for worker in 0..<2 {
-            let copy = ViewTable(types: Self.types, key: [0])
-            let loader = StateLoader(
-                [copy.stateTable(name: "v", place: .columns([1]))], worker: worker, workerCount: 2, owners: owners)
-            loader.begin(former: 0, owners: owners.map { _ in 0 })
-            for block in second where block.kind == .rows { try loader.take(block) }
-            loader.beginFile()
-            for block in first { try loader.take(block) }
-            found.add(copy.rows(asOf: 1))
+        let former = Worker(index: 0, workerCount: 1)
+        let heirs = (0..<2).map { Worker(index: $0, workerCount: 2, owners: owners) }
+        for worker in heirs + [former] { try worker.install(nodes, outlets: Cluster.Outlets()) }
+        let files = ["old", "new"].map { text in
+            let rows = (0..<200).map { [Datum.bigint($0), .text("\(text) \($0)")] }
+            former.beginEpoch(watermarks: [:])
+            former.push(Values.delta(rows, Self.types, weights: rows.map { _ in 1 }), source: OperatorID(1))
+            former.finishSources()
+            return Self.write(former.stateTables)
         }
-        var expected = Bag()
-        expected.add(table.rows(asOf: 1))
-        #expect(found == expected)
+        var (found, expected) = (Bag(), Bag())
+        for heir in heirs {
+            let loader = StateLoader(heir.stateTables, worker: heir.index, workerCount: 2, owners: owners)
+            loader.begin(former: 0, owners: owners.map { _ in 0 })
+            for block in files[1] { try loader.take(block) }
+            loader.beginFile()
+            for block in files[0] { try loader.take(block) }
+            found.add(Self.write(heir.stateTables).filter { $0.kind == .rows }.map(\.rows))
+        }
+        expected.add(files[1].map(\.rows))
+        #expect(found == expected && Self.count(files[1], .rows) == 200)
     }
 
     /// A key that changes while the snapshot is written is in it as it was.
