@@ -110,13 +110,15 @@ package final class WorkerPool: Sendable {
     }
 
     /// Before the first step, once everything is installed: gives all workers what former ones kept.
-    package func restore(_ source: SnapshotSource, from folder: String) async throws(SnapshotError) {
+    package func restore(_ source: SnapshotSource, from store: SnapshotStore) async throws(SnapshotError) {
+        let files = try await store.local(source.files.flatMap { $0 })
+        defer { withExtendedLifetime(files) {} }
         var failures: [SnapshotError] = []
         await withTaskGroup(of: SnapshotError?.self) { group in
             for processor in processors {
                 group.addTask {
                     do throws(SnapshotError) {
-                        try await processor.restore(source, from: folder)
+                        try await processor.restore(source, from: files.folder)
                         return nil
                     } catch {
                         return error

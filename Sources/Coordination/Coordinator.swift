@@ -157,12 +157,7 @@ package import Logging
 
     /// Deletes a topic's records below `offset`, unless a view needs them for a replay.
     package func trim(topic: String, partition: Int, below offset: Int64) async throws(CoordinationError) {
-        try await appends.trim(topic: topic, partition: partition, below: offset)
-    }
-
-    /// Deletes the records that the topic's retention allows to delete, under the same condition.
-    package func applyRetention(topic: String, now: Int64) async throws(CoordinationError) {
-        try await appends.applyRetention(topic: topic, now: now)
+        try await Retention(self).trim(topic, below: [TopicPartition(topic, partition): offset])
     }
 
     // MARK: The catalog

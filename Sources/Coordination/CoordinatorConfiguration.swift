@@ -43,6 +43,9 @@ package struct CoordinatorConfiguration: Sendable {
     /// Where snapshots are, and how often one is made. nil for none.
     package var snapshots: SnapshotSettings?
 
+    /// The trap that ended this node's last process. nil if none did.
+    package var trap: TrapFile?
+
     /// The fields of the node's log lines.
     package var logFields = LogFields()
 
@@ -51,9 +54,10 @@ package struct CoordinatorConfiguration: Sendable {
     }
 }
 
-/// Snapshots of a node. All nodes of a cluster share the folder.
-package struct SnapshotSettings: Sendable, Hashable {
+/// Snapshots of a node. All nodes of a cluster share the bucket, or else the folder.
+package struct SnapshotSettings: Sendable {
     package var folder: String
+    package var bucket: (any SnapshotBucket)?
     /// The shortest time between two, while there is input. nil to make none and only begin from those that are there.
     package var interval: Duration?
 

@@ -10,13 +10,19 @@ struct DeployedRelation: Sendable, Equatable, Codable {
     var statement: String
     /// The relations that it reads.
     var dependencies: [String]
+    /// Whether it is a table whose first records were deleted, and whether their rows went with them. nil for no.
+    var lostRecords: Bool?
+    var lostRows: Bool?
+    /// See ``Relation/since``.
+    var since: Int64?
 
     /// In the order of creation.
     static func all(of catalog: Catalog) -> [DeployedRelation] {
         catalog.ordered.map { relation in
             DeployedRelation(
                 name: relation.name, kind: relation.kind.statementName, statement: relation.statement,
-                dependencies: relation.dependencies)
+                dependencies: relation.dependencies, lostRecords: relation.cut.map { _ in true },
+                lostRows: relation.lostRows.map { _ in true }, since: relation.since)
         }
     }
 

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Cluster
 internal import Coordination
 internal import Dataflow
@@ -55,6 +56,7 @@ struct NodeAssembly {
         configuration.memory = memory
         configuration.poster = HTTPPoster(targets: settings.postTargets)
         configuration.snapshots = try await Self.snapshots(settings, log)
+        configuration.trap = TrapFile.watch(path: settings.data + "/trap")
         coordinator = Coordinator(log: log, configuration: configuration, logger: logger, cluster: seat)
         sessions = Sessions(coordinator) { [queries] in queries.record($0) }
     }
@@ -68,8 +70,17 @@ struct NodeAssembly {
                 throw ConfigurationFailure("the log in \(settings.log.place): \(error)")
             }
         }
-        guard let folder = settings.snapshotFolder(identity) else { return nil }
-        return SnapshotSettings(folder: folder, interval: settings.snapshotInterval.map { .seconds($0) })
+        let interval = settings.snapshotInterval.map { Duration.seconds($0) }
+        guard let location = settings.snapshotBucket else {
+            return settings.snapshotFolder(identity).map { SnapshotSettings(folder: $0, interval: interval) }
+        }
+        var snapshots = SnapshotSettings(folder: settings.data + "/transfers", interval: interval)
+        snapshots.bucket = S3Bucket(location, folder: identity)
+        // A process that was killed may have left files there.
+        if FileManager.default.fileExists(atPath: snapshots.folder) {
+            try FileManager.default.removeItem(atPath: snapshots.folder)
+        }
+        return snapshots
     }
 
     /// Runs the coordinator, the HTTP server and `body`, until one of them ends or a signal asks to stop.

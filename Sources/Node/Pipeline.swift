@@ -1,9 +1,19 @@
 internal import Actors
+internal import ArgumentParser
 internal import Coordination
 internal import Dataflow
 internal import Foundation
 internal import SQL
 internal import Session
+
+/// What a command may do to the deployed pipeline.
+struct ReplaceFlags: ParsableArguments {
+    @Flag(help: "Drop and rebuild what was changed or removed in the file, and everything that depends on it.")
+    var replace = false
+
+    @Flag(help: "With --replace, also drop what cannot be computed again because its records were deleted.")
+    var force = false
+}
 
 /// Compares a pipeline file with the deployed pipeline: which statements are new, changed or missing.
 struct Pipeline: Sendable {
@@ -69,7 +79,7 @@ struct Pipeline: Sendable {
     /// removed in the file, together with everything that depends on them, and builds them anew.
     ///
     /// - Throws: ``CommandFailure`` with the difference, if a relation was changed or removed and may not be replaced.
-    func change(of deployed: [DeployedRelation], replacing: Bool) throws(CommandFailure) -> Change {
+    func change(of deployed: [DeployedRelation], replacing: Bool, force: Bool) throws(CommandFailure) -> Change {
         let wanted = Dictionary(statements.map { ($0.name, $0.text) }) { first, _ in first }
         var differences: [String] = []
         var outdated: Set<String> = []
@@ -94,6 +104,7 @@ struct Pipeline: Sendable {
         for relation in deployed where relation.dependencies.contains(where: { outdated.contains($0) }) {
             outdated.insert(relation.name)
         }
+        if !force { try Self.checkComputable(outdated, deployed) }
         let kept = Set(deployed.map(\.name)).subtracting(outdated)
         let missing = statements.filter { !kept.contains($0.name) }
         return Change(
@@ -101,10 +112,28 @@ struct Pipeline: Sendable {
             text: missing.map { $0.text + ";" }.joined(separator: "\n"))
     }
 
+    /// Refuses to drop rows that were made of deleted records.
+    private static func checkComputable(_ dropped: Set<String>, _ deployed: [DeployedRelation]) throws(CommandFailure) {
+        // Relations that could not give a new reader all that they gave before.
+        var lacking: Set<String> = []
+        var lost: [String] = []
+        for relation in deployed
+        where relation.lostRecords == true || relation.dependencies.contains(where: lacking.contains) {
+            let keepsRows = relation.lostRows != true && relation.kind != Relation.Kind.view.statementName
+            if keepsRows, !dropped.contains(relation.name) { continue }
+            lacking.insert(relation.name)
+            if keepsRows { lost.append("\"\(relation.name)\"") }
+        }
+        guard !lost.isEmpty else { return }
+        throw CommandFailure(
+            "\(lost.joined(separator: ", ")) cannot be computed again, because records were deleted\n  hint: add --force to begin with the records that are left"
+        )
+    }
+
     /// Deploys the file on the node of this process.
-    func deploy(to node: NodeAssembly, replacing: Bool) async throws {
+    func deploy(to node: NodeAssembly, replacing: Bool, force: Bool = false) async throws {
         let (catalog, version) = await node.coordinator.catalog()
-        let change = try change(of: DeployedRelation.all(of: catalog), replacing: replacing)
+        let change = try change(of: DeployedRelation.all(of: catalog), replacing: replacing, force: force)
         if !change.drops.isEmpty {
             do throws(CoordinationError) {
                 _ = try await node.coordinator.drop(change.drops.map(\.name), after: version)
@@ -116,11 +145,11 @@ struct Pipeline: Sendable {
     }
 
     /// Deploys the file on a cluster, through one of its nodes.
-    func deploy(to node: NodeClient, replacing: Bool) async throws {
+    func deploy(to node: NodeClient, replacing: Bool, force: Bool) async throws {
         let deployed = try await node.request("GET", "/admin/v1/pipeline")
         guard deployed.status == 200 else { throw CommandFailure(answer: deployed.body) }
         let relations = try JSONDecoder().decode([String: [DeployedRelation]].self, from: Data(deployed.body.utf8))
-        let change = try change(of: relations["relations"] ?? [], replacing: replacing)
+        let change = try change(of: relations["relations"] ?? [], replacing: replacing, force: force)
         for text in change.drops.map(\.dropText) + [change.text] where !text.isEmpty {
             let answer = try await node.request("POST", "/sql", body: text)
             guard answer.status == 200 else { throw CommandFailure(answer: answer.body, about: text) }

@@ -152,7 +152,10 @@ package actor SQLSession {
         func add(_ deployment: Deployment) {
             catalog.apply(deployment)
             deployments.append(deployment)
-            results.append(StatementResult(.created(deployment.relation.kind)))
+            let notice = catalog.since(deployment.relation).map {
+                "\"\(deployment.relation.name)\" begins with the records after \(TextFormat.string(.timestamp($0))) UTC; older ones were deleted"
+            }
+            results.append(StatementResult(.created(deployment.relation.kind), notice: notice))
         }
         add(first)
         others: for statement in others {

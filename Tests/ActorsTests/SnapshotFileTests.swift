@@ -131,8 +131,8 @@ import Testing
         let error = await #expect(throws: SnapshotError.self) { try await store.text(run: "4-y", epoch: 8) }
         #expect(error?.message.contains("4-y-7.state") == true)
         let size = try Data(contentsOf: URL(filePath: folder + "/3-x-5.state")).count
-        #expect(await store.has(SnapshotPart(worker: 0, file: "3-x-5.state", bytes: size)))
-        #expect(await !store.has(SnapshotPart(worker: 0, file: "3-x-5.state", bytes: size + 1)))
+        #expect(try await store.has(SnapshotPart(worker: 0, file: "3-x-5.state", bytes: size)))
+        #expect(try await !store.has(SnapshotPart(worker: 0, file: "3-x-5.state", bytes: size + 1)))
         try FileManager.default.removeItem(atPath: String(folder.dropLast(4)))
     }
 }

@@ -58,7 +58,7 @@ import Testing
                 topic: try TopicPlan(schema), name: "t", partitionCount: partitions, tables: [table])
             await pool.openLane(.main)
             shards = try await pool.install(LaneSetup(nodes: nodes, sources: [topic]), into: .main)
-            if let source { try await pool.restore(source, from: folder) }
+            if let source { try await pool.restore(source, from: SnapshotStore(folder: folder)) }
         }
 
         func run(epoch: Int64, to end: Int64, snapshot: SnapshotOrder? = nil) async throws {

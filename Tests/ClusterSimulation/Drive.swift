@@ -100,7 +100,7 @@ struct Workers {
     /// notice may be late.
     private(set) var views: [String: Int64] = [:]
     private var built: [LaneID: [String]] = [:]
-    /// For each view, the first record that its rows are made of. It must be the very first.
+    /// For each view, the first record that its rows are made of.
     private(set) var from: [String: Int64] = [:]
     /// Where each lane reads on, and where it began.
     private var lanes: [LaneID: (position: Int64, start: Int64)] = [:]

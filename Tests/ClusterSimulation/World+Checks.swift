@@ -147,7 +147,7 @@ extension World {
                 guard let first = workers.views[view], first <= epoch else {
                     return fail("V1", "\(name) shows \(view) at epoch \(epoch), and \(node) has no rows of it")
                 }
-                if let first = workers.from[view], first > 0 {
+                if let first = workers.from[view], first != firstRecords[view] ?? 0 {
                     return fail("V1", "\(name) shows \(view) at epoch \(epoch) without the records below \(first)")
                 }
             }

@@ -332,9 +332,7 @@ extension World {
         if views.count > 3, let last = views.last {
             return .drop(.init(after: state.catalogVersion, names: [last.name], author: author.incarnation))
         }
-        // A real driver refuses views that would need records that are gone.
-        let isWhole = state.topics["t"]?.trimmed.isEmpty == true
-        let input = changeRandom.chance(500) && isWhole ? state.catalog["t"] : views.last
+        let input = changeRandom.chance(500) ? state.catalog["t"] : views.last
         guard let input else { preconditionFailure("the table is always there") }
         // Some statements have something in them that only the newer build knows.
         let isNew = !isOld && changeRandom.chance(300)

@@ -122,6 +122,9 @@ extension World {
                 occurred(.newStatementAccepted)
                 checkReaders(of: deploy)
             }
+            for view in deploy.deployments.map(\.relation) where counts && view.dependencies == ["t"] {
+                firstRecords[view.name] = inputsTrimmed
+            }
             judge(.deploy, counts)
         case .snapshot(let snapshot):
             let counts = reference.snapshot(snapshot)
@@ -136,7 +139,7 @@ extension World {
                 reference.trimmed(offset: Int64(offset))
                 delete(below: trim)
             }
-        case .suspend, .resume: preconditionFailure("no simulated worker runs out of memory")
+        case .suspend, .resume, .trap: preconditionFailure("no simulated worker runs out of memory or traps")
         case .drop(let drop):
             judge(.drop, reference.change(after: drop.after, by: drop.author, offset: Int64(offset)))
         }

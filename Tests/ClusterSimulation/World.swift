@@ -57,6 +57,8 @@ package struct World {
     /// Those below were deleted, the last of them then.
     var inputsTrimmed: Int64 = 0
     var inputsTrimmedAt: Int64 = 0
+    /// For views of the table, the first record that was left when they were created.
+    var firstRecords: [String: Int64] = [:]
     /// The files of snapshots, by name: the workers' state, and what else a start needs.
     var disk: [String: SavedState] = [:]
     var contents: [String: SnapshotContent] = [:]

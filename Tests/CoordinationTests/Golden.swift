@@ -257,6 +257,13 @@ enum Golden {
             (.resume, .resume(.init(names: ["c"], author: author))),
             (.snapshot, .snapshot(.init(made: snapshot(), gone: [3], author: author))),
             (.trim, .trim(.init(below: Frontier([TopicPartition("t", 1): 4]), author: author))),
+            (
+                .trap,
+                .trap(
+                    Trap(
+                        relations: ["c"], epoch: 9, from: Frontier(), to: Frontier([TopicPartition("t", 1): 4]), time: 7
+                    ))
+            ),
             (.state, .state(try folded(join, deploy, assignment))),
             (.found, .cluster(.found(.init(id: "c1", tzdata: "2025b")))), (.join, .cluster(.join(join))),
             (.admit, .cluster(.admit(.init(life: Incarnation(1), author: author, term: 2)))),

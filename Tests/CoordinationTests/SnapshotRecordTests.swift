@@ -1,3 +1,4 @@
+import Actors
 import Cluster
 import Coordination
 import Dataflow
@@ -45,6 +46,24 @@ import Testing
 
     private func reason(_ verdict: ControlState.Verdict) -> String {
         if case .rejected(let reason) = verdict { reason } else { "\(verdict)" }
+    }
+
+    @Test func onlyAnotherTrapAtTheSameRecordsCountsAsTheSecond() {
+        var control = Control()
+        #expect(control.deploy([table, Fixture.view("v", id: 2, of: table)]) == .accepted)
+        func count(after range: Range<Int64>, in name: String = "v", time: Int64) -> Int {
+            let (from, to) = (Frontier([place: range.lowerBound]), Frontier([place: range.upperBound]))
+            control.apply(.trap(Trap(relations: [name], epoch: 1, from: from, to: to, time: time)))
+            return control.state.traps[name]?.count ?? 0
+        }
+        #expect(count(after: 5..<10, in: "t", time: 1) == 0)
+        #expect(count(after: 5..<10, time: 1) == 1)
+        #expect(count(after: 5..<10, time: 1) == 1, "the same report again")
+        #expect(count(after: 10..<20, time: 2) == 1, "the view got past the first")
+        #expect(count(after: 0..<30, time: 3) == 2)
+        var other = ControlState()
+        #expect(other.apply(.record(.state(control.state.folded)), offset: 99, appendTime: 0) == .accepted)
+        #expect(other.traps == control.state.traps)
     }
 
     @Test func aSnapshotFollowsTheOneThatItAddsTo() throws {
@@ -123,5 +142,6 @@ import Testing
         let gone = SnapshotManifest.expired(kept)
         #expect(kept.map(\.epoch).filter { !gone.contains($0) } == [15, 19, 23, 27, 31, 35, 37, 38, 39])
         #expect(SnapshotManifest.expired(Array(kept.prefix(3))) == [])
+        #expect(SnapshotManifest.expired(kept, retention: 1) == kept.dropLast(3).map(\.epoch))
     }
 }

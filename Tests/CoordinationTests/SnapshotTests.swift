@@ -163,11 +163,10 @@ import Testing
                 }
                 #expect(refusal?.code == .refused && refusal?.message.contains("oldest snapshot") == true)
                 try await coordinator.trim(topic: "t", partition: 0, below: 100)
-                // A view that would need the records is refused, and one of a view is not.
-                let error = await #expect(throws: CoordinationError.self) {
-                    try await Pipeline.deploy([Fixture.count("c", id: 10, of: table)], to: coordinator)
-                }
-                #expect(error?.code == .refused && error?.message.contains("another table") == true)
+                // A later view of the table begins with what is left. One of a view has all its rows.
+                try await Pipeline.deploy([Fixture.count("c", id: 10, of: table)], to: coordinator)
+                #expect(rows(try await coordinator.read(["c"]), ["c"]) == [[]])
+                #expect(await coordinator.catalog().0["c"]?.since != nil)
                 try await Pipeline.deploy([Fixture.view("w", id: 20, of: view)], to: coordinator)
                 return read
             }

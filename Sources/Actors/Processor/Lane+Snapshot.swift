@@ -49,25 +49,33 @@ extension Lane {
 
     /// Before the first step: takes back what the lane's operators and shards kept at the end of an epoch.
     func restore(_ source: SnapshotSource, from folder: String) throws(SnapshotError) {
+        if let only = source.only {
+            return try worker.restore(tables: only.tables) { (tables) throws(SnapshotError) in
+                try load(tables, source, from: folder)
+            }
+        }
         for shard in shards.all { shard.assumeIsolated { $0.resume(at: source.epoch) } }
         let shardTables = shardTables
         try worker.restore(clock: source.clock) { (operators) throws(SnapshotError) in
-            let tables = operators + shardTables
-            let names = tables.map(\.name)
-            let loader = StateLoader(tables, worker: index, workerCount: workerCount, owners: owners)
-            for (former, files) in source.files.enumerated() {
-                loader.begin(former: former, owners: source.owners)
-                for (age, file) in files.enumerated() {
-                    if age > 0 { loader.beginFile() }
-                    let file = try SnapshotFile(path: "\(folder)/\(file)")
-                    try file.checkName()
-                    try file.load(names, into: loader)
-                }
-            }
+            try load(operators + shardTables, source, from: folder)
         }
         for (name, epochs) in source.cuts {
             for epoch in epochs.sorted() { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
         }
         resume(at: source.epoch)
+    }
+
+    private func load(_ tables: [StateTable], _ source: SnapshotSource, from folder: String) throws(SnapshotError) {
+        let names = tables.map(\.name)
+        let loader = StateLoader(tables, worker: index, workerCount: workerCount, owners: owners)
+        for (former, files) in source.files.enumerated() {
+            loader.begin(former: former, owners: source.owners)
+            for (age, file) in files.enumerated() {
+                if age > 0 { loader.beginFile() }
+                let file = try SnapshotFile(path: "\(folder)/\(file)")
+                try file.checkName()
+                try file.load(names, into: loader)
+            }
+        }
     }
 }

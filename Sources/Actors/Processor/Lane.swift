@@ -19,6 +19,9 @@ final class Lane {
     private var lastRows: [String: ViewShard] = [:]
 
     private var running: Running?
+    /// Where the last finished step ended, and the feed that is pushing rows now.
+    private var reached: [TopicPartition: SourceBound] = [:]
+    private var pushing: (any SourceFeed)?
     /// The number of the last step that began.
     private(set) var step: Int64 = 0
     /// The epoch of the last finished step.
@@ -75,6 +78,16 @@ final class Lane {
     var isRunning: Bool { running != nil }
     var workerCount: Int { fabric.workerCount }
     var owners: [Int32] { fabric.placement.owners }
+
+    /// What to note if the process ends now.
+    var trap: Trap? {
+        guard let plan = running?.plan else { return nil }
+        var trap = Trap(
+            relations: worker.relationsAtWork.sorted(), epoch: plan.epoch, from: Frontier(reached.mapValues(\.end)),
+            to: Frontier(plan.bounds.mapValues(\.end)), time: WallClock.microseconds)
+        trap.records = (pushing as? StoredFeed).map { Trap.Records(partition: $0.partition, offsets: $0.decoding) }
+        return trap
+    }
 
     /// The lane goes on after this epoch.
     func resume(at epoch: Int64) { finishedEpoch = epoch }
@@ -298,6 +311,8 @@ final class Lane {
             tries -= 1
             if current.next >= current.unfinished.count { current.next = 0 }
             let feed = current.unfinished[current.next]
+            pushing = feed
+            defer { pushing = nil }
             switch feed.advance(to: current.bounds[current.next], push: { self.worker.push($0, source: $1) }) {
             case .advanced:
                 hasAdvanced = true
@@ -360,6 +375,7 @@ final class Lane {
         running = nil
         looksForSlowAt = .max
         finishedEpoch = plan.epoch
+        reached = plan.bounds
         let sources = feeds.keys.sorted().flatMap { feeds[$0]?.reports ?? [] }
         var report = StepReport(worker: index, sources: sources, bytesRead: bytesRead, failures: failures)
         if !overgrown.isEmpty { report.overgrown = overgrown }

@@ -7,6 +7,10 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     package var sources: [Source]
     /// Nodes whose state has moved, see ``StateMove``; nil for none.
     package var spread: Set<OperatorID>?
+    /// What the lane must be given before its first step. nil for nothing.
+    package var rows: SnapshotRows?
+    /// Records among which one has ended a process. nil for none.
+    package var suspects: [Trap.Records]?
 
     package struct Source: Hashable, Sendable, Codable {
         package var topic: TopicPlan
@@ -30,7 +34,7 @@ package struct LaneSetup: Hashable, Sendable, Codable {
         package var start: [Int: Int64]
         /// Whether its dead letters are kept. Another lane may keep them already.
         package var keepsDeadLetters: Bool
-        /// Per partition what was read of it before, where that is known from a snapshot.
+        /// Per partition, what came of the records before `start`, if that is known.
         package var known: [Int: SourceReport]?
 
         package init(schema: TableSchema, node: OperatorID, start: [Int: Int64], keepsDeadLetters: Bool) {

@@ -65,7 +65,7 @@ package actor Processor {
 
     /// Does one slice of a lane's step. Returns whether there is more to do now.
     private func advance(_ lane: Lane) -> Bool {
-        switch lane.advance() {
+        switch TrapFile.blaming(lane, lane.advance) {
         case .idle: return false
         case .busy: return true
         case .finished(let report, let order):
@@ -87,7 +87,7 @@ package actor Processor {
         if id == .main { isMainWorking = true }
         lane.worker.interrupted {
             lane.giveUpSlow()
-            executor.runWaitingJobs()
+            TrapFile.blaming(nil, executor.runWaitingJobs)
             takeMail(isWithinStep: true)
             letMainWork()
             countMemory()
@@ -162,14 +162,15 @@ package actor Processor {
         switch message {
         case .giveUp: break
         case .begin(let plan):
-            lane(plan.lane).begin(plan)
+            let lane = lane(plan.lane)
+            TrapFile.blaming(lane) { lane.begin(plan) }
         case .exchange(let sender, let id, let step, let message, let bytes):
             // After a failure, messages for a closed lane may still arrive.
             guard let lane = lanes.first(where: { $0.id == id }) else {
                 fabric.processed(bytes, from: sender, to: index)
                 return
             }
-            lane.receive(message, step: step, bytes: bytes, from: sender)
+            TrapFile.blaming(lane) { lane.receive(message, step: step, bytes: bytes, from: sender) }
         case .fetched(let id, let partition, let result):
             lanes.first { $0.id == id }?.receive(result, of: partition)
         }
@@ -225,6 +226,7 @@ package actor Processor {
                 }
                 let feed = makeFeed(source, partition: partition, tables: tables, lane: id)
                 let key = TopicPartition(source.name, partition)
+                (feed as? StoredFeed)?.suspects = (setup.suspects ?? []).filter { $0.partition == key }.map(\.offsets)
                 if let existing = lane.feeds[key] {
                     existing.adopt(Set(tables.map(\.schema.name)), from: feed)
                 } else {
@@ -255,9 +257,9 @@ package actor Processor {
         }
     }
 
-    /// Before the first step of the main lane, once everything is installed: takes back what former workers kept.
+    /// Before the first step of a lane, once everything is installed: takes back what former workers kept.
     func restore(_ source: SnapshotSource, from folder: String) throws(SnapshotError) {
-        if !isClosed { try lane(.main).restore(source, from: folder) }
+        if !isClosed { try lane(source.only?.lane ?? .main).restore(source, from: folder) }
     }
 
     /// Removes the operators, shards and sinks of relations, and stops reading for removed tables.

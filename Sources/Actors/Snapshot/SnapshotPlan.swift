@@ -15,6 +15,17 @@ package struct SnapshotPart: Hashable, Sendable, Codable {
     package init(worker: Int, file: String, bytes: Int) { (self.worker, self.file, self.bytes) = (worker, file, bytes) }
 }
 
+/// Upsert tables that begin with their rows of a snapshot in a lane, because their first records were deleted.
+package struct SnapshotRows: Hashable, Sendable, Codable {
+    package var epoch: Int64
+    package var tables: Set<String>
+    package var lane: LaneID
+
+    package init(epoch: Int64, tables: Set<String>, lane: LaneID) {
+        (self.epoch, self.tables, self.lane) = (epoch, tables, lane)
+    }
+}
+
 /// The state that new workers begin with, as former ones have written it.
 package struct SnapshotSource: Hashable, Sendable, Codable {
     /// The epoch whose end it is of, and the last tick of the clock below.
@@ -26,6 +37,8 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     package var files: [[String]]
     /// Per sink where its last batch began and ended, as far as that is not after `epoch`.
     package var cuts: [String: [Int64]]
+    /// nil if the main lane takes everything.
+    package var only: SnapshotRows?
 
     package init(
         epoch: Int64, clock: Int64?, owners: [Int32], files: [[String]], cuts: [String: [Int64]] = [:]

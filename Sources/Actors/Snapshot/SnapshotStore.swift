@@ -1,9 +1,12 @@
 internal import Dataflow
 internal import Glibc
 
-/// The folder with the files of snapshots. All work on them is done on one thread of its own.
+/// The files of snapshots, in a folder or a bucket. All work on them is done on one thread of its own.
+///
+/// With a bucket, the folder is this node's own. It holds files only while they are written or read.
 package actor SnapshotStore {
     package nonisolated let folder: String
+    package nonisolated let bucket: (any SnapshotBucket)?
     private nonisolated let executor = WorkerExecutor(index: -1)
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
@@ -12,7 +15,10 @@ package actor SnapshotStore {
     static let ending = ".state"
 
     /// The folder is made when something is written.
-    package init(folder: String) { self.folder = folder }
+    package init(folder: String, bucket: (any SnapshotBucket)? = nil) {
+        self.folder = folder
+        self.bucket = bucket
+    }
 
     deinit { executor.stop() }
 
@@ -31,6 +37,7 @@ package actor SnapshotStore {
                 throw SnapshotError("the snapshot of epoch \(owner.epoch) was given up: \(problem)")
             }
             try writer.finish()
+            try await upload(owner.file)
             return .success(SnapshotPart(worker: owner.worker, file: owner.file, bytes: writer.size))
         } catch {
             // The worker goes on, and what it still has to put out is dropped.
@@ -43,13 +50,20 @@ package actor SnapshotStore {
     private static let textTable = "text"
 
     /// Writes a text that belongs to a snapshot, as carefully as the state.
-    package func write(_ text: String, run: String, epoch: Int64) throws(SnapshotError) {
+    package func write(_ text: String, run: String, epoch: Int64) async throws(SnapshotError) {
         try makeFolder()
         let owner = SnapshotFile.Owner(run: run, epoch: epoch, worker: -1)
         let writer = try SnapshotFileWriter(path: path(owner.file), owner: owner)
         try writer.add(
             StateBlock(table: Self.textTable, kind: .rows, rows: SnapshotFile.delta([.text], [[.text(text)]])))
         try writer.finish()
+        try await upload(owner.file)
+    }
+
+    private func upload(_ file: String) async throws(SnapshotError) {
+        guard let bucket else { return }
+        defer { unlink(path(file)) }
+        try await bucket.put(file, from: path(file))
     }
 
     /// Snapshots leave so many bytes of a disk free, or a twentieth of a small one: the log may need them.
@@ -57,7 +71,7 @@ package actor SnapshotStore {
 
     /// Makes the folder, and checks that its disk has room.
     private func makeFolder() throws(SnapshotError) {
-        try makeFolders()
+        try Self.make(folder)
         var disk = statvfs()
         guard statvfs(folder, &disk) == 0 else { return }
         let (free, all) = (UInt64(disk.f_bavail) * UInt64(disk.f_frsize), UInt64(disk.f_blocks) * UInt64(disk.f_frsize))
@@ -65,7 +79,7 @@ package actor SnapshotStore {
         throw SnapshotError("the disk of \"\(folder)\" has only \(free >> 20) MB left, which the log may need")
     }
 
-    private func makeFolders() throws(SnapshotError) {
+    private static func make(_ folder: String) throws(SnapshotError) {
         var end = folder.startIndex
         while end < folder.endIndex {
             end = folder[folder.index(after: end)...].firstIndex(of: "/") ?? folder.endIndex
@@ -79,9 +93,51 @@ package actor SnapshotStore {
 
     // MARK: Reading
 
+    /// Files in a local folder. Copies from a bucket go with the last reference.
+    final class LocalFiles: Sendable {
+        let folder: String
+        private let copies: [String]?
+
+        init(folder: String, copies: [String]?) { (self.folder, self.copies) = (folder, copies) }
+
+        deinit {
+            guard let copies else { return }
+            for name in copies { unlink("\(folder)/\(name)") }
+            rmdir(folder)
+        }
+    }
+
+    /// So many files are fetched from a bucket at once.
+    private static let fetchesMax = 8
+
+    func local(_ files: [String]) async throws(SnapshotError) -> LocalFiles {
+        guard let bucket else { return LocalFiles(folder: folder, copies: nil) }
+        let local = LocalFiles(folder: path("read-\(UInt64.random(in: .min ... .max))"), copies: files)
+        try Self.make(local.folder)
+        do {
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                for (number, name) in files.enumerated() {
+                    if number >= Self.fetchesMax { try await group.next() }
+                    group.addTask { try await bucket.get(name, to: "\(local.folder)/\(name)") }
+                }
+                for try await _ in group {}
+            }
+        } catch {
+            throw SnapshotError("\(error)")
+        }
+        return local
+    }
+
+    /// An open file can be read even if it is deleted.
+    private func open(_ name: String) async throws(SnapshotError) -> SnapshotFile {
+        let local = try await local([name])
+        defer { withExtendedLifetime(local) {} }
+        return try SnapshotFile(path: "\(local.folder)/\(name)")
+    }
+
     /// The text that belongs to a snapshot.
-    package func text(run: String, epoch: Int64) throws(SnapshotError) -> String {
-        let file = try SnapshotFile(path: path(SnapshotFile.Owner(run: run, epoch: epoch, worker: -1).file))
+    package func text(run: String, epoch: Int64) async throws(SnapshotError) -> String {
+        let file = try await open(SnapshotFile.Owner(run: run, epoch: epoch, worker: -1).file)
         try file.checkName()
         guard let row = try file.rows(of: Self.textTable).first, row.count == 1,
             case .text(let text) = row.columns[0].datum(at: 0)
@@ -90,7 +146,8 @@ package actor SnapshotStore {
     }
 
     /// Whether a file is there as it was written, by another node maybe.
-    package func has(_ part: SnapshotPart) -> Bool {
+    package func has(_ part: SnapshotPart) async throws(SnapshotError) -> Bool {
+        if let bucket { return try await bucket.sizes(prefix: part.file)[part.file] == part.bytes }
         var status = stat()
         return stat(path(part.file), &status) == 0 && Int(status.st_size) == part.bytes
     }
@@ -98,10 +155,10 @@ package actor SnapshotStore {
     /// Reads files from end to end. Returns how many rows and bytes they have.
     ///
     /// - Throws: ``SnapshotError`` that names the first file that is missing or damaged.
-    package func verify(_ files: [String]) throws(SnapshotError) -> (rows: Int, bytes: Int) {
+    package func verify(_ files: [String]) async throws(SnapshotError) -> (rows: Int, bytes: Int) {
         var (rows, bytes) = (0, 0)
         for name in files {
-            let file = try SnapshotFile(path: path(name))
+            let file = try await open(name)
             try file.checkName()
             rows += try file.verify()
             bytes += file.size
@@ -113,9 +170,10 @@ package actor SnapshotStore {
 
     /// Deletes all files of snapshots but those that are named, and those whose name begins with a higher number than
     /// `last`. Returns how many were deleted.
-    package func collect(keeping named: Set<String>, upTo last: Int64) throws(SnapshotError) -> Int {
-        try delete(
-            Self.files(in: folder).filter { name in
+    package func collect(keeping named: Set<String>, upTo last: Int64) async throws(SnapshotError) -> Int {
+        let files = if let bucket { Array(try await bucket.sizes(prefix: "").keys) } else { try Self.files(in: folder) }
+        return try await delete(
+            files.filter { name in
                 let isOurs =
                     name.hasSuffix(Self.ending) || name.hasSuffix(Self.ending + SnapshotFileWriter.hiddenEnding)
                 guard isOurs, !named.contains(name), let number = Int64(name.prefix { $0 != "-" }) else { return false }
@@ -142,10 +200,13 @@ package actor SnapshotStore {
     }
 
     /// Deletes these files, as far as they are there. Returns their number.
-    package func delete(_ files: [String]) throws(SnapshotError) -> Int {
+    package func delete(_ files: [String]) async throws(SnapshotError) -> Int {
         var count = 0
         for file in files {
-            if unlink(path(file)) == 0 {
+            if let bucket {
+                try await bucket.delete(file)
+                count += 1
+            } else if unlink(path(file)) == 0 {
                 count += 1
             } else if errno != ENOENT {
                 throw SnapshotError(

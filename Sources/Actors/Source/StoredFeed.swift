@@ -58,6 +58,10 @@ final class StoredFeed: SourceFeed {
     private var isFetching = false
     private(set) var failure: String?
     private var failsAlone = false
+    /// The records that are being decoded and pushed.
+    private(set) var decoding: Range<Int64> = 0..<0
+    /// These records are pushed one by one, so that another ``Trap`` names the one that causes it.
+    var suspects: [Range<Int64>] = []
 
     init(
         lane: LaneID, partition: TopicPartition, start: Int64, tables: [SourceTable], mailbox: Mailbox,
@@ -89,6 +93,10 @@ final class StoredFeed: SourceFeed {
         let first = Int(position - batch.firstOffset)
         var count = min(batch.records.count - first, Delta.rowsMax, Int(bound.end - position))
         for input in inputs where input.start > position { count = min(count, Int(input.start - position)) }
+        for range in suspects where position < range.upperBound {
+            count = min(count, max(1, Int(range.lowerBound - position)))
+        }
+        decoding = position..<position + Int64(count)
         let bytes = decode(batch, first: first, count: count, push: push)
         position += Int64(count)
         headBytes += bytes

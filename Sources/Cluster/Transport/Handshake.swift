@@ -31,13 +31,7 @@ package struct ClusterSecret: Sendable, Equatable {
     }
 
     private static func proof(_ key: [UInt8], _ role: String, _ transcript: [UInt8]) -> [UInt8] {
-        let message = Array(role.utf8) + transcript
-        return [UInt8](unsafeUninitializedCapacity: Int(EVP_MAX_MD_SIZE)) { buffer, count in
-            var length: UInt32 = 0
-            let code = HMAC(EVP_sha256(), key, Int32(key.count), message, message.count, buffer.baseAddress, &length)
-            precondition(code != nil, "libcrypto cannot compute HMAC-SHA256")
-            count = Int(length)
-        }
+        SHA256.code(of: Array(role.utf8) + transcript, key: key)
     }
 
     /// The index in ``proofs(_:_:)`` of the key that a proof was made with. A wrong proof takes as long to check as a

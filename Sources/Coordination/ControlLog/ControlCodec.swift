@@ -1,3 +1,4 @@
+internal import Actors
 internal import Cluster
 internal import FoundationEssentials
 internal import Log
@@ -9,7 +10,7 @@ package enum ControlCodec {
 
     /// The kinds of records in the control topic. The last one belongs to the epochs' topic.
     package enum Kind: String, Codable, CaseIterable {
-        case deploy, drop, suspend, resume, snapshot, trim, state
+        case deploy, drop, suspend, resume, snapshot, trim, trap, state
         case found, join, admit, leave, remove, lead, assign, place, drain, moveLead, rebalance
         case epoch
     }
@@ -34,6 +35,7 @@ package enum ControlCodec {
         case .resume(let body): try encode(Envelope(version: version, kind: Kind.resume.rawValue, body: body))
         case .snapshot(let body): try encode(Envelope(version: version, kind: Kind.snapshot.rawValue, body: body))
         case .trim(let body): try encode(Envelope(version: version, kind: Kind.trim.rawValue, body: body))
+        case .trap(let body): try encode(Envelope(version: version, kind: Kind.trap.rawValue, body: body))
         case .cluster(let record): try encode(record)
         case .state(let body):
             // The first release would pass over what is suspended.
@@ -102,6 +104,7 @@ package enum ControlCodec {
         case .resume: return .resume(try body(data))
         case .snapshot: return .snapshot(try body(data))
         case .trim: return .trim(try body(data))
+        case .trap: return .trap(try body(data))
         case .found: return .cluster(.found(try body(data)))
         case .join: return .cluster(.join(try body(data)))
         case .admit: return .cluster(.admit(try body(data)))

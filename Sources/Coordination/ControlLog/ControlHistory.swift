@@ -1,3 +1,4 @@
+internal import Actors
 internal import Cluster
 internal import Dataflow
 internal import Log
@@ -84,6 +85,9 @@ package struct ControlHistory: Sendable {
             line.who = name(trim.author, before)
             line.what = (Frontier(token: trim.below) ?? Frontier()).offsets.sorted { $0.key < $1.key }
                 .map { "\($0.key) below \($0.value)" }.joined(separator: ", ")
+        case .trap(let trap):
+            line.kind = "trap"
+            line.what = "\(trap.relations.joined(separator: ", ")) at \(trap.place)"
         case .state(let folded):
             line.kind = "state"
             line.what = "the fold at version \(folded.version)"

@@ -29,6 +29,23 @@ internal import Logging
         writer = try await context.retrying { () async throws(LogError) in try await context.log.openAppender(id) }
         try await readOn()
         isFollowing = true
+        await reportTrap()
+    }
+
+    /// Says what ended this node's last process, before this one does the same work.
+    private func reportTrap() async {
+        guard let file = context.configuration.trap else { return }
+        context.logger.error(
+            "a fault in Dataprism ended this node's last process; please report it",
+            metadata: ["views": "\(file.trap.relations.joined(separator: ", "))", "at": "\(file.trap.place)"])
+        do throws(CoordinationError) {
+            _ = try await decide(.trap(file.trap))
+        } catch {
+            context.logger.warning("the fault does not count", metadata: ["reason": "\(error.message)"])
+            // If the log has failed, the next process tries again.
+            guard error.code == .conflict else { return }
+        }
+        file.remove()
     }
 
     // MARK: Appending
@@ -217,7 +234,7 @@ internal import Logging
                     "a view is suspended",
                     metadata: ["view": "\(names.sorted().joined(separator: ", "))", "reason": "\(suspend.reason)"])
             }
-        case .deploy, .resume, .snapshot, .trim, .cluster, .state: return
+        case .deploy, .resume, .snapshot, .trim, .trap, .cluster, .state: return
         }
         guard let pool = node.generations.part?.member.pool else { return }
         // Operators that others share stay, even if these others are still being built.

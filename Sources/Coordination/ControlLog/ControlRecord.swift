@@ -1,3 +1,4 @@
+package import Actors
 package import Cluster
 package import Dataflow
 package import Log
@@ -15,6 +16,8 @@ package enum ControlRecord: Hashable, Sendable {
     case resume(Resume)
     case snapshot(Snapshot)
     case trim(Trim)
+    /// A node reports what ended its last process.
+    case trap(Trap)
     case cluster(ClusterRecord)
     /// The whole state before this record. Earlier records may then be trimmed.
     case state(FoldedState)

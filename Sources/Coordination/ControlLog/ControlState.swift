@@ -28,6 +28,8 @@ package struct ControlState: Sendable {
     package private(set) var orderedTopics: [Topic] = []
     /// Views that outgrew the memory of a node, by name. Neither they nor their readers have operators: see ``idle``.
     package private(set) var suspended: [String: Suspension] = [:]
+    /// For each view, the last trap in its operators, or two at the same records. After two, the next driver suspends it.
+    package private(set) var traps: [String: [Trap]] = [:]
     /// The snapshots that are kept, the newest last.
     package private(set) var snapshots: [SnapshotManifest] = []
     /// The offset of the last accepted folded state, if there is one.
@@ -66,6 +68,8 @@ package struct ControlState: Sendable {
             package var schema: TableSchema
             package var node: OperatorID
             package var start: [Int: Int64]
+            /// For each partition, the highest event time among the deleted records. It decides which others are late.
+            package var highest: [Int: Int64]?
         }
 
         package var partitions: [TopicPartition] {
@@ -110,6 +114,7 @@ package struct ControlState: Sendable {
             case .record(.resume(let resume)): self.resume(resume)
             case .record(.snapshot(let snapshot)): self.snapshot(snapshot)
             case .record(.trim(let trim)): self.trim(trim)
+            case .record(.trap(let trap)): self.trap(trap)
             case .record(.cluster(let record)), .extended(let record):
                 tooOld(record) ?? cluster.apply(record, offset: offset)
             case .record(.state(let state)): self.adopt(state, offset: offset)
@@ -177,6 +182,7 @@ package struct ControlState: Sendable {
                     hash.mix(relation.sequence)
                 }
             case .suspend, .resume: for name in suspended.keys.sorted() { hash.mix(name) }
+            case .trap(let trap): hash.mix(trap.time)
             case .snapshot: for snapshot in snapshots { hash.mix(snapshot.epoch) }
             case .trim(let trim):
                 // A view that was decided before would begin with what is left.
@@ -220,7 +226,7 @@ package struct ControlState: Sendable {
             version: version, catalogVersion: catalogVersion, hash: hash, catalog: catalog, nodes: nodes,
             topics: orderedTopics.map(FoldedState.Topic.init), cluster: cluster,
             suspended: suspended.isEmpty ? nil : suspended, wire: wire == 1 ? nil : wire,
-            snapshots: snapshots.isEmpty ? nil : snapshots)
+            snapshots: snapshots.isEmpty ? nil : snapshots, traps: traps.isEmpty ? nil : traps)
     }
 
     /// Starts from a folded state if nothing was folded yet. Otherwise, checks that it equals this state.
@@ -248,6 +254,7 @@ package struct ControlState: Sendable {
         suspended = state.suspended ?? [:]
         wire = state.wire ?? 1
         snapshots = state.snapshots ?? []
+        traps = state.traps ?? [:]
         return .accepted
     }
 
@@ -331,6 +338,7 @@ package struct ControlState: Sendable {
             }
         }
         relation.sequence = sequence
+        relation.since = catalog.since(relation)
         catalog.apply(Deployment(relation: relation, graph: deployment.graph))
         return nil
     }
@@ -425,6 +433,7 @@ package struct ControlState: Sendable {
         }
         for name in drop.names {
             catalog.remove(name)
+            traps[name] = nil
             suspended[name] = nil
         }
         for (name, var topic) in topics {
@@ -447,6 +456,7 @@ package struct ControlState: Sendable {
             guard suspended[name] == nil else { return .rejected("view \"\(name)\" is suspended already") }
         }
         for name in suspend.views.keys { suspended[name] = Suspension(epoch: suspend.epoch, reason: suspend.reason) }
+        for name in suspend.views.keys { traps[name] = nil }
         return .accepted
     }
 
@@ -457,6 +467,19 @@ package struct ControlState: Sendable {
             return .rejected("\"\(name)\" is not suspended")
         }
         for name in resume.names { suspended[name] = nil }
+        return .accepted
+    }
+
+    private mutating func trap(_ trap: Trap) -> Verdict {
+        guard readsSnapshots else { return .rejected("a node runs a build that does not count traps") }
+        let names = trap.relations.filter { name in
+            [.materializedView, .sink].contains(catalog[name]?.kind) && suspended[name] == nil
+        }
+        guard !names.isEmpty else { return .rejected("it was not in a view that is still running") }
+        for name in names {
+            let earlier = traps[name] ?? []
+            if earlier.count < 2, !earlier.contains(trap) { traps[name] = earlier.filter(trap.repeats) + [trap] }
+        }
         return .accepted
     }
 
@@ -483,7 +506,9 @@ package struct ControlState: Sendable {
             kept.append(made)
         }
         kept.removeAll { record.gone.contains($0.epoch) }
-        if kept.isEmpty, let topic = orderedTopics.first(where: { !$0.trimmed.isEmpty && hasConsumers($0) }) {
+        if kept.isEmpty,
+            let topic = orderedTopics.first(where: { !$0.trimmed.isEmpty && hasConsumers($0) || needsSnapshot($0) })
+        {
             return .rejected(
                 "it is the last one, and what it knows of topic \"\(topic.plan.name)\" cannot be read from the log again"
             )
@@ -513,6 +538,11 @@ package struct ControlState: Sendable {
         for partition in below.partitions {
             guard var topic = topics[partition.topic] else { continue }
             let (number, end) = (partition.partition, max(topic.trimmed[partition.partition] ?? 0, below[partition]))
+            for (index, table) in topic.tables.enumerated() where end > topic.start(of: table)[number] ?? 0 {
+                catalog.cut(table.schema.name, upTo: trim.time ?? 0)
+                guard let time = trim.highest?[table.schema.name]?[number] else { continue }
+                topic.tables[index].highest = (table.highest ?? [:]).merging([number: time]) { $1 }
+            }
             topic.trimmed[number] = end
             // Of tables without keys that nobody reads yet, what is left are the rows. Later views begin with them.
             if readers(ofTopic: partition.topic).isEmpty {
@@ -545,99 +575,5 @@ package struct ControlState: Sendable {
         let covered = Frontier(token: oldest.frontier)?[partition] ?? 0
         guard offset > covered else { return nil }
         return "the oldest snapshot, of epoch \(oldest.epoch), has only the records of \(partition) below \(covered)"
-    }
-}
-
-extension ControlState {
-    /// Nodes of a relation.
-    package func nodes(of name: String) -> [GraphNode] { nodes.filter { $0.owner == name } }
-
-    /// Relations without operators: suspended views and everything that reads them.
-    package var idle: Set<String> { suspended.isEmpty ? [] : dependents(of: Set(suspended.keys)) }
-
-    /// These relations and everything that reads them, directly or indirectly.
-    func dependents(of names: Set<String>) -> Set<String> {
-        var found = names
-        // A relation's readers were created after it.
-        for relation in catalog.ordered where relation.dependencies.contains(where: found.contains) {
-            found.insert(relation.name)
-        }
-        return found
-    }
-
-    /// The operators that only these relations need, in order.
-    func nodes(onlyFor names: Set<String>) -> [GraphNode] {
-        guard !names.isEmpty else { return [] }
-        var rest = catalog
-        for relation in catalog.ordered.reversed() where names.contains(relation.name) { rest.remove(relation.name) }
-        let kept = Set(rest.nodes.map(\.id))
-        return nodes.filter { !kept.contains($0.id) }
-    }
-
-    /// Relations whose rows depend on the time.
-    var clockReaders: Set<String> { readers { if case .temporal = $0.kind { true } else { false } } }
-
-    /// The views and sinks that get rows through such operators, and everything that reads them.
-    func readers(of isWanted: (GraphNode) -> Bool) -> Set<String> {
-        var readers: Set<String> = []
-        var feeding: Set<OperatorID> = []
-        for node in nodes {
-            guard isWanted(node) || node.inputs.contains(where: feeding.contains) else { continue }
-            feeding.insert(node.id)
-            switch node.kind {
-            case .view, .sink: readers.insert(node.owner)
-            default: break
-            }
-        }
-        return dependents(of: readers)
-    }
-
-    /// Why a relation is not kept up to date. nil unless it is suspended or reads a suspended view.
-    package func suspension(of name: String) -> String? {
-        guard !suspended.isEmpty, idle.contains(name) else { return nil }
-        let source = suspended.keys.sorted().first { $0 == name || dependents(of: [$0]).contains(name) } ?? name
-        let reason = suspended[source]?.reason ?? ""
-        let subject =
-            source == name ? "\"\(name)\" is suspended" : "\"\(name)\" reads \"\(source)\", which is suspended"
-        return "\(subject): \(reason). ALTER MATERIALIZED VIEW \(source) RESUME builds it again"
-    }
-
-    /// The tables that a relation reads, directly or indirectly, in order of name.
-    func tables(under name: String) -> [TableSchema] {
-        var found: [TableSchema] = []
-        var seen: Set<String> = [name]
-        var open = [name]
-        while let next = open.popLast() {
-            guard let relation = catalog[next] else { continue }
-            if case .table(let schema) = relation.kind { found.append(schema) }
-            for dependency in relation.dependencies where seen.insert(dependency).inserted { open.append(dependency) }
-        }
-        return found.sorted { $0.name < $1.name }
-    }
-
-    /// Whether any relation reads a table of this topic. A generator's virtual topic is read only then.
-    package func hasConsumers(_ topic: Topic) -> Bool {
-        let names = Set(topic.tables.map(\.schema.name))
-        let own = Set(nodes.filter { names.contains($0.owner) }.map(\.id))
-        return nodes.contains { !names.contains($0.owner) && $0.inputs.contains { own.contains($0) } }
-    }
-
-    /// Whether epochs cover the topic.
-    package func isRead(_ topic: Topic) -> Bool {
-        if case .generator = topic.plan.origin { return hasConsumers(topic) }
-        return true
-    }
-
-    /// The maintained views and sinks that read a table of the topic, directly or indirectly, and those tables
-    /// themselves, in order of creation.
-    package func readers(ofTopic name: String) -> [String] {
-        var reached = Set((topics[name]?.tables ?? []).map(\.schema.name))
-        var readers: [String] = []
-        let owners = Set(nodes.map(\.owner))
-        for relation in catalog.ordered where relation.dependencies.contains(where: { reached.contains($0) }) {
-            reached.insert(relation.name)
-            if owners.contains(relation.name) { readers.append(relation.name) }
-        }
-        return readers
     }
 }

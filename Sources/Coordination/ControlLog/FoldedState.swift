@@ -1,5 +1,5 @@
+package import Actors
 package import Dataflow
-internal import Actors
 
 /// A ``ControlState`` as a record. If a log begins with it, the fold starts from it.
 ///
@@ -22,6 +22,8 @@ package struct FoldedState: Hashable, Sendable, Codable {
     package var wire: Int?
     /// See ``ControlState/snapshots``; nil if none is kept.
     package var snapshots: [SnapshotManifest]?
+    /// See ``ControlState/traps``; nil for none.
+    package var traps: [String: [Trap]]?
 
     /// A ``ControlState/Topic`` without the parts that follow from its tables' options.
     package struct Topic: Hashable, Sendable, Codable {
@@ -40,6 +42,8 @@ package struct FoldedState: Hashable, Sendable, Codable {
             package var node: OperatorID
             /// Where each partition is read from. Missing partitions are read from 0.
             package var start: [Int: Int64]
+            /// See ``ControlState/Topic/Table/highest``.
+            package var highest: [Int: Int64]?
         }
 
         init(_ topic: ControlState.Topic) {
@@ -49,7 +53,7 @@ package struct FoldedState: Hashable, Sendable, Codable {
             files = topic.files
             createdVersion = topic.createdVersion
             createdTime = topic.createdTime
-            tables = topic.tables.map { Table(schema: $0.schema, node: $0.node, start: $0.start) }
+            tables = topic.tables.map { Table(schema: $0.schema, node: $0.node, start: $0.start, highest: $0.highest) }
             trimmed = topic.trimmed.isEmpty ? nil : topic.trimmed
         }
 
@@ -61,7 +65,8 @@ package struct FoldedState: Hashable, Sendable, Codable {
                     plan: try TopicPlan(first.schema).found(files), frontierName: frontierName,
                     partitionCount: partitionCount, files: files, createdVersion: createdVersion,
                     createdTime: createdTime,
-                    tables: tables.map { .init(schema: $0.schema, node: $0.node, start: $0.start) })
+                    tables: tables.map { .init(schema: $0.schema, node: $0.node, start: $0.start, highest: $0.highest) }
+                )
                 topic.trimmed = trimmed ?? [:]
                 return topic
             } catch {

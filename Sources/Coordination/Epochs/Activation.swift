@@ -36,7 +36,7 @@ package struct Activation: Sendable {
             guard !names.isEmpty else { return nil }
             change = .build(names.sorted(), after.missing(names, beside: after.idle))
             removed = []
-        case .cluster, .state, .suspend, .snapshot, .trim:
+        case .cluster, .state, .suspend, .snapshot, .trim, .trap:
             return nil
         }
     }

@@ -23,22 +23,21 @@ extension EpochDriver {
         let moved = spread.intersection(inputs.shared)
         setup.spread = moved.isEmpty ? nil : moved
         forgetMoves(of: new)
-        var start: [TopicPartition: Int64] = [:]
         let touched = inputs.tables.union(activation.tables)
         for topic in turn.fold.orderedTopics {
             let tables = topic.tables.filter { touched.contains($0.schema.name) }
             guard !tables.isEmpty else { continue }
             setup.sources.append(LaneSetup.Source(topic, tables: tables, keeping: activation.tables))
-            for partition in topic.partitions {
-                start[partition] = tables.map { topic.start(of: $0)[partition.partition] ?? 0 }.min() ?? 0
-            }
         }
         let lane = LaneID(nextLane)
+        if let table = setup.takeRows(of: inputs.tables, in: lane, below: clock.frontier, turn.fold) {
+            return refuse(activation, without: table, &turn)
+        }
         nextLane += 1
         builds[lane] = Build(
             version: activation.version, names: Set(activation.names), nodes: Set(new.map(\.id)),
             shared: inputs.shared, tables: activation.tables, topics: setup.sources.map(\.name), seeds: inputs.views,
-            start: start)
+            start: setup.starts)
         turn.effects.append(.command(.install(setup, isNew: true), lane))
     }
 

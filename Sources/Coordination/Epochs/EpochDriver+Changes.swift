@@ -192,13 +192,8 @@ extension EpochDriver {
             return .done
         }
         guard missing.isEmpty else { return .waits }
-        if let table = inputs.tables.sorted().first(where: turn.fold.isCut) {
-            // Without these records, its rows would be wrong.
-            let reason = ControlState.cutReason(table)
-            for name in activation.names { failedBuilds[name] = reason }
-            let error = CoordinationError(.sourceFailed, reason)
-            turn.effects.append(.buildFailed(activation.names.sorted(), error))
-            finish(activation.version, error, &turn)
+        if let table = turn.fold.cutTable(neededBy: new, activation.catalog) {
+            refuse(activation, without: table, &turn)
             return .done
         }
         let newTables = activation.tables
@@ -220,6 +215,14 @@ extension EpochDriver {
         forgetMoves(of: new)
         install(LaneSetup(nodes: new, sources: sources), isNew: false, &turn)
         return .begun
+    }
+
+    /// Without the table's deleted records, the rows of these relations would be wrong.
+    mutating func refuse(_ activation: Activation, without table: String, _ turn: inout Turn) {
+        let error = CoordinationError(.sourceFailed, turn.fold.cutReason(table))
+        for name in activation.names { failedBuilds[name] = error.message }
+        turn.effects.append(.buildFailed(activation.names.sorted(), error))
+        finish(activation.version, error, &turn)
     }
 
     /// Whether other relations that are being built, or are to be, bring the operator.
@@ -325,9 +328,11 @@ extension LaneSetup.Source {
         self.init(
             topic: topic.plan, name: topic.frontierName, partitionCount: topic.partitionCount,
             tables: tables.map { table in
-                LaneSetup.Table(
+                var read = LaneSetup.Table(
                     schema: table.schema, node: table.node, start: topic.start(of: table),
                     keepsDeadLetters: keeping?.contains(table.schema.name) ?? true)
+                read.known = topic.known(of: table)
+                return read
             })
     }
 }

@@ -76,11 +76,8 @@ extension EpochDriver {
 
     /// Refuses new relations that would read sources that cannot be read again.
     func checkReadable(_ deployments: [Deployment], _ fold: ControlState) throws(CoordinationError) {
-        if fold.orderedTopics.contains(where: { !$0.trimmed.isEmpty }),
-            let table = Inputs(of: deployments.flatMap(\.graph.nodes), fold.catalog).tables.sorted().first(
-                where: fold.isCut)
-        {
-            throw CoordinationError(.refused, ControlState.cutReason(table))
+        if let table = fold.cutTable(neededBy: deployments.flatMap(\.graph.nodes), fold.catalog) {
+            throw CoordinationError(.refused, fold.cutReason(table))
         }
         for deployment in deployments {
             if case .table(let schema) = deployment.relation.kind, let topic = fold.topics[schema.topic],

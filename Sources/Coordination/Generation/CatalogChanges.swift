@@ -139,7 +139,7 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
         let record = ControlRecord.resume(.init(names: request.resumes ?? [], author: author, askedOf: askedOf))
         let resumed = try trial(record)
         if let table = resumed.cutTable(neededFor: Set(request.resumes ?? [])) {
-            throw CoordinationError(.refused, ControlState.cutReason(table))
+            throw CoordinationError(.refused, resumed.cutReason(table))
         }
         return try await decide(record)
     }
@@ -204,6 +204,10 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
             guard case .table(let schema) = deployment.relation.kind else { continue }
             guard !schema.topic.hasPrefix(PlatformTopic.prefix) else {
                 throw CoordinationError(.refused, "topic names that begin with \(PlatformTopic.prefix) are reserved")
+            }
+            if schema.retention != nil, context.configuration.snapshots == nil {
+                throw CoordinationError(
+                    .refused, "the retention of \"\(schema.name)\" needs snapshots: start the nodes with --snapshots")
             }
             let plan: TopicPlan
             do throws(OptionError) {

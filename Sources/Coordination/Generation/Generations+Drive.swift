@@ -105,11 +105,13 @@ extension Generations {
         switch command {
         case .run(let plan):
             return try await group.perform(RunStep(plan: plan)).flatMap { $0 }.sorted { $0.worker < $1.worker }
-        case .install(let setup, let isNew):
+        case .install(var setup, let isNew):
+            if !state.traps.isEmpty { setup.suspects = state.traps.values.joined().compactMap(\.records) }
             if isNew { try await group.perform(OpenLane(lane: lane)) }
             try await files.open(setup, group)
             try await kafka.open(setup)
             try await group.perform(InstallNodes(setup: setup, lane: lane))
+            if let rows = setup.rows { try await group.perform(RestoreLane(source: node.snapshots.source(of: rows))) }
         case .restore(let source):
             do throws(CoordinationError) {
                 try await group.perform(RestoreLane(source: source))
@@ -160,10 +162,21 @@ extension Generations {
         try await node.ticks.find()
         let clock: Int64? = if let last { try await node.ticks.time(at: last.frontier) } else { nil }
         try await node.control.readOn()
+        try await suspendTrapping()
         let sinks = try await node.sinks.open()
         let snapshot = try await node.snapshots.start(
             last, clock: clock, sinks: sinks, owners: part.placement.owners, term: writer.epoch)
         return EpochDriver.Opening(term: writer.epoch, last: last, clock: clock, sinks: sinks, snapshot: snapshot)
+    }
+
+    /// A view that has ended two processes at the same records would end this generation's, too.
+    private func suspendTrapping() async throws(CoordinationError) {
+        for (name, traps) in state.traps.sorted(by: { $0.key < $1.key }) where traps.count > 1 {
+            guard let sequence = state.catalog[name]?.sequence else { continue }
+            let reason =
+                "it has ended a node twice, at \(traps[1].place). That is a fault in Dataprism; please report it"
+            try await suspend(ControlRecord.Suspend(views: [name: sequence], epoch: nil, reason: reason))
+        }
     }
 
     private func look(_ wait: EpochDriver.Wait) async throws(CoordinationError) -> EpochDriver.Look {

@@ -157,6 +157,10 @@ internal import Synchronization
                     await self.node.sinks.run(part)
                     return .background
                 }
+                group.addTask {
+                    await Retention(self.node).run()
+                    return .background
+                }
                 let kafka = kafka
                 group.addTask {
                     await kafka.run()

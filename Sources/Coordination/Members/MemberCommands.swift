@@ -240,7 +240,7 @@ struct RestoreLane: MemberCommand {
             throw CoordinationError(.sourceFailed, "a node has no folder for snapshots; start it with --snapshots")
         }
         do throws(SnapshotError) {
-            try await member.pool.restore(source, from: store.folder)
+            try await member.pool.restore(source, from: store)
         } catch {
             throw CoordinationError(.sourceFailed, error.message)
         }

@@ -24,7 +24,7 @@ package struct ViewRead: Sendable {
 @NodeActor final class Reads {
     unowned let node: Coordinator
     let context: NodeContext
-    private let tableReads: TableReads
+    let tableReads: TableReads
     /// Epochs that reads are using, with their number.
     private var pins: [Int64: Int] = [:]
 

@@ -46,15 +46,38 @@ internal import Logging
         }
         open += 1
         defer { open -= 1 }
-        let read = try tableRead(tables, to: frontier)
+        return try await perform(try tableRead(tables, to: frontier), to: frontier, before: deadline).rows
+    }
+
+    /// The highest event times among the records below these offsets, by table and partition. Only tables that can have
+    /// late records are read.
+    func highestEventTimes(below: Frontier) async throws(CoordinationError) -> [String: [Int: Int64]] {
+        var read = newRead()
+        for topic in state.orderedTopics where topic.partitions.contains(where: { below[$0] > 0 }) {
+            let tables = topic.tables.filter { $0.schema.eventTime != nil && $0.schema.primaryKey.isEmpty }
+            if !tables.isEmpty { read.setup.sources.append(LaneSetup.Source(topic, tables: tables, keeping: [])) }
+        }
+        guard !read.setup.sources.isEmpty else { return [:] }
+        var times: [String: [Int: Int64]] = [:]
+        for report in try await perform(read, to: below, before: nil).reports.all {
+            times[report.table, default: [:]][report.partition.partition] = report.highestEventTime
+        }
+        return times
+    }
+
+    private typealias Found = (rows: [String: [Delta]], reports: SourceReports)
+
+    private func perform(
+        _ read: TableRead, to frontier: Frontier, before deadline: ContinuousClock.Instant?
+    ) async throws(CoordinationError) -> Found {
         let placement = Placement(
             generation: 1, members: [Placement.Member(name: "", workers: context.configuration.workers)])
         let pool = WorkerPool(
             placement, member: 0, log: context.log, files: context.files,
             edgeBytesMax: context.configuration.edgeBytesMax)
-        let result = await withTaskGroup(of: Void.self) { group -> Result<[String: [Delta]], CoordinationError> in
+        let result = await withTaskGroup(of: Void.self) { group -> Result<Found, CoordinationError> in
             group.addTask { await pool.service.run() }
-            let result: Result<[String: [Delta]], CoordinationError>
+            let result: Result<Found, CoordinationError>
             do throws(CoordinationError) {
                 result = .success(try await run(read, on: pool, to: frontier, before: deadline))
             } catch {
@@ -68,10 +91,14 @@ internal import Logging
         return try result.get()
     }
 
-    private func tableRead(_ tables: [String], to frontier: Frontier) throws(CoordinationError) -> TableRead {
+    private func newRead() -> TableRead {
         made += 1
         // File readers are told apart by lane. This number is not a lane of any generation.
-        var read = TableRead(lane: LaneID(-made))
+        return TableRead(lane: LaneID(-made))
+    }
+
+    private func tableRead(_ tables: [String], to frontier: Frontier) throws(CoordinationError) -> TableRead {
+        var read = newRead()
         var next = state.catalog.nextOperator
         for table in tables {
             let own = state.nodes(of: table)
@@ -90,27 +117,24 @@ internal import Logging
         for topic in state.orderedTopics {
             let own = topic.tables.filter { tables.contains($0.schema.name) }
             guard let first = own.first else { continue }
-            // Of other tables, the records that are left are the rows.
-            if let keyed = own.first(where: { !$0.schema.primaryKey.isEmpty && state.isCut($0.schema.name) }) {
-                throw CoordinationError(.refused, ControlState.cutReason(keyed.schema.name))
-            }
             guard state.isRead(topic) || topic.partitions.contains(where: { frontier[$0] > 0 }) else {
                 throw CoordinationError(
                     .refused,
                     "\"\(first.schema.name)\" has no records until a view or sink reads it; create one first")
             }
             read.setup.sources.append(LaneSetup.Source(topic, tables: own, keeping: []))
-            for partition in topic.partitions {
-                read.position[partition] = own.map { topic.start(of: $0)[partition.partition] ?? 0 }.min() ?? 0
-            }
+        }
+        if let table = read.setup.takeRows(of: Set(tables), in: read.lane, below: frontier, state) {
+            throw CoordinationError(.refused, state.cutReason(table))
         }
         return read
     }
 
     private func run(
-        _ read: TableRead, on pool: WorkerPool, to frontier: Frontier, before deadline: ContinuousClock.Instant
-    ) async throws(CoordinationError) -> [String: [Delta]] {
+        _ read: TableRead, on pool: WorkerPool, to frontier: Frontier, before deadline: ContinuousClock.Instant?
+    ) async throws(CoordinationError) -> Found {
         var read = read
+        read.position = read.setup.starts
         await pool.openLane(read.lane)
         let shards: [ShardSet]
         do throws(GraphError) {
@@ -118,10 +142,11 @@ internal import Logging
         } catch {
             throw CoordinationError(.refused, "the tables cannot be read: \(error)")
         }
+        if let rows = read.setup.rows { try await node.snapshots.give(rows, to: pool) }
         let room = context.configuration.memory.share(.queries)
         defer { room.set(0) }
         repeat {
-            if Task.isCancelled || ContinuousClock.now > deadline {
+            if Task.isCancelled || deadline.map({ .now > $0 }) == true {
                 throw CoordinationError(.timeout, "the tables' records were not replayed in time")
             }
             try await runStep(&read, on: pool, to: frontier)
@@ -148,7 +173,7 @@ internal import Logging
             for set in shards { found += await set.views[name]?.rows(asOf: read.step) ?? [] }
             rows[table] = found
         }
-        return rows
+        return (rows, read.reports)
     }
 
     private func runStep(

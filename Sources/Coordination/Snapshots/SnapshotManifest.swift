@@ -58,16 +58,18 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
 }
 
 extension SnapshotManifest {
-    /// So many of the newest are kept, and one a day for so many days.
-    private static let (keptMin, keptDays) = (3, 7)
+    /// So many of the newest are kept. Daily ones stay for a week unless tables have a retention, and a month at most.
+    private static let (keptMin, keptDays, keptDaysMax): (Int, Int64, Int64) = (3, 7, 31)
 
     /// The epochs of snapshots that are no longer kept: all but the newest, and the newest of each of the last days.
-    package static func expired(_ snapshots: [SnapshotManifest]) -> [Int64] {
+    ///
+    /// - Parameter retention: the shortest one of all tables, in microseconds. An older snapshot would hold it up.
+    package static func expired(_ snapshots: [SnapshotManifest], retention: Int64? = nil) -> [Int64] {
         let day: Int64 = 86_400_000_000
-        let today = (snapshots.last?.time ?? 0) / day
+        let now = snapshots.last?.time ?? 0
+        let since = retention.map { now - min($0, keptDaysMax * day) } ?? (now / day - keptDays + 1) * day
         var kept = Set(snapshots.suffix(keptMin).map(\.epoch))
-        let days = Dictionary(grouping: snapshots) { $0.time / day }
-        for (date, those) in days where date > today - Int64(keptDays) {
+        for those in Dictionary(grouping: snapshots.filter { $0.time >= since }, by: { $0.time / day }).values {
             if let newest = those.map(\.epoch).max() { kept.insert(newest) }
         }
         return snapshots.map(\.epoch).filter { !kept.contains($0) }
@@ -109,6 +111,10 @@ extension ControlRecord {
         package var author: Incarnation?
         /// As a frontier's token.
         package var below: String
+        /// The append time of the newest of these records.
+        package var time: Int64?
+        /// Their highest event times, by table and partition. nil if no table has late records.
+        package var highest: [String: [Int: Int64]]?
 
         package init(below: Frontier, author: Incarnation? = nil) { (self.below, self.author) = (below.token, author) }
     }

@@ -7,7 +7,7 @@ internal import Log
 /// are made beside the pipeline, by workers of their own.
 struct SnapshotReplay: Sendable {
     let start: SnapshotStart
-    let folder: String
+    let store: SnapshotStore
     /// The materialised views that are compared.
     let views: [String]
     private let nodes: [GraphNode]
@@ -20,10 +20,10 @@ struct SnapshotReplay: Sendable {
     /// - Throws: ``CoordinationError`` if the log no longer has what a replay needs.
     init(
         _ manifest: SnapshotManifest, _ content: SnapshotContent, _ state: ControlState, _ context: NodeContext,
-        folder: String
+        store: SnapshotStore
     ) throws(CoordinationError) {
         let start = try SnapshotStart(manifest, content, state, owners: content.owners, clock: nil)
-        (self.start, self.folder, self.state, self.context) = (start, folder, state, context)
+        (self.start, self.store, self.state, self.context) = (start, store, state, context)
         views = state.catalog.ordered.filter { relation in
             if case .materializedView = relation.kind { start.relations.contains(relation.name) } else { false }
         }.map(\.name)
@@ -33,7 +33,7 @@ struct SnapshotReplay: Sendable {
             if needed.contains(node.id) { needed.formUnion(node.inputs) }
         }
         nodes = state.nodes.filter { needed.contains($0.id) }
-        var (sources, position): ([LaneSetup.Source], [TopicPartition: Int64]) = ([], [:])
+        var sources: [LaneSetup.Source] = []
         for topic in state.orderedTopics {
             let tables = topic.tables.filter { needed.contains($0.node) }
             if let table = tables.first(where: { state.isCut($0.schema.name) }) {
@@ -42,11 +42,8 @@ struct SnapshotReplay: Sendable {
             }
             guard !tables.isEmpty else { continue }
             sources.append(LaneSetup.Source(topic, tables: tables, keeping: []))
-            for partition in topic.partitions {
-                position[partition] = tables.map { $0.start[partition.partition] ?? 0 }.min() ?? 0
-            }
         }
-        (self.sources, self.position) = (sources, position)
+        (self.sources, position) = (sources, LaneSetup(nodes: [], sources: sources).starts)
         // With the same vnodes as before, workers can read all that there is.
         placement = Placement(
             generation: 1, members: [Placement.Member(name: "", workers: manifest.workers)], owners: content.owners)
@@ -56,7 +53,7 @@ struct SnapshotReplay: Sendable {
     func run(lane: LaneID) async throws(CoordinationError) {
         let kept = try await totals(.main) { (pool, _) throws(CoordinationError) in
             do throws(SnapshotError) {
-                try await pool.restore(start.source, from: folder)
+                try await pool.restore(start.source, from: store)
             } catch {
                 throw CoordinationError(.sourceFailed, error.message)
             }

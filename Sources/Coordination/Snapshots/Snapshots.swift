@@ -65,7 +65,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     init(_ node: Coordinator) {
         self.node = node
         context = node.context
-        store = context.configuration.snapshots.map { SnapshotStore(folder: $0.folder) }
+        store = context.configuration.snapshots.map { SnapshotStore(folder: $0.folder, bucket: $0.bucket) }
     }
 
     private var state: ControlState { node.control.state }
@@ -110,9 +110,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         _ manifest: SnapshotManifest, _ last: EpochRecord?, clock: Int64?, sinks: [String: SinkRecord],
         owners: [Int32], isComplete: Bool
     ) async throws(CoordinationError) -> SnapshotStart {
-        guard let store else {
-            throw CoordinationError(.refused, "this node has no folder for snapshots; set one with --snapshots")
-        }
+        let store = try ownStore()
         // A log that was restored from a backup may have lost its end.
         guard let last, manifest.epoch <= last.epoch, let frontier = Frontier(token: manifest.frontier),
             last.frontier.covers(frontier)
@@ -138,6 +136,37 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         return try ControlCodec.decodeValue(Array(text.utf8))
     }
 
+    /// Where workers find the rows of upsert tables.
+    ///
+    /// - Throws: `sourceFailed`, because only the readers of these tables are affected.
+    func source(of rows: SnapshotRows) async throws(CoordinationError) -> SnapshotSource {
+        do throws(CoordinationError) {
+            let manifest = try manifest(of: rows.epoch)
+            let owners = try await content(of: manifest, try ownStore()).owners
+            var source = SnapshotSource(epoch: rows.epoch, clock: nil, owners: owners, files: manifest.stateFiles)
+            source.only = rows
+            return source
+        } catch {
+            throw CoordinationError(
+                .sourceFailed, "the rows of \"\(rows.tables.min() ?? "")\" are in snapshots only, and \(error.message)")
+        }
+    }
+
+    /// Gives these rows to workers of this node.
+    func give(_ rows: SnapshotRows, to pool: WorkerPool) async throws(CoordinationError) {
+        let (source, store) = (try await source(of: rows), try ownStore())
+        do throws(SnapshotError) {
+            try await pool.restore(source, from: store)
+        } catch {
+            throw CoordinationError(.sourceFailed, error.message)
+        }
+    }
+
+    private func ownStore() throws(CoordinationError) -> SnapshotStore {
+        if let store { return store }
+        throw CoordinationError(.refused, "this node has no folder for snapshots; set one with --snapshots")
+    }
+
     /// A worker could not read the snapshot's files. The next generation begins with an older one.
     func giveUp(_ epoch: Int64, _ error: CoordinationError) {
         unreadable.insert(epoch)
@@ -161,7 +190,8 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             let manifest = try await write(draft, content, part)
             let kept = state.snapshots + [manifest]
             let record = ControlRecord.Snapshot(
-                made: manifest, gone: SnapshotManifest.expired(kept), author: node.seat.own?.incarnation)
+                made: manifest, gone: SnapshotManifest.expired(kept, retention: state.retention),
+                author: node.seat.own?.incarnation)
             _ = try await node.control.decide(.snapshot(record))
             // An older request is fulfilled, too.
             finish(manifest.epoch)
@@ -187,16 +217,18 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         let written = try await part.group.perform(WriteSnapshot(run: run.name, epoch: draft.epoch)).flatMap { $0 }
         content.owners = part.placement.owners
         let text = String(decoding: try ControlCodec.encodeValue(content), as: UTF8.self)
+        var missing: SnapshotPart?
         do throws(SnapshotError) {
             try await store.write(text, run: run.name, epoch: draft.epoch)
+            // Others may have written to another disk.
+            for part in written where try await !store.has(part) { missing = part }
         } catch {
             throw CoordinationError(.log, error.message)
         }
-        // Others may have written to another disk.
-        for part in written where await !store.has(part) {
+        if let part = missing {
             throw CoordinationError(
                 .refused,
-                "another node wrote \(part.file), which is not in \(store.folder) here: --snapshots must name a folder that all nodes share"
+                "another node wrote \(part.file), which is not in \(store.bucket?.address ?? store.folder) here: --snapshots must name a place that all nodes share"
             )
         }
         (manifest.run, manifest.term, manifest.workers) = (run.name, run.term, written.count)
@@ -304,14 +336,13 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged, or a view with other rows.
     func verify(_ epoch: Int64, replays: Bool) async throws(CoordinationError) -> SnapshotCheck {
         let manifest = try manifest(of: epoch)
-        guard let store else {
-            throw CoordinationError(.refused, "this node has no folder for snapshots; ask another one")
-        }
+        let store = try ownStore()
         let files = manifest.allFiles
         var check = SnapshotCheck(epoch: epoch, files: files.count, rows: 0, bytes: 0)
         do throws(SnapshotError) {
             // On a thread of its own, so that no snapshot waits.
-            (check.rows, check.bytes) = try await SnapshotStore(folder: store.folder).verify(files)
+            (check.rows, check.bytes) = try await SnapshotStore(folder: store.folder, bucket: store.bucket).verify(
+                files)
         } catch {
             throw CoordinationError(.sourceFailed, error.message)
         }
@@ -322,7 +353,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         isReplaying = true
         defer { isReplaying = false }
         let replay = try SnapshotReplay(
-            manifest, try await content(of: manifest, store), state, context, folder: store.folder)
+            manifest, try await content(of: manifest, store), state, context, store: store)
         // File readers are told apart by lane. This one is not of any generation, nor of a query.
         try await replay.run(lane: LaneID(.min))
         check.views = replay.views.count
@@ -342,18 +373,5 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             // The next snapshot's writer tries again.
             context.logger.warning("a snapshot's files were not deleted", metadata: ["error": "\(error.message)"])
         }
-    }
-
-    /// Lets records below these offsets be deleted, if no start needs them.
-    func allowTrim(_ below: Frontier) async throws(CoordinationError) {
-        // Somebody may be reading them for a replay.
-        guard node.reports.isReady else { throw node.served.catchingUp }
-        let isAllowed = below.partitions.allSatisfy { partition in
-            state.topics[partition.topic]?.trimmed[partition.partition].map { $0 >= below[partition] } == true
-        }
-        if isAllowed { return }
-        let record = ControlRecord.trim(.init(below: below, author: node.seat.own?.incarnation))
-        try node.changes.trial(record)
-        _ = try await node.control.decide(record)
     }
 }

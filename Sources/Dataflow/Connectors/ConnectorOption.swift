@@ -50,6 +50,9 @@ package struct ConnectorOption: Sendable {
             "Where records are kept: `stored` in the event log, or `virtual`, which means read or generated again for each replay."
         ),
         ConnectorOption(
+            "retention", .interval(orNone: false),
+            "How long the log keeps a record. Views keep what they have made of it. Without it, records stay for ever."),
+        ConnectorOption(
             "event_time", .text,
             "The column with each record's time. It decides which records are late. Without it, no record is late. Upsert tables also accept late records."
         ).kept(as: nil),

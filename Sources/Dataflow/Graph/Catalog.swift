@@ -22,7 +22,7 @@ package struct Catalog: Sendable {
     /// Gives a decoded catalog its nodes.
     package mutating func restore(nodes: [GraphNode]) {
         self.nodes = nodes
-        index = KnownNodes(nodes)
+        index = KnownNodes(nodes, ordered)
     }
 
     package subscript(name: String) -> Relation? { relations[name] }
@@ -39,7 +39,7 @@ package struct Catalog: Sendable {
         let place = ordered.lastIndex { $0.sequence <= relation.sequence }.map { $0 + 1 } ?? 0
         ordered.insert(relation, at: place)
         nodes += deployment.graph.nodes
-        if index == nil { index = KnownNodes(nodes) } else { for node in deployment.graph.nodes { index?.add(node) } }
+        if index == nil { index = known } else { for node in deployment.graph.nodes { index?.add(node) } }
         for node in deployment.graph.nodes { nextOperator = max(nextOperator, node.id.rawValue + 1) }
     }
 
@@ -63,7 +63,26 @@ package struct Catalog: Sendable {
     }
 
     /// What new relations may read of these nodes.
-    package var known: KnownNodes { index ?? KnownNodes(nodes) }
+    package var known: KnownNodes { index ?? KnownNodes(nodes, ordered) }
+
+    /// The table's records were deleted up to this append time.
+    package mutating func cut(_ table: String, upTo time: Int64) {
+        guard let place = ordered.firstIndex(where: { $0.name == table }) else { return }
+        ordered[place].cut = Relation.Cut(nextOperator: nextOperator, time: max(time, ordered[place].cut?.time ?? 0))
+        relations[table] = ordered[place]
+        index = nil
+    }
+
+    /// The value of ``Relation/since`` for a relation that is created now.
+    package func since(_ relation: Relation) -> Int64? {
+        var (open, seen) = (relation.dependencies, Set<String>())
+        var times: [Int64?] = []
+        while let name = open.popLast() {
+            guard seen.insert(name).inserted, let input = relations[name] else { continue }
+            if input.kind == .view { open += input.dependencies } else { times += [input.lostRows?.time, input.since] }
+        }
+        return relation.kind == .view ? nil : times.compactMap { $0 }.max()
+    }
 }
 
 extension Catalog: Hashable {
@@ -136,6 +155,22 @@ package struct Relation: Hashable, Sendable, Codable {
     package var statement: String
     /// Its place in the order of creation, which the control log's fold sets.
     package var sequence: Int64
+    /// For a table, the last deletion of its records. nil if there was none.
+    package var cut: Cut?
+    /// It may lack records up to this append time, because they were deleted before it was created. nil if it has all.
+    package var since: Int64?
+
+    package struct Cut: Hashable, Sendable, Codable {
+        /// Operators with lower ids have seen the deleted records.
+        package var nextOperator: Int
+        /// The append time of the newest deleted record, in microseconds since 1970.
+        package var time: Int64
+    }
+
+    /// The same as ``cut``, but nil for an upsert table: it keeps its rows when their records go.
+    package var lostRows: Cut? {
+        if case .table(let schema) = kind, schema.primaryKey.isEmpty { cut } else { nil }
+    }
 
     package init(
         name: String, kind: Kind, columns: [ColumnSchema], node: OperatorID?, key: [Int] = [],

@@ -19,8 +19,15 @@ package struct KnownNodes: Sendable {
     /// Of the others the first: in keys it stands for them.
     private var twins: [OperatorID: OperatorID] = [:]
     private var shareable: [OperatorID: Bool] = [:]
+    /// For nodes over tables that have lost rows: state with a lower id than this has rows that no replay gives.
+    private var floors: [OperatorID: Int] = [:]
 
-    package init(_ nodes: [GraphNode] = []) { for node in nodes { add(node) } }
+    package init(_ nodes: [GraphNode] = [], _ relations: [Relation] = []) {
+        for relation in relations {
+            if let node = relation.node, let cut = relation.lostRows { floors[node] = cut.nextOperator }
+        }
+        for node in nodes { add(node) }
+    }
 
     /// Adds a node whose inputs were added before.
     package mutating func add(_ node: GraphNode) {
@@ -32,6 +39,10 @@ package struct KnownNodes: Sendable {
         default: break
         }
         guard inputs.count == node.inputs.count else { return }
+        if let floor = node.inputs.compactMap({ floors[$0] }).max() {
+            if isShareable, node.id.rawValue < floor { return }
+            floors[node.id] = floor
+        }
         shareable[node.id] = isShareable
         let key = key(node.kind, node.inputs)
         if let first = entries[key] {

@@ -119,6 +119,9 @@ package struct TableSchema: Hashable, Sendable, Codable {
         self.rules = rules
     }
 
+    /// How long the log keeps a record, in microseconds. nil for ever.
+    package var retention: Int64? { options["retention"].flatMap(OptionType.microseconds) }
+
     /// The columns that every source has after the declared ones.
     package static let metadataColumns = [
         ColumnSchema(name: "_partition", type: .integer, isNullable: false),

@@ -80,6 +80,14 @@ final class UpsertOperator: Operator {
         epoch += 1
     }
 
+    /// Between two epochs: the next one emits all rows as new ones.
+    func announceRows() {
+        for slot in current.indices where current[slot] >= 0 {
+            (before[slot], touchedInEpoch[slot]) = (-1, epoch)
+            touched.append(Int32(slot))
+        }
+    }
+
     override var tables: [StateTable] {
         [StateTable(rows, keys: keys, key: key, of: self) { [self] slot, add in add(current[slot], 1) }]
     }

@@ -65,6 +65,16 @@ extension Worker {
         return places
     }
 
+    /// Before the first epoch: `load` gives these upsert tables their rows. The epoch passes them on as new ones.
+    package func restore<Failure>(
+        tables: Set<String>, _ load: ([StateTable]) throws(Failure) -> Void
+    ) throws(Failure) {
+        let upserts = installed.filter { tables.contains($0.spec.owner) && $0.operation is UpsertOperator }
+        let names = Set(upserts.map { "\($0.spec.id.rawValue).0" })
+        try load(stateTables.filter { names.contains($0.name) })
+        for case (_, let upsert as UpsertOperator) in upserts { upsert.announceRows() }
+    }
+
     /// Before the first epoch: `load` gives the operators what they kept, as of a time of the clock. What comes of it
     /// has been told.
     package func restore<Failure>(

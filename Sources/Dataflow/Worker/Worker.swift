@@ -379,6 +379,9 @@ package final class Worker {
         working = outer.map { ($0.node, end) }
     }
 
+    /// The relations that need the rows of the operator that is at work. Empty if none is.
+    package var relationsAtWork: Set<String> { working?.node.readers ?? [] }
+
     /// Does something else within the work of an operator, whose time that is not.
     package func interrupted(_ body: () -> Void) {
         if let clock, let working { working.node.nanoseconds += clock() - working.since }

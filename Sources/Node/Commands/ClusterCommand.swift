@@ -39,8 +39,7 @@ struct ClusterCommand: AsyncParsableCommand {
         )
         var http = 7070
         @Flag(help: "Print one line of JSON when the cluster is ready.") var json = false
-        @Flag(help: "Drop and rebuild what was changed or removed in the file, and everything that depends on it.")
-        var replace = false
+        @OptionGroup var change: ReplaceFlags
         @Argument(help: "A pipeline to deploy: a file of CREATE statements.") var file: String?
 
         func run() async throws {
@@ -56,7 +55,7 @@ struct ClusterCommand: AsyncParsableCommand {
             let signals = await UnixSignalsSequence(trapping: .sigterm, .sigint)
             try directory.note(names)
             let cluster = LocalCluster(directory, workers: workers, log: log)
-            let (json, http, replace) = (json, http, replace)
+            let (json, http, replace, force) = (json, http, change.replace, change.force)
             do {
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     group.addTask { for await _ in signals { break } }
@@ -64,7 +63,7 @@ struct ClusterCommand: AsyncParsableCommand {
                         try cluster.start(names, http: http)
                         try await cluster.waitUntilReady()
                         if let pipeline, let first = cluster.children.first {
-                            try await pipeline.deploy(to: NodeClient(url: first.http), replacing: replace)
+                            try await pipeline.deploy(to: NodeClient(url: first.http), replacing: replace, force: force)
                         }
                         Self.report(cluster.children, json: json)
                         try await cluster.watch(json: json)

@@ -38,8 +38,8 @@ struct NodeFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Where snapshots are, which make starts fast: a folder that all nodes share, or none (default: beside an embedded log).",
-            valueName: "dir"))
+            "Where snapshots are, which make starts fast: a folder that all nodes share, s3://BUCKET/PREFIX, or none (default: beside an embedded log).",
+            valueName: "place"))
     var snapshots: String?
 
     @Option(

@@ -25,9 +25,7 @@ struct DevCommand: AsyncParsableCommand {
     @Argument(help: "The pipeline: a file of CREATE statements.")
     var file: String
 
-    @Flag(help: "Drop and rebuild what was changed or removed in the file, and everything that depends on it.")
-    var replace = false
-
+    @OptionGroup var change: ReplaceFlags
     @OptionGroup var node: NodeFlags
     @OptionGroup var serve: ServeFlags
 
@@ -36,12 +34,12 @@ struct DevCommand: AsyncParsableCommand {
         let pipeline = try Pipeline(path: file)
         if node.check { return node.report(settings, pipeline) }
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))
-        let (json, replace) = (node.json, replace)
+        let (json, replace, force) = (node.json, change.replace, change.force)
         await assembly.coordinator.awaitPipeline(true)
         try await assembly.run(serving: true) { assembly in
             var display = Display(json: json, settings: assembly.settings)
             try await display.waitUntilReady(assembly.coordinator)
-            try await pipeline.deploy(to: assembly, replacing: replace)
+            try await pipeline.deploy(to: assembly, replacing: replace, force: force)
             await assembly.coordinator.awaitPipeline(false)
             try await display.run(assembly)
         }

@@ -27,6 +27,8 @@ struct NodeSettings: Sendable {
     var cluster: ClusterSettings?
     /// The folder of snapshots as given: `none` for none. By default it is beside an embedded log.
     var snapshots: String?
+    /// Set if that is the address of a bucket.
+    var snapshotBucket: S3Location?
     /// Seconds between two snapshots. nil to make none.
     var snapshotInterval: Int? = 10
     /// The user gave no address, so another port will do if several nodes share a machine.
@@ -139,6 +141,9 @@ struct NodeSettings: Sendable {
         settings.snapshotInterval = interval
         guard settings.snapshots != "" else {
             throw ConfigurationFailure("snapshots: the name of the folder is empty; leave it out, or say none")
+        }
+        if let address = settings.snapshots, address.contains("://") {
+            settings.snapshotBucket = try S3Location(address, environment: environment)
         }
         return settings
     }

@@ -79,6 +79,11 @@ struct TableOptions {
                 "22023", "connector \"\(connector)\" has no \(storage.rawValue) topics", at: given["storage"]?.location,
                 hint: "Leave the option out.")
         }
+        if storage == .virtual, let option = given["retention"] {
+            throw Failure(
+                "22023", "option \"retention\" is for records in the log", at: option.location,
+                hint: "Add storage = 'stored'.")
+        }
         options["storage"] = storage.rawValue
         if storage == .virtual, !source.isText { format = .native }
     }

@@ -1,0 +1,120 @@
+internal import FoundationEssentials
+internal import Glibc
+package import Log
+internal import Synchronization
+
+/// What a worker was doing when a fault in the code ended its process.
+package struct Trap: Hashable, Sendable, Codable {
+    /// The relations that need the rows of the operator that was at work.
+    package var relations: [String]
+    /// The step's epoch, and the frontiers at which it began and was to end, as tokens.
+    package var epoch: Int64
+    package var from: String
+    package var to: String
+    /// The records whose rows the operator had. nil if they came from another worker or from a barrier.
+    package var records: Records?
+    /// Microseconds since 1970. It tells a second trap from a second report of the first.
+    package var time: Int64
+
+    package struct Records: Hashable, Sendable, Codable {
+        package var partition: TopicPartition
+        package var offsets: Range<Int64>
+    }
+
+    package init(relations: [String], epoch: Int64, from: Frontier, to: Frontier, time: Int64) {
+        (self.relations, self.epoch, self.from, self.to, self.time) = (relations, epoch, from.token, to.token, time)
+    }
+
+    /// Whether the workers had not got past an earlier trap yet.
+    package func repeats(_ earlier: Trap) -> Bool {
+        guard let begin = Frontier(token: from), let end = Frontier(token: earlier.to) else { return false }
+        return from == earlier.from || !begin.covers(end)
+    }
+
+    /// The records, as exactly as they are known.
+    package var place: String {
+        func text(_ partition: TopicPartition, _ offsets: Range<Int64>) -> String {
+            offsets.count == 1
+                ? "record \(offsets.lowerBound) of \(partition)"
+                : "records \(offsets.lowerBound) to \(offsets.upperBound - 1) of \(partition)"
+        }
+        if let records { return text(records.partition, records.offsets) }
+        let (begin, end) = (Frontier(token: from) ?? Frontier(), Frontier(token: to) ?? Frontier())
+        let parts = end.partitions.filter { begin[$0] < end[$0] }.map { text($0, begin[$0]..<end[$0]) }
+        return parts.isEmpty ? "epoch \(epoch)" : parts.joined(separator: ", ")
+    }
+}
+
+/// The file in which a signal handler notes a ``Trap`` for the node's next process. A kill leaves no note.
+package struct TrapFile: Sendable {
+    package let trap: Trap
+    private let path: String
+
+    /// Call it once the control log has the trap.
+    package func remove() { unlink(path) }
+
+    /// From now on, traps of this process are noted at `path`. Returns what the last process noted there.
+    package static func watch(path: String) -> TrapFile? {
+        target.withLock { $0 = path }
+        _ = previous
+        do {
+            let trap = try JSONDecoder().decode(Trap.self, from: try Data(contentsOf: URL(filePath: path)))
+            return TrapFile(trap: trap, path: path)
+        } catch {
+            // There was no trap, or the process ended before the note was complete.
+            return nil
+        }
+    }
+
+    /// Runs `body`. A trap in it counts against what the lane is working on, or against nothing.
+    static func blaming<Result>(_ lane: Lane?, _ body: () -> Result) -> Result {
+        let before = pthread_getspecific(key)
+        pthread_setspecific(key, lane.map { Unmanaged.passUnretained($0).toOpaque() })
+        defer { pthread_setspecific(key, before) }
+        return body()
+    }
+
+    private static let target = Mutex("")
+    /// The process ends after so many seconds even if the handler hangs.
+    private static let secondsMax: UInt32 = 10
+
+    private static let key: pthread_key_t = {
+        var key = pthread_key_t()
+        let result = pthread_key_create(&key, nil)
+        precondition(result == 0, "no key for the threads' lanes: error \(result)")
+        return key
+    }()
+
+    /// Installs the handler, and keeps those that were there. Swift's own prints a backtrace.
+    private static let previous: [Int32: sigaction] = {
+        var previous: [Int32: sigaction] = [:]
+        for number in [SIGILL, SIGTRAP, SIGSEGV, SIGBUS, SIGFPE, SIGABRT] {
+            var (action, before) = (sigaction(), sigaction())
+            action.sa_flags = SA_SIGINFO | SA_ONSTACK
+            action.__sigaction_handler.sa_sigaction = { number, info, _ in
+                TrapFile.handle(number, info?.pointee.si_code)
+            }
+            sigaction(number, &action, &before)
+            previous[number] = before
+        }
+        return previous
+    }()
+
+    /// It allocates memory, which a signal handler should not. But so the workers prepare nothing for it. If the trap
+    /// was inside the allocator, only the note is lost.
+    private static func handle(_ number: Int32, _ code: Int32?) {
+        var before = previous[number] ?? sigaction()
+        sigaction(number, &before, nil)
+        // A fault comes again when the handler returns. A signal that was sent does not.
+        if code ?? 0 <= 0 || number == SIGTRAP { raise(number) }
+        guard code != Int32(SI_USER), let lane = pthread_getspecific(key) else { return }
+        alarm(secondsMax)
+        defer { alarm(0) }
+        guard let trap = Unmanaged<Lane>.fromOpaque(lane).takeUnretainedValue().trap else { return }
+        do {
+            try target.withLock { try JSONEncoder().encode(trap).write(to: URL(filePath: $0), options: .atomic) }
+        } catch {
+            // The process is ending, and nobody is left to tell.
+        }
+    }
+}

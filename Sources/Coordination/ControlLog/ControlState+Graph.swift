@@ -1,0 +1,97 @@
+internal import Actors
+package import Dataflow
+
+/// Who reads what.
+extension ControlState {
+    /// Nodes of a relation.
+    package func nodes(of name: String) -> [GraphNode] { nodes.filter { $0.owner == name } }
+
+    /// Relations without operators: suspended views and everything that reads them.
+    package var idle: Set<String> { suspended.isEmpty ? [] : dependents(of: Set(suspended.keys)) }
+
+    /// These relations and everything that reads them, directly or indirectly.
+    func dependents(of names: Set<String>) -> Set<String> {
+        var found = names
+        // A relation's readers were created after it.
+        for relation in catalog.ordered where relation.dependencies.contains(where: found.contains) {
+            found.insert(relation.name)
+        }
+        return found
+    }
+
+    /// The operators that only these relations need, in order.
+    func nodes(onlyFor names: Set<String>) -> [GraphNode] {
+        guard !names.isEmpty else { return [] }
+        var rest = catalog
+        for relation in catalog.ordered.reversed() where names.contains(relation.name) { rest.remove(relation.name) }
+        let kept = Set(rest.nodes.map(\.id))
+        return nodes.filter { !kept.contains($0.id) }
+    }
+
+    /// Relations whose rows depend on the time.
+    var clockReaders: Set<String> { readers { if case .temporal = $0.kind { true } else { false } } }
+
+    /// The views and sinks that get rows through such operators, and everything that reads them.
+    func readers(of isWanted: (GraphNode) -> Bool) -> Set<String> {
+        var readers: Set<String> = []
+        var feeding: Set<OperatorID> = []
+        for node in nodes {
+            guard isWanted(node) || node.inputs.contains(where: feeding.contains) else { continue }
+            feeding.insert(node.id)
+            switch node.kind {
+            case .view, .sink: readers.insert(node.owner)
+            default: break
+            }
+        }
+        return dependents(of: readers)
+    }
+
+    /// Why a relation is not kept up to date. nil unless it is suspended or reads a suspended view.
+    package func suspension(of name: String) -> String? {
+        guard !suspended.isEmpty, idle.contains(name) else { return nil }
+        let source = suspended.keys.sorted().first { $0 == name || dependents(of: [$0]).contains(name) } ?? name
+        let reason = suspended[source]?.reason ?? ""
+        let subject =
+            source == name ? "\"\(name)\" is suspended" : "\"\(name)\" reads \"\(source)\", which is suspended"
+        return "\(subject): \(reason). ALTER MATERIALIZED VIEW \(source) RESUME builds it again"
+    }
+
+    /// The tables that a relation reads, directly or indirectly, in order of name.
+    func tables(under name: String) -> [TableSchema] {
+        var found: [TableSchema] = []
+        var seen: Set<String> = [name]
+        var open = [name]
+        while let next = open.popLast() {
+            guard let relation = catalog[next] else { continue }
+            if case .table(let schema) = relation.kind { found.append(schema) }
+            for dependency in relation.dependencies where seen.insert(dependency).inserted { open.append(dependency) }
+        }
+        return found.sorted { $0.name < $1.name }
+    }
+
+    /// Whether any relation reads a table of this topic. A generator's virtual topic is read only then.
+    package func hasConsumers(_ topic: Topic) -> Bool {
+        let names = Set(topic.tables.map(\.schema.name))
+        let own = Set(nodes.filter { names.contains($0.owner) }.map(\.id))
+        return nodes.contains { !names.contains($0.owner) && $0.inputs.contains { own.contains($0) } }
+    }
+
+    /// Whether epochs cover the topic.
+    package func isRead(_ topic: Topic) -> Bool {
+        if case .generator = topic.plan.origin { return hasConsumers(topic) }
+        return true
+    }
+
+    /// The maintained views and sinks that read a table of the topic, directly or indirectly, and those tables
+    /// themselves, in order of creation.
+    package func readers(ofTopic name: String) -> [String] {
+        var reached = Set((topics[name]?.tables ?? []).map(\.schema.name))
+        var readers: [String] = []
+        let owners = Set(nodes.map(\.owner))
+        for relation in catalog.ordered where relation.dependencies.contains(where: { reached.contains($0) }) {
+            reached.insert(relation.name)
+            if owners.contains(relation.name) { readers.append(relation.name) }
+        }
+        return readers
+    }
+}

@@ -1,0 +1,143 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// Tables whose first records were deleted. What was made of these records is in snapshots only.
+///
+/// A later view begins with the records that are left, and with all rows of an upsert table. No more records are deleted
+/// until every kept snapshot has that view. So until then, it can be built again with the same rows.
+extension ControlState {
+    /// Whether a start needs a snapshot.
+    var hasCutTables: Bool { orderedTopics.contains(where: needsSnapshot) }
+
+    func needsSnapshot(_ topic: Topic) -> Bool {
+        !topic.trimmed.isEmpty && topic.tables.contains { topic.isCut($0) && isNeeded(table: $0.schema.name) }
+    }
+
+    /// The shortest retention of all tables, in microseconds. nil if none has one.
+    var retention: Int64? { orderedTopics.compactMap(\.retention).min() }
+
+    /// Whether the table's first records may be gone.
+    func isCut(_ name: String) -> Bool {
+        guard let schema = schema(of: name), let topic = topics[schema.topic] else { return false }
+        return topic.tables.contains { $0.schema.name == name && topic.isCut($0) }
+    }
+
+    private func schema(of table: String) -> TableSchema? {
+        if case .table(let schema) = catalog[table]?.kind { schema } else { nil }
+    }
+
+    /// Whether anybody counts on what came of the table's deleted records.
+    private func isNeeded(table name: String) -> Bool {
+        if let schema = schema(of: name), !schema.primaryKey.isEmpty, schema.retention != nil { return true }
+        let own = Set(nodes(of: name).map(\.id))
+        return nodes.contains { $0.owner != name && $0.inputs.contains(where: own.contains) }
+    }
+
+    /// A table whose deleted records these relations would need, if they had to be built now.
+    func cutTable(neededFor names: Set<String>) -> String? {
+        guard hasCutTables else { return nil }
+        let idle = idle
+        return names.sorted().first { isCut($0) && isNeeded(table: $0) }
+            ?? cutTable(neededBy: missing(names.subtracting(idle), beside: idle), catalog)
+    }
+
+    /// The same for operators, whose inputs are in `catalog`.
+    func cutTable(neededBy nodes: [GraphNode], _ catalog: Catalog) -> String? {
+        guard orderedTopics.contains(where: { !$0.trimmed.isEmpty }) else { return nil }
+        let tables = EpochDriver.Inputs(of: nodes, catalog).tables
+        let keyed = cutUpsertTables(among: tables)
+        if !keyed.isEmpty, snapshots(withRowsOf: keyed).isEmpty { return keyed.min() }
+        return tables.sorted().first { name in
+            guard isCut(name), let cut = self.catalog[name]?.lostRows else { return false }
+            let older = nodes.filter { $0.id.rawValue < cut.nextOperator }
+            return EpochDriver.Inputs(of: older, catalog).tables.contains(name)
+        }
+    }
+
+    func cutUpsertTables(among tables: Set<String>) -> Set<String> {
+        tables.filter { isCut($0) && schema(of: $0)?.primaryKey.isEmpty == false }
+    }
+
+    /// The snapshots behind which these tables can read on, the newest last.
+    fileprivate func snapshots(withRowsOf tables: Set<String>) -> [(epoch: Int64, frontier: Frontier)] {
+        snapshots.compactMap { snapshot in
+            let frontier = Frontier(token: snapshot.frontier) ?? Frontier()
+            let hasAll = tables.allSatisfy { name in
+                guard catalog[name].map(snapshot.has) == true, let topic = schema(of: name)?.topic else { return false }
+                return topics[topic]?.trimmed.allSatisfy { frontier[TopicPartition(topic, $0.key)] >= $0.value } == true
+            }
+            return hasAll ? (snapshot.epoch, frontier) : nil
+        }
+    }
+
+    /// What to tell whoever needs a table's deleted records.
+    func cutReason(_ table: String) -> String {
+        let remedy =
+            cutUpsertTables(among: [table]).isEmpty
+            ? "drop the view and create it again" : "no snapshot has its rows, so create another table over its topic"
+        return "the first records of \"\(table)\" were deleted; \(remedy): it begins with the records that are left"
+    }
+}
+
+extension ControlState.Topic {
+    /// How long the log keeps a record, in microseconds. nil for ever.
+    var retention: Int64? {
+        let all = tables.compactMap(\.schema.retention)
+        return all.count == tables.count ? all.max() : nil
+    }
+
+    /// Where reading of each partition begins for a table.
+    func start(of table: Table) -> [Int: Int64] {
+        trimmed.isEmpty ? table.start : table.start.merging(trimmed, uniquingKeysWith: max)
+    }
+
+    /// What a reader that begins there must know of the records before.
+    func known(of table: Table) -> [Int: SourceReport]? {
+        table.highest?.reduce(into: [:]) { known, entry in
+            known[entry.key] = SourceReport(
+                table: table.schema.name, partition: TopicPartition(frontierName, entry.key),
+                position: trimmed[entry.key] ?? 0, counters: SourceCounters(), highestEventTime: entry.value)
+        }
+    }
+
+    fileprivate func isCut(_ table: Table) -> Bool { trimmed.contains { $0.value > table.start[$0.key] ?? 0 } }
+}
+
+extension LaneSetup {
+    /// Lets those of the upsert tables whose first records are gone begin with the newest snapshot below `frontier`.
+    /// Returns one of them if there is no such snapshot.
+    mutating func takeRows(
+        of tables: Set<String>, in lane: LaneID, below frontier: Frontier, _ fold: ControlState
+    ) -> String? {
+        let tables = fold.cutUpsertTables(among: tables)
+        guard !tables.isEmpty else { return nil }
+        let partitions = starts.keys
+        let usable = fold.snapshots(withRowsOf: tables).last { snapshot in
+            partitions.allSatisfy { snapshot.frontier[$0] <= frontier[$0] }
+        }
+        guard let snapshot = usable else { return tables.min() }
+        rows = SnapshotRows(epoch: snapshot.epoch, tables: tables, lane: lane)
+        for (place, source) in sources.enumerated() {
+            for index in source.tables.indices where tables.contains(source.tables[index].schema.name) {
+                for partition in 0..<source.partitionCount {
+                    let end = snapshot.frontier[TopicPartition(source.name, partition)]
+                    sources[place].tables[index].start[partition] = max(end, source.tables[index].start[partition] ?? 0)
+                }
+            }
+        }
+        return nil
+    }
+
+    /// Where reading of each partition begins.
+    var starts: [TopicPartition: Int64] {
+        var starts: [TopicPartition: Int64] = [:]
+        for source in sources {
+            for partition in 0..<source.partitionCount {
+                starts[TopicPartition(source.name, partition)] =
+                    source.tables.map { $0.start[partition] ?? 0 }.min() ?? 0
+            }
+        }
+        return starts
+    }
+}

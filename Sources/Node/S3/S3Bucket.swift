@@ -1,0 +1,156 @@
+internal import Actors
+internal import AsyncHTTPClient
+internal import Foundation
+internal import NIOCore
+internal import NIOHTTP1
+internal import NIOPosix
+
+/// The files of one log's snapshots, in a bucket that speaks S3's protocol. They travel in parts, so that a failure
+/// repeats one part, and no file is ever in memory whole.
+struct S3Bucket: SnapshotBucket {
+    private let location: S3Location
+    /// What the names of all objects begin with.
+    private let prefix: String
+
+    /// S3 takes at most 10 000 parts. Files that would have more get larger ones.
+    private static let (partBytes, partsMax) = (8 << 20, 10_000)
+    /// A request is made so many times. The waits between them take six seconds together.
+    private static let triesMax = 6
+    private static let requestLimit = TimeAmount.seconds(60)
+
+    private static let http: HTTPClient = {
+        var configuration = HTTPClient.Configuration(
+            redirectConfiguration: .disallow, timeout: .init(connect: .seconds(5), read: .seconds(30)))
+        configuration.connectionPool.retryConnectionEstablishment = false
+        return HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
+    }()
+
+    init(_ location: S3Location, folder: String) {
+        self.location = location
+        prefix = location.prefix + folder + "/"
+    }
+
+    var address: String { "s3://\(location.bucket)/\(prefix)" }
+
+    func put(_ name: String, from path: String) async throws(SnapshotError) {
+        let file = try await onDisk(path) { try FileHandle(forReadingFrom: URL(filePath: path)) }
+        let size = Int(try await onDisk(path) { try file.seekToEnd() })
+        let step = max(Self.partBytes, size / Self.partsMax + 1)
+        func part(at offset: Int) async throws(SnapshotError) -> ByteBuffer {
+            try await onDisk(path) {
+                try file.seek(toOffset: UInt64(offset))
+                return (try file.read(upToCount: step) ?? Data()).withUnsafeBytes { ByteBuffer(bytes: $0) }
+            }
+        }
+        guard size > step else {
+            try await send(.PUT, name, body: try await part(at: 0))
+            return
+        }
+        let id = Self.values("UploadId", try await send(.POST, name, ["uploads": ""]).text).first ?? ""
+        do throws(SnapshotError) {
+            var parts = ""
+            for (number, offset) in zip(1..., stride(from: 0, to: size, by: step)) {
+                let query = ["uploadId": id, "partNumber": "\(number)"]
+                let tag = try await send(.PUT, name, query, body: try await part(at: offset)).headers["etag"].first
+                parts += "<Part><PartNumber>\(number)</PartNumber><ETag>\(tag ?? "")</ETag></Part>"
+            }
+            let list = ByteBuffer(string: "<CompleteMultipartUpload>\(parts)</CompleteMultipartUpload>")
+            try await send(.POST, name, ["uploadId": id], body: list)
+        } catch {
+            do { try await send(.DELETE, name, ["uploadId": id]) } catch {
+                // The first error says more. The bucket's own rule for unfinished uploads removes the parts.
+            }
+            throw error
+        }
+    }
+
+    func get(_ name: String, to path: String) async throws(SnapshotError) {
+        let file = try await onDisk(path) {
+            _ = FileManager.default.createFile(atPath: path, contents: nil, attributes: [.posixPermissions: 0o600])
+            return try FileHandle(forWritingTo: URL(filePath: path))
+        }
+        var (done, size) = (0, Int.max)
+        while done < size {
+            let answer = try await send(.GET, name, range: "bytes=\(done)-\(done + Self.partBytes - 1)")
+            guard answer.body.readableBytes > 0 else { throw SnapshotError("\(address)\(name) is cut") }
+            try await onDisk(path) { try answer.body.withUnsafeReadableBytes { try file.write(contentsOf: $0) } }
+            done += answer.body.readableBytes
+            size = answer.headers["content-range"].first?.split(separator: "/").last.flatMap { Int($0) } ?? done
+        }
+    }
+
+    func sizes(prefix start: String) async throws(SnapshotError) -> [String: Int] {
+        var sizes: [String: Int] = [:]
+        var query = ["list-type": "2", "prefix": prefix + start, "delimiter": "/"]
+        repeat {
+            let page = try await send(.GET, nil, query).text
+            for (key, size) in zip(Self.values("Key", page), Self.values("Size", page)) {
+                sizes[String(key.split(separator: "/").last ?? "")] = Int(size)
+            }
+            query["continuation-token"] = Self.values("NextContinuationToken", page).first
+        } while query["continuation-token"] != nil
+        return sizes
+    }
+
+    func delete(_ name: String) async throws(SnapshotError) { try await send(.DELETE, name) }
+
+    private struct Answer {
+        var headers: HTTPHeaders
+        var body: ByteBuffer
+        var text: String { String(buffer: body) }
+    }
+
+    /// Makes a request until it succeeds, is refused, or has failed too often.
+    @discardableResult @concurrent
+    private func send(
+        _ method: HTTPMethod, _ name: String?, _ query: [String: String] = [:], body: ByteBuffer = ByteBuffer(),
+        range: String? = nil
+    ) async throws(SnapshotError) -> Answer {
+        var backoff = Backoff(first: .milliseconds(200), most: .seconds(4))
+        var problem = "the node is stopping"
+        for attempt in 1...Self.triesMax where !Task.isCancelled {
+            do {
+                if attempt > 1 { try await Task.sleep(for: backoff.next()) }
+                let signed = body.withUnsafeReadableBytes {
+                    location.request(
+                        method.rawValue, object: name.map { prefix + $0 }, query: query, body: $0, at: .now)
+                }
+                var request = HTTPClientRequest(url: signed.url)
+                (request.method, request.headers) = (method, HTTPHeaders(signed.headers))
+                if let range { request.headers.add(name: "range", value: range) }
+                if body.readableBytes > 0 { request.body = .bytes(body) }
+                let response = try await Self.http.execute(request, timeout: Self.requestLimit)
+                let answer = Answer(
+                    headers: response.headers, body: try await response.body.collect(upTo: Self.partBytes))
+                let status = response.status.code
+                // The end of an upload can still fail after its status was sent.
+                if status < 300, method != .POST || !answer.text.contains("<Error>") { return answer }
+                if status == 404, method == .DELETE { return answer }
+                let code = Self.values("Code", answer.text).first ?? response.status.reasonPhrase
+                problem = (["\(status) \(code)"] + Self.values("Message", answer.text)).joined(separator: ": ")
+                if (300..<500).contains(status), status != 408, status != 429, code != "RequestTimeout" { break }
+            } catch {
+                problem = NodeClient.reason(error)
+            }
+        }
+        throw SnapshotError("\(method.rawValue) \(address)\(name ?? "") failed: \(problem)")
+    }
+
+    /// The texts of all XML elements with this name.
+    private static func values(_ name: String, _ xml: String) -> [String] {
+        xml.components(separatedBy: "<\(name)>").dropFirst().map {
+            String($0.prefix { $0 != "<" }).replacing("&amp;", with: "&")
+        }
+    }
+
+    /// Does work on a thread that may wait for the disk.
+    private func onDisk<Result: Sendable>(
+        _ path: String, _ work: @escaping @Sendable () throws -> Result
+    ) async throws(SnapshotError) -> Result {
+        do {
+            return try await NIOThreadPool.singleton.runIfActive(work)
+        } catch {
+            throw SnapshotError("snapshot file \"\(path)\": \(error.localizedDescription)")
+        }
+    }
+}

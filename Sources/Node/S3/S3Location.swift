@@ -1,0 +1,85 @@
+internal import Cluster
+internal import Foundation
+
+/// Where a bucket is, and how requests to it are signed (AWS Signature Version 4).
+///
+/// The address is `s3://BUCKET/PREFIX`. Everything else comes from the variables that AWS's own tools read.
+struct S3Location: Sendable {
+    let bucket: String
+    /// Empty, or with a slash at its end.
+    let prefix: String
+    private let scheme: String
+    /// With the port, if there is one.
+    private let host: String
+    /// The path of the bucket on that host, without a slash at its end.
+    private let root: String
+    private let region: String
+    private let key: (id: String, secret: String, token: String?)
+
+    init(_ address: String, environment: [String: String]) throws(ConfigurationFailure) {
+        let parts = address.dropFirst("s3://".count).split(separator: "/")
+        // The message leaves the address out, because it may have a password.
+        guard address.hasPrefix("s3://"), let name = parts.first, Self.escaped(name) == name,
+            !address.contains(where: "?@".contains)
+        else { throw ConfigurationFailure("snapshots: the address must be s3://BUCKET or s3://BUCKET/PREFIX") }
+        let variables = environment.filter { !$0.value.isEmpty }
+        guard let id = variables["AWS_ACCESS_KEY_ID"], let secret = variables["AWS_SECRET_ACCESS_KEY"] else {
+            throw ConfigurationFailure(
+                "snapshots: a bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; set them")
+        }
+        bucket = String(name)
+        prefix = parts.dropFirst().map { $0 + "/" }.joined()
+        key = (id, secret, variables["AWS_SESSION_TOKEN"])
+        region = variables["AWS_REGION"] ?? variables["AWS_DEFAULT_REGION"] ?? "us-east-1"
+        guard let endpoint = variables["AWS_ENDPOINT_URL_S3"] ?? variables["AWS_ENDPOINT_URL"] else {
+            let service = "s3.\(region).amazonaws.com"
+            scheme = "https"
+            // Amazon's certificate does not fit a host with more dots.
+            (host, root) = name.contains(".") ? (service, "/\(name)") : ("\(name).\(service)", "")
+            return
+        }
+        guard let url = URLComponents(string: endpoint), let scheme = url.scheme, ["http", "https"].contains(scheme),
+            let server = url.encodedHost, !server.isEmpty, url.user == nil
+        else { throw ConfigurationFailure("snapshots: AWS_ENDPOINT_URL must be like https://HOST:PORT") }
+        self.scheme = scheme
+        host = server + (url.port.map { ":\($0)" } ?? "")
+        root = (url.path.split(separator: "/") + [name]).map { "/" + Self.escaped($0) }.joined()
+    }
+
+    /// The URL and the headers of a request. Without an object, it is about the bucket.
+    func request(
+        _ method: String, object: String?, query: [String: String], body: UnsafeRawBufferPointer, at date: Date
+    ) -> (url: String, headers: [(String, String)]) {
+        let path = root + "/" + (object ?? "").split(separator: "/").map(Self.escaped).joined(separator: "/")
+        let query = query.sorted { $0.key < $1.key }.map { "\($0.key)=\(Self.escaped($0.value[...]))" }
+            .joined(separator: "&")
+        let time = date.ISO8601Format(.init(dateSeparator: .omitted, timeSeparator: .omitted))
+        let content = Self.hexadecimal(SHA256.hash(body))
+        var headers = [("host", host), ("x-amz-content-sha256", content), ("x-amz-date", time)]
+        if let token = key.token { headers.append(("x-amz-security-token", token)) }
+        let names = headers.map(\.0).joined(separator: ";")
+        let canonical = [method, path, query, headers.map { "\($0):\($1)\n" }.joined(), names, content]
+        let hash = Array(canonical.joined(separator: "\n").utf8).withUnsafeBytes(SHA256.hash)
+        let steps = [String(time.prefix(8)), region, "s3", "aws4_request"]
+        let scope = steps.joined(separator: "/")
+        let signed = "AWS4-HMAC-SHA256\n\(time)\n\(scope)\n\(Self.hexadecimal(hash))"
+        let signature = (steps + [signed]).reduce(Array("AWS4\(key.secret)".utf8)) {
+            SHA256.code(of: Array($1.utf8), key: $0)
+        }
+        let fields = "Credential=\(key.id)/\(scope), SignedHeaders=\(names), Signature=\(Self.hexadecimal(signature))"
+        headers.append(("authorization", "AWS4-HMAC-SHA256 " + fields))
+        return ("\(scheme)://\(host)\(path)" + (query.isEmpty ? "" : "?" + query), headers)
+    }
+
+    private static func escaped(_ text: Substring) -> String {
+        text.utf8.map { byte in
+            let sign = Character(Unicode.Scalar(byte))
+            let isPlain = sign.isASCII && (sign.isLetter || sign.isNumber || "-._~".contains(sign))
+            return isPlain ? String(sign) : "%" + hexadecimal([byte]).uppercased()
+        }.joined()
+    }
+
+    private static func hexadecimal(_ bytes: [UInt8]) -> String {
+        bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+    }
+}

@@ -1,0 +1,96 @@
+#!/usr/bin/env python3
+"""A record that ends the process: after the second trap its view is suspended, and all else runs on.
+
+  chaos/traps.py
+
+The fault is planted from outside: a preloaded library makes md5('poison') trap.
+"""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+
+from cluster import Member, until
+from node import free_port
+
+FAULT = """
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <string.h>
+int EVP_Digest(const void *bytes, size_t size, void *hash, void *length, void *kind, void *engine) {
+    if (size == 6 && !memcmp(bytes, "poison", 6)) __builtin_trap();
+    return ((typeof(&EVP_Digest))dlsym(RTLD_NEXT, "EVP_Digest"))(bytes, size, hash, length, kind, engine);
+}
+"""
+PIPELINE = """
+CREATE TABLE words (word text) WITH (partitions = 1);
+CREATE MATERIALIZED VIEW hashes AS SELECT md5(word) AS hash FROM words;
+CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM words;
+"""
+WORDS = [{"word": "poison" if number == 37 else f"word {number}"} for number in range(100)]
+
+
+def run(members, library):
+    first, traps = members[0], []
+
+    def start(member):
+        member.start(join=None if member is first else first.listen)
+
+    def supervised(test):
+        """Starts nodes again that have ended, as systemd would."""
+        for member in members:
+            if member.process.poll() is not None:
+                traps.append(signal.Signals(-member.process.returncode).name)
+                start(member)
+        return test()
+
+    for member in members:
+        member.environment["LD_PRELOAD"] = library
+        start(member)
+        member.wait_ready(120)
+    until("the pipeline", 120, lambda: first.sql(PIPELINE.replace("TABLE", "TABLE IF NOT EXISTS").replace("VIEW", "VIEW IF NOT EXISTS")) is not None)
+    token = until("the push", 120, lambda: supervised(lambda: first.append("words", WORDS, key="words")))["token"]
+    rows = until("the other view", 180, lambda: supervised(lambda: first.sql("SELECT n FROM total", after=token, timeout=2)))
+    reason = until("the reason", 120, lambda: supervised(
+        lambda: json.loads(first.request("GET", "/status")[2]).get("views", {}).get("hashes", {}).get("failure")))
+    # In a cluster, another owner may meet the record before the first one has reported it.
+    is_exact = len(members) > 1 or (len(traps) == 2 and "record 37 of words" in reason)
+    if rows != [{"n": 100}] or "ended a node twice" not in reason or not is_exact:
+        sys.exit(f"traps: {rows} after {traps}: {reason}")
+    print(f"  {len(members)} nodes, {len(traps)} traps: {reason}", flush=True)
+
+    for member in members:
+        member.kill()
+        del member.environment["LD_PRELOAD"]
+    for member in members:
+        start(member)
+
+    def resumed():
+        first.request("POST", "/sql", b"ALTER MATERIALIZED VIEW hashes RESUME")
+        return first.sql("SELECT count(*) AS n FROM hashes") == [{"n": 100}]
+
+    until("all rows, once the fault is mended", 120, resumed)
+
+
+def main():
+    for names in ("a", "abc"):
+        with tempfile.TemporaryDirectory(prefix="dataprism-traps-") as folder:
+            library = os.path.join(folder, "fault.so")
+            subprocess.run(["cc", "-shared", "-fPIC", "-o", library, "-x", "c", "-"], input=FAULT, text=True, check=True)
+            members = [Member(folder, name, free_port(), f"127.0.0.1:{free_port()}") for name in names]
+            try:
+                run(members, library)
+            except BaseException:
+                print(members[0].tail(), file=sys.stderr)
+                raise
+            finally:
+                for member in members:
+                    if member.process and member.process.poll() is None:
+                        member.kill()
+
+
+if __name__ == "__main__":
+    main()
