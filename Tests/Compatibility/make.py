@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Writes the data directories of this folder with a released build, and what its views answered.
 
-  DATAPRISM=/path/to/that/dataprism Tests/Compatibility/make.py e9ccacb
+  DATAPRISM=/path/to/that/dataprism Tests/Compatibility/make.py e9ccacb stopped killed
+
+A directory that is `trimmed` has a snapshot of the first half of the records. They are deleted, and the node is killed after the second half.
 
 What is committed here is never made again: later builds must open it as it is. Only a new format, or a release that stores more, gets a new pair.
 """
@@ -17,6 +19,7 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(HERE)), "chaos"))
 from node import Node  # noqa: E402
+from snapshots import order, snapshots  # noqa: E402
 
 
 TABLES = ["everything", "accounts", "orders", "readings"]
@@ -39,19 +42,32 @@ def answers(node, after=None):
     return rows
 
 
+def trim(node):
+    for _ in range(3):
+        order(node, "snapshots/create")
+    for part in snapshots(node)[0]["frontier"].split("~")[1:]:
+        topic, partition, offset = part.rsplit(".", 2)
+        if topic in TABLES:
+            order(node, f"topics/{topic}/trim?partition={partition}&below={offset}")
+
+
 def main():
     release = sys.argv[1]
     with open(os.path.join(HERE, "records.json")) as text:
         records = json.load(text)
     made = {}
-    for ending in ("stopped", "killed"):
+    for ending in sys.argv[2:]:
         folder = tempfile.mkdtemp(prefix="dataprism-compatibility-")
-        node = Node(os.path.join(folder, "data"), os.path.join(HERE, "pipeline.sql"), workers=2).start()
+        node = Node(os.path.join(folder, "data"), os.path.join(HERE, "pipeline.sql"), workers=2,
+                    environment={"DATAPRISM_SNAPSHOT_INTERVAL": "3600"}).start()
         # e9ccacb says that it is ready before its pipeline is deployed.
         while node.request("POST", "/sql", b"SELECT 1 FROM prices")[0] != 200:
             time.sleep(0.1)
         token = None
-        for topic, lines in records:
+        for number, (topic, lines) in enumerate(records):
+            if ending == "trimmed" and number == len(records) // 2:
+                answers(node, token)
+                trim(node)
             status, _, answer = node.request("POST", f"/topics/{topic}/records", lines.encode())
             if status != 200:
                 sys.exit(f"{topic}: {status} {answer!r} for {lines}")
@@ -63,10 +79,10 @@ def main():
         with tarfile.open(os.path.join(HERE, f"{release}-{ending}.tar.xz"), "w:xz") as archive:
             archive.add(os.path.join(folder, "data"), "data")
         shutil.rmtree(folder)
-    if made["stopped"] != made["killed"]:
-        sys.exit("the two directories answer differently")
+    if any(rows != made[ending] for rows in made.values()):
+        sys.exit("the directories answer differently")
     with open(os.path.join(HERE, f"{release}.json"), "w") as target:
-        json.dump(made["killed"], target, indent=1, ensure_ascii=False)
+        json.dump(made[ending], target, indent=1, ensure_ascii=False)
         target.write("\n")
 
 
