@@ -1,5 +1,6 @@
 internal import Cluster
 internal import Coordination
+internal import Dataflow
 
 extension World {
     // MARK: Appending
