@@ -22,14 +22,14 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, os.path.join(ROOT, "bench"))
 sys.path.insert(0, os.path.join(ROOT, "chaos"))
 
-import importlib.machinery  # noqa: E402
-import importlib.util  # noqa: E402
+import importlib.machinery
+import importlib.util
 
 loader = importlib.machinery.SourceFileLoader("bench_run", os.path.join(ROOT, "bench", "run"))
 run = importlib.util.module_from_spec(importlib.util.spec_from_loader("bench_run", loader))
 loader.exec_module(run)
 
-from node import Node, free_port  # noqa: E402
+from node import Node, free_port
 
 # Records of both partitions numbered through; each is an event, nine in ten of which are bids.
 NUMBER = "(_offset * 2 + _partition)"

@@ -19,7 +19,7 @@ import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, os.path.join(ROOT, "chaos"))
-import kafka  # noqa: E402
+import kafka
 
 PIPELINE = """
 CREATE TABLE events (id bigint, k integer, name text, price double precision) WITH (connector = 'http', partitions = 2);

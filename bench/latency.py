@@ -7,13 +7,13 @@ Pushes 100 events every 10 ms through HTTP into a durable topic. After each appe
 append's token; the time from sending the append to having the view's answer is one sample.
 """
 
+import http.client
 import json
 import os
 import sys
 import tempfile
 import threading
 import time
-import http.client
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "chaos"))
 

@@ -133,8 +133,7 @@ def main():
         os.mkdir(home)
         with open(path, "w", encoding="utf-8") as handle:
             handle.write("id,kind,amount,note\n")
-            for number in range(arguments.rows):
-                handle.write(f"{number},{number * 7919 % KINDS},{random.randrange(1_000_000)},note {number % 77777}\n")
+            handle.writelines(f"{number},{number * 7919 % KINDS},{random.randrange(1_000_000)},note {number % 77777}\n" for number in range(arguments.rows))
         with open(pipeline, "w", encoding="utf-8") as handle:
             handle.write(PIPELINE.format(path=path))
         postgres = Postgres(home, path)

@@ -23,7 +23,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from node import Node, Refused, binary, free_port, log_of  # noqa: E402
+from node import Node, Refused, binary, free_port, log_of
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 4);
@@ -86,7 +86,7 @@ class Pusher(threading.Thread):
                     self.push(f"p{self.number}-{next_id}", rows)
                 next_id += len(rows)
                 time.sleep(0.01)
-        except Exception as error:  # pylint: disable=broad-except
+        except Exception as error:  # noqa: BLE001 - the main thread reports it
             self.failure = error
 
     def push(self, key, rows):

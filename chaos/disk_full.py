@@ -17,9 +17,9 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import until  # noqa: E402
-from live import Live  # noqa: E402
-from node import Node, Refused  # noqa: E402
+from cluster import until
+from live import Live
+from node import Node, Refused
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, payload text) WITH (connector = 'http', partitions = 1);

@@ -22,8 +22,8 @@ import threading
 import time
 
 from cluster import until
-from node import Refused
 from live import Live
+from node import Refused
 
 failures = []
 

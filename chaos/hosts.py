@@ -21,9 +21,9 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import cluster  # noqa: E402
-import kafka  # noqa: E402
-from node import binary  # noqa: E402
+import cluster
+import kafka
+from node import binary
 
 NETWORK = "10.77.0."
 INSIDE = "DATAPRISM_TEST_HOSTS"

@@ -17,16 +17,16 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import kafka  # noqa: E402
+import kafka
 
 PYTHON = os.path.join(kafka.VENV, "bin", "python")
 if sys.prefix != kafka.VENV:
     kafka.install()
     os.execve(PYTHON, [PYTHON, os.path.abspath(__file__), *sys.argv[1:]], kafka.environment())
 
-from confluent_kafka import Consumer, Producer, TopicPartition  # noqa: E402
-from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic  # noqa: E402
-from node import Node, Refused  # noqa: E402
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
+from node import Node, Refused
 
 PIPELINE = """
 CREATE SOURCE payments (id bigint, grp text, amount bigint, place integer, number bigint, trace jsonb)

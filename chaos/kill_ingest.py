@@ -17,7 +17,7 @@ import tempfile
 import threading
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from node import Node, Refused  # noqa: E402
+from node import Node, Refused
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, worker integer, payload text) WITH (connector = 'http', partitions = 3);

@@ -12,8 +12,8 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import PIPELINE, Member, Pusher, Reader, check, until  # noqa: E402
-from node import Refused, free_port  # noqa: E402
+from cluster import PIPELINE, Member, Pusher, Reader, check, until
+from node import Refused, free_port
 
 
 class Live:

@@ -18,7 +18,7 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from stress import Stress  # noqa: E402
+from stress import Stress
 
 PROCESSES = 3
 # Then a new log: reading all of it after each schedule must stay quick.

@@ -36,8 +36,8 @@ if "--kafka" in sys.argv:
         os.execve(PYTHON, [PYTHON, os.path.abspath(__file__), *sys.argv[1:]], kafka.environment())
     from confluent_kafka import Consumer, TopicPartition
     from confluent_kafka.admin import AdminClient, NewTopic
-from cluster import Member  # noqa: E402
-from node import Node, Refused, binary, free_port, log_of  # noqa: E402
+from cluster import Member
+from node import Node, Refused, binary, free_port, log_of
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 3);

@@ -18,8 +18,8 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Member, until  # noqa: E402
-from node import Node, Refused, free_port  # noqa: E402
+from cluster import Member, until
+from node import Node, Refused, free_port
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 3);

@@ -17,7 +17,7 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from node import Node, binary, free_port, log_of  # noqa: E402
+from node import Node, binary, free_port, log_of
 
 SOURCE = """
 CREATE SOURCE first WITH (connector = 'generator', kind = 'bid', storage = 'stored', rate = '2000', count = '1000');
@@ -156,7 +156,7 @@ def reports(up):
         workers = admin("workers")["workers"]
         if [w["node"] for w in workers] != ["a", "b"] or sum(w["vnodes"] for w in workers) != 256 or any("busyShare" not in w for w in workers):
             fail(f"the workers are {workers}")
-        epochs = until("no lag", lambda: (lambda lines: lines if all(e.get("lag") == 0 for e in lines) else None)(admin("epochs")["epochs"]))
+        epochs = until("no lag", lambda: (lines := admin("epochs")["epochs"]) and all(e.get("lag") == 0 for e in lines) and lines)
         if [e["node"] for e in epochs] != ["a", "b"] or [e["drives"] for e in epochs].count(True) != 1:
             fail(f"the epochs are {epochs}")
         lag = [p for p in admin("lag")["partitions"] if p["topic"] in ("first", "second")]

@@ -44,7 +44,7 @@ def commands(*pages):
     """The commands of the pages' examples with their flags, and the flags that the text names besides."""
     used, named = {}, set()
     for page in pages:
-        for line in re.findall(r"^dataprism .*|`dataprism [^`]*`", page, re.M):
+        for line in re.findall(r"^dataprism .*|`dataprism [^`]*`", page, re.MULTILINE):
             words = re.sub(r"'[^']*'", "X", line.strip("`")).split()[1:]
             path = []
             for word in words:
@@ -86,7 +86,7 @@ def main():
     used, named = commands(readme, sql)
     promise = {"routes": routes(read(release, "Sources/Node/HTTP/OpenAPIDocument.swift")), "commands": used, "flags": named,
                "settings": sorted(set(re.findall(r"DATAPRISM_[A-Z]+", readme))),
-               "statements": re.findall(r"```sql\n(.*?)```", readme, re.S), "words": [" ".join(words(sql))], "functions": functions(sql)}
+               "statements": re.findall(r"```sql\n(.*?)```", readme, re.DOTALL), "words": [" ".join(words(sql))], "functions": functions(sql)}
     with open(os.path.join(HERE, f"{release}-interface.json"), "w", encoding="utf-8") as file:
         parts = []
         for name, value in promise.items():

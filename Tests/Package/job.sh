@@ -1,4 +1,5 @@
 # The main job on a machine that has nothing but the package: a file into views, pushed events, and their rows.
+# shellcheck shell=bash
 set -euo pipefail
 cd /tmp
 export DATAPRISM_HTTP=127.0.0.1:$PORT DATAPRISM_URL=http://127.0.0.1:$PORT

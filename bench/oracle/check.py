@@ -26,8 +26,8 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 sys.path.insert(0, os.path.join(ROOT, "chaos"))
 sys.path.insert(0, os.path.join(ROOT, "bench", "oracle"))
 
-from node import Node, binary  # noqa: E402
-from queries import FUNCTIONS, QUERIES  # noqa: E402
+from node import Node, binary
+from queries import FUNCTIONS, QUERIES
 
 NEXMARK = os.path.join(ROOT, "bench", "nexmark")
 TABLES = {
@@ -112,8 +112,7 @@ def load(events):
         pipeline = os.path.join(folder, "events.sql")
         with open(pipeline, "w", encoding="utf-8") as handle:
             handle.write(sources(events))
-            for table, columns in TABLES.items():
-                handle.write(f"CREATE MATERIALIZED VIEW all_{table} AS SELECT {', '.join(columns)} FROM {table};\n")
+            handle.writelines(f"CREATE MATERIALIZED VIEW all_{table} AS SELECT {', '.join(columns)} FROM {table};\n" for table, columns in TABLES.items())
         node = Node(os.path.join(folder, "data"), pipeline).start()
         try:
             end = time.monotonic() + 120

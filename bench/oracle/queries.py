@@ -62,7 +62,7 @@ QUERIES = {
     "q7": (f"SELECT b.auction, b.price, b.bidder, b.date_time, b.extra FROM bid b "
            f"JOIN (SELECT date_time / {TEN_SECONDS} AS w, max(price) AS price FROM bid GROUP BY 1) m "
            f"ON b.date_time / {TEN_SECONDS} = m.w AND b.price = m.price", ["bigint", "bigint", "bigint", "timestamp", "text"]),
-    "q4": (f"SELECT category, average(sum(final), count(final)) FROM (SELECT max(b.price) AS final, a.category FROM auction a "
+    "q4": ("SELECT category, average(sum(final), count(final)) FROM (SELECT max(b.price) AS final, a.category FROM auction a "
            "JOIN bid b ON a.id = b.auction WHERE b.date_time BETWEEN a.date_time AND a.expires GROUP BY a.id, a.category) GROUP BY category",
            ["bigint", "average"]),
     "q5": (f"WITH counts AS ({HOP_COUNTS}) SELECT auction, num, w, w + {TEN_SECONDS} FROM counts "

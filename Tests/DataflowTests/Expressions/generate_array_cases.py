@@ -22,8 +22,8 @@ def cases(rng):
         for row in rows:
             yield f"{name}({','.join(arguments)})", arguments, tuple(str(v) for v in row)
 
-    for array in POOL:
-        pool, element = [v for v in POOL[array] if v != "\\N"], array[:-2]
+    for array, values in POOL.items():
+        pool = [v for v in values if v != "\\N"]
         for op in "= <> < <= > >= @> <@ &&".split():
             yield from named(op, [array, array], itertools.product(pool, pool))
         yield from named("is_distinct", [array, array], itertools.product(pool[:4], pool[:4]))

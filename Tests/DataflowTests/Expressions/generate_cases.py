@@ -506,8 +506,8 @@ def typed_cases(named, rng):
     yield "jsonb_build_object()", [], ()
     yield "jsonb_build_array()", [], ()
     some = {T: ["a", "", 'q"', "\\N"], I: ["1", "-5", "\\N"], "boolean": ["t", "f", "\\N"], N: ["1.50", "\\N"], TS: ["2024-01-02 03:04:05", "infinity"], IV: ["1 day"], D: ["0.1", "NaN", "1e15", "\\N"], JB: ['{"a": 1}', "null", "\\N"], DT: ["2024-02-29"], TZ: ["2024-01-02 03:04:05.5+00"], TM: ["01:02:03"], R: ["1.5", "Infinity"], "uuid": ["a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"], BY: ["\\xdead"], "integer[]": ["{1,NULL}", "{}"], "text[]": ["{a,NULL,\"b c\"}"]}
-    for t in some:
-        yield from named("to_jsonb", [t], [(v,) for v in some[t]])
+    for t, samples in some.items():
+        yield from named("to_jsonb", [t], [(v,) for v in samples])
     for types in ([T, I], [I, JB], ["boolean", TS], [DT, T, N, D], [T, "integer[]", TZ, TM], ["integer[]", I], [JB, I], [T]):
         for _ in range(5):
             row = [rng.choice(some[t]) for t in types]
@@ -521,31 +521,31 @@ def typed_cases(named, rng):
     # arrays
     arrays = {I: ["{}", "{1}", "{1,2,3}", "{NULL,2}", "{2,2,1}", "\\N"], T: ["{}", "{a}", "{a,b,\"c d\"}", "{NULL,\"\"}", "\\N"], N: ["{}", "{1.0,2.50}", "{1.00}", "{NULL}"], DT: ["{2024-01-01}", "{2024-01-01,infinity,NULL}"]}
     values = {I: ["1", "2", "9", "\\N"], T: ["a", "", "zz", "\\N"], N: ["1", "2.5", "\\N"], DT: ["2024-01-01", "\\N"]}
-    for t in arrays:
+    for t, samples in arrays.items():
         a = t + "[]"
         for name in ("cardinality", "array_ndims", "array_dims"):
-            yield from named(name, [a], [(v,) for v in arrays[t]])
+            yield from named(name, [a], [(v,) for v in samples])
         for name in ("array_length", "array_lower", "array_upper"):
-            yield from named(name, [a, I], lists(arrays[t], [0, 1, 2]))
+            yield from named(name, [a, I], lists(samples, [0, 1, 2]))
         for name in ("array_append", "||", "array_remove", "array_position", "array_positions"):
-            yield from named(name, [a, t], lists(arrays[t], values[t]))
+            yield from named(name, [a, t], lists(samples, values[t]))
         for name in ("array_prepend", "||"):
-            yield from named(name, [t, a], lists(values[t], arrays[t]))
+            yield from named(name, [t, a], lists(values[t], samples))
         for name in ("array_cat", "||", "@>", "<@", "&&"):
-            yield from named(name, [a, a], lists(arrays[t], arrays[t]))
-        yield from named("array_position", [a, t, I], lists(arrays[t], values[t], [1, 2, 0, -1, 9]))
-        yield from named("array_replace", [a, t, t], lists(arrays[t], values[t], values[t], most=40))
-        yield from named("array_to_string", [a, T], lists(arrays[t], [",", "", "\\N"]))
-        yield from named("array_to_string", [a, T, T], lists(arrays[t], [",", ""], ["*", "\\N"]))
+            yield from named(name, [a, a], lists(samples, samples))
+        yield from named("array_position", [a, t, I], lists(samples, values[t], [1, 2, 0, -1, 9]))
+        yield from named("array_replace", [a, t, t], lists(samples, values[t], values[t], most=40))
+        yield from named("array_to_string", [a, T], lists(samples, [",", "", "\\N"]))
+        yield from named("array_to_string", [a, T, T], lists(samples, [",", ""], ["*", "\\N"]))
         yield from named("array_fill", [t, "integer[]"], lists(values[t], ["{0}", "{3}", "{}", "{NULL}", "{-1}"]))
-        yield from named("trim_array", [a, I], lists(arrays[t], [0, 1, 3, -1]))
-        yield from named("[]", [a, I], lists(arrays[t], [0, 1, 2, 9, -1]))
-        yield from named("[:]", [a, I, I], lists(arrays[t], [0, 1, 2, 9], [-1, 0, 1, 2, 9]))
+        yield from named("trim_array", [a, I], lists(samples, [0, 1, 3, -1]))
+        yield from named("[]", [a, I], lists(samples, [0, 1, 2, 9, -1]))
+        yield from named("[:]", [a, I, I], lists(samples, [0, 1, 2, 9], [-1, 0, 1, 2, 9]))
         yield from named("{}", [t], [(v,) for v in values[t]])
         yield from named("{}", [t, t], lists(values[t], values[t]))
         for op in "= <> < <= > >=".split():
             for quantifier in ("any", "all"):
-                yield from named(f"{op} {quantifier}", [t, a], lists(values[t], arrays[t]))
+                yield from named(f"{op} {quantifier}", [t, a], lists(values[t], samples))
     yield from named("width_bucket", [I, "integer[]"], lists([0, 1, 2, 5], ["{1,2,3}", "{1}", "{NULL}", "{}"]))
     for op in ("~~", "~", "~~*", "!~~"):
         for quantifier in ("any", "all"):

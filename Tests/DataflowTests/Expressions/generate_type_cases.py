@@ -165,7 +165,7 @@ def sql(key, types, row):
         return f"CAST({a[0]} AS {modified(types[0], f'({row[1]},{row[2]})')})"
     if name.startswith("cast_"):
         target = name[5:]
-        scalar = target[:-2] if target.endswith("[]") else target
+        scalar = target.removesuffix("[]")
         scalar = {v: k for k, v in SHORT.items()}.get(scalar, scalar)
         return f"CAST({a[0]} AS {name_of(scalar + ('[]' if target.endswith('[]') else ''))})"
     if name == "timezone":
