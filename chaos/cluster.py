@@ -1,29 +1,17 @@
-#!/usr/bin/env python3
-"""A cluster of real processes under kills, joins and drains: every acknowledged event is in the views once, and every answer is of
-one epoch, on whichever node it is asked for.
+"""A cluster's member, clients and a check against SQLite, for the scripts that test one thing each."""
 
-  chaos/cluster.py [--nodes 3] [--kills 5] [--seed N] [--keep DIR]
-
-Clients push batches with idempotency keys to any node; each round kills one node (also the coordinator), waits until the others
-process again, and starts it anew. Then a node is added and another one drained. After each round the views of every node must equal
-what SQLite makes of the acknowledged events. The times from a kill to its removal, and to new events in a view, are printed; nothing depends on them.
-"""
-
-import argparse
 import json
 import os
 import random
-import shutil
 import signal
 import sqlite3
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from node import Node, Refused, binary, free_port, log_of
+from node import Node, Refused, binary, log_of
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 4);
@@ -198,137 +186,3 @@ class Reader(threading.Thread):
             except (Refused, OSError):
                 self.refused += 1
             time.sleep(0.02)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--nodes", type=int, default=3)
-    parser.add_argument("--kills", type=int, default=5)
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--keep", help="work in this folder and leave it behind")
-    arguments = parser.parse_args()
-    rng = random.Random(arguments.seed)
-    folder = arguments.keep or tempfile.mkdtemp(prefix="dataprism-cluster-")
-    os.makedirs(folder, exist_ok=True)
-    print(f"cluster: seed {arguments.seed}, {arguments.nodes} nodes, {arguments.kills} kills", flush=True)
-    started = time.monotonic()
-    up = subprocess.Popen([binary(), "cluster", "up", "--nodes", str(arguments.nodes), "--workers", "1", "--http", str(free_port()),
-                           "--data", folder, "--log", log_of(folder), "--json"], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                          env=dict(os.environ, SWIFT_BACKTRACE="enable=no", DATAPRISM_LOG_LEVEL="info"))
-    members, pushers, reader = [], [], None
-    try:
-        line = up.stdout.readline()
-        if not line:
-            sys.exit(f"cluster: `cluster up` ended with {up.wait()}; logs in {folder}")
-        print(f"  {arguments.nodes} nodes ready in {time.monotonic() - started:.2f} s", flush=True)
-        for entry in json.loads(line)["nodes"]:
-            members.append(Member(folder, entry["name"], int(entry["http"].rsplit(":", 1)[1]), entry["listen"], entry["pid"]))
-        os.environ["DATAPRISM_LOG_LEVEL"] = "info"
-        members[-1].sql(PIPELINE)
-        alive = list(members)
-        pushers = [Pusher(n, lambda: list(alive), rng.random()) for n in range(1, 4)]
-        reader = Reader(lambda: list(alive), rng.random())
-        for thread in pushers + [reader]:
-            thread.start()
-
-        def check_all(members, label):
-            for pusher in pushers:
-                pusher.turn.acquire()
-            try:
-                check(members, batches(), label)
-            finally:
-                for pusher in pushers:
-                    pusher.turn.release()
-
-        def batches():
-            for thread in pushers + [reader]:
-                if thread.failure:
-                    sys.exit(f"cluster: {thread.failure}")
-            return [batch for pusher in pushers for batch in list(pusher.acknowledged)]
-
-        time.sleep(1)
-        removed_times, healed_times = [], []
-        for number in range(arguments.kills):
-            status = until("a status", 60, alive[0].cluster)
-            # Every other time the coordinator.
-            name = status["coordinator"] if number % 2 == 0 else rng.choice(alive).name
-            victim = next(m for m in alive if m.name == name)
-            incarnation = next(m["incarnation"] for m in status["members"] if m["name"] == name)
-            alive.remove(victim)
-            killed = time.monotonic()
-            victim.kill()
-            until(f"the removal of {name}", 120, lambda: incarnation not in [m["incarnation"] for m in alive[0].cluster()["members"]])
-            removed_times.append(time.monotonic() - killed)
-            mark = [{"id": -number - 1, "grp": 99, "amount": 0}]
-            with pushers[0].turn:
-                pushers[0].push(f"mark-{number}", mark)
-                token = pushers[0].acknowledged[-1][1]
-            until("new events in a view", 180, lambda: any(r for r in alive[-1].sql(f"SELECT times FROM seen WHERE id = {-number - 1}", after=token)))
-            healed_times.append(time.monotonic() - killed)
-            check_all(alive, f"kill {number + 1} ({name}{', the coordinator' if number % 2 == 0 else ''})")
-            victim.start(join=alive[0].listen)
-            until(f"{name} to own something again", 120, lambda: any(
-                m["name"] == name and m["vnodes"] > 0 for m in alive[0].cluster()["members"]) and victim.cluster()["isReady"])
-            alive.append(victim)
-        fresh = Member(folder, "extra", free_port(), f"127.0.0.1:{free_port()}").start(join=alive[0].listen)
-        members.append(fresh)
-        until("the new node to own something", 120, lambda: any(
-            m["name"] == "extra" and m["vnodes"] > 0 for m in alive[0].cluster()["members"]) and fresh.cluster()["isReady"])
-        alive.append(fresh)
-        check_all(alive, "one node more")
-        # A source with a connector moves nothing: its task is placed in the generation that is there.
-        before = alive[0].cluster()["generation"]
-        alive[0].sql("CREATE SOURCE made WITH (connector = 'generator', kind = 'bid', storage = 'stored', rate = '2000', "
-                     "count = '1000');\nCREATE MATERIALIZED VIEW counted AS SELECT count(*) AS n FROM made;")
-        until("the connector to have appended all", 60, lambda: alive[-1].sql("SELECT n FROM counted")[0]["n"] == 920)
-        if alive[0].cluster()["generation"] != before:
-            sys.exit(f"cluster: a new source moved generation {before} to {alive[0].cluster()['generation']}")
-        drained = alive[0]
-        status, _, body = alive[1].request("POST", f"/admin/v1/nodes/{drained.name}/drain")
-        if status != 200:
-            sys.exit(f"cluster: drain answered {status}: {body!r}")
-        until(f"{drained.name} to be drained", 120, lambda: any(
-            m["name"] == drained.name and m["vnodes"] == 0 for m in alive[1].cluster()["members"]) and alive[1].cluster()["isReady"])
-        for thread in pushers + [reader]:
-            thread.stop.set()
-        for thread in pushers + [reader]:
-            thread.join(120)
-        check(alive[1:], batches(), f"{drained.name} drained")
-        for member in alive[1:]:
-            plan = [row["QUERY PLAN"] for row in member.sql("EXPLAIN ANALYZE SELECT grp FROM totals")]
-            if not any(line.startswith(f"Maintaining totals on {len(alive) - 1} of {len(alive) - 1} nodes") for line in plan):
-                sys.exit(f"cluster: EXPLAIN ANALYZE on {member.name} says {plan}")
-        hashes = {m.name: (m.cluster()["controlVersion"], m.cluster()["controlHash"]) for m in alive}
-        by_version = {}
-        for version, value in hashes.values():
-            by_version.setdefault(version, set()).add(value)
-        if any(len(values) > 1 for values in by_version.values()):
-            sys.exit(f"cluster: the nodes' folds differ: {hashes}")
-        if reader.reads == 0:
-            sys.exit("cluster: no read was answered")
-        removed_times.sort()
-        healed_times.sort()
-        if removed_times:
-            print(f"  kill to removal: median {removed_times[len(removed_times) // 2]:.2f} s, slowest {removed_times[-1]:.2f} s; "
-                  f"kill to new events in a view: median {healed_times[len(healed_times) // 2]:.2f} s, slowest {healed_times[-1]:.2f} s")
-        print(f"cluster: {arguments.kills} kills, a join and a drain: every acknowledged event once; {reader.reads} reads of one prefix each, "
-              f"{reader.refused} refused meanwhile; {sum(p.retries for p in pushers)} requests sent again")
-    finally:
-        for thread in pushers + ([reader] if reader else []):
-            thread.stop.set()
-        for member in members:
-            try:
-                os.kill(member.pid, signal.SIGKILL)
-            except ProcessLookupError:
-                pass
-        up.send_signal(signal.SIGTERM)
-        try:
-            up.wait(30)
-        except subprocess.TimeoutExpired:
-            up.kill()
-    if not arguments.keep:
-        shutil.rmtree(folder)
-
-
-if __name__ == "__main__":
-    main()

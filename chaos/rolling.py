@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""All nodes are restarted one after the other with the pipeline running: SIGTERM drains a node, it leaves and ends with 0, and comes back.
+"""All nodes are upgraded one after the other with the pipeline running: SIGTERM drains a node, it leaves and ends with 0, and comes back.
 
-  chaos/rolling.py [--nodes 3] [--rounds 1] [--seed N] [--mixed | --old BINARY]
+  chaos/rolling.py [--nodes 3] [--seed N] (--mixed | --old BINARY)
 
 Clients push and read all the time; after each restart every node's views must equal SQLite's, in the end every acknowledged event is
 there once, and every life that ended has left by itself. With --mixed the nodes change to the next wire version and back,
@@ -43,17 +43,19 @@ def restart(live, member, arguments, label):
     live.check(f"{label}{member.name} restarted: stopped in {stopped:.1f} s, back after {time.monotonic() - began:.1f} s")
 
 
-def plain(arguments):
-    with Live("rolling", arguments.nodes, arguments.seed) as live:
-        live.push()
-        time.sleep(1)
-        for number in range(arguments.rounds):
-            for member in list(live.members):
-                restart(live, member, (), f"round {number + 1}: " if arguments.rounds > 1 else "")
-        live.finish("all")
-        reader = live.threads[-1]
-        print(f"rolling: {arguments.rounds * arguments.nodes} restarts, every acknowledged event once; {reader.reads} reads of one prefix each, "
-              f"{reader.refused} refused meanwhile; {sum(p.retries for p in live.pushers)} requests sent again")
+def check_placement(live):
+    """A source with a connector moves no work, and EXPLAIN ANALYZE hears from all nodes."""
+    first, count = live.alive[0], len(live.alive)
+    before = first.cluster()["generation"]
+    first.sql("CREATE SOURCE made WITH (connector = 'generator', kind = 'bid', storage = 'stored', rate = '2000', "
+              "count = '1000');\nCREATE MATERIALIZED VIEW counted AS SELECT count(*) AS n FROM made;")
+    until("the connector to have appended all", 60, lambda: live.alive[-1].sql("SELECT n FROM counted")[0]["n"] == 920)
+    if first.cluster()["generation"] != before:
+        live.fail(f"a new source moved generation {before} to {first.cluster()['generation']}")
+    for member in live.alive:
+        plan = [row["QUERY PLAN"] for row in member.sql("EXPLAIN ANALYZE SELECT grp FROM totals")]
+        if not any(line.startswith(f"Maintaining totals on {count} of {count} nodes") for line in plan):
+            live.fail(f"EXPLAIN ANALYZE on {member.name} says {plan}")
 
 
 def mixed(arguments):
@@ -69,6 +71,7 @@ def mixed(arguments):
                 for member in order:
                     restart(live, member, flags, f"{version} version, the coordinator {'first' if leader_first else 'last'}: ")
         live.finish("all")
+        check_placement(live)
         kinds = {entry["kind"] for entry in live.history()}
         if "hint" not in kinds:
             live.fail(f"no record of the next version's kind was written: {sorted(kinds)}")
@@ -140,13 +143,12 @@ def comeback(live, member, old, new):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--nodes", type=int, default=3)
-    parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument("--seed", type=int, default=1)
-    way = parser.add_mutually_exclusive_group()
+    way = parser.add_mutually_exclusive_group(required=True)
     way.add_argument("--mixed", action="store_true")
     way.add_argument("--old", metavar="BINARY", help="the dataprism command of an earlier release")
     arguments = parser.parse_args()
-    run = mixed if arguments.mixed else upgrade if arguments.old else plain
+    run = mixed if arguments.mixed else upgrade
     print(f"{run.__name__}: seed {arguments.seed}, {arguments.nodes} nodes", flush=True)
     run(arguments)
 
