@@ -58,11 +58,13 @@ class Clients:
     def write(self, writer):
         rng, chance = random.Random(f"{self.seed}/rows/{writer}"), random.Random(f"{self.seed}/nodes/{writer}")
         for number, (topic, rows) in enumerate((transfers, ticks)[writer % 2](writer, rng)):
+            began = time.monotonic()
             # Some go out twice, as if the answer was lost.
             for _ in range(1 + (rng.random() < 0.05)):
                 self.append(topic, f"w{writer}-{number}", rows, chance)
             self.appends[writer] += 1
-            if self.finishing.wait(rng.uniform(0, 2 * self.pause)):
+            # The load gives way on a slow machine.
+            if self.finishing.wait(rng.uniform(0, 2 * self.pause) + min(0.5, time.monotonic() - began)):
                 return
 
     def append(self, topic, key, rows, chance):

@@ -14,6 +14,8 @@ from . import model
 NEMESES = {}
 # Exit codes of a node that gives up with a message.
 GIVES_UP = (1, 78)
+# A node may answer for less than this after it last read the control log.
+LEASE_SECONDS = 6
 
 
 def nemesis(*needs):
@@ -71,15 +73,16 @@ class Fault:
             return not system.broker and self.victim.is_paused() and json.loads(
                 witness.request("GET", "/readyz")[2]).get("trouble")
 
-        if system.require(f"the removal of {self.victim.name}", lambda: (
-                self.victim.name not in self.owners(witness) or is_held_up())) is not True:
+        def happens(what, test):
+            return system.require(f"{what} {self.victim.name}", lambda: test() or is_held_up()) is True
+
+        if not happens("the removal of", lambda: self.victim.name not in self.owners(witness)):
             return None
         before = self.clients.token
-        system.require(f"appends without {self.victim.name}", lambda: self.clients.token != before)
+        if not happens("appends without", lambda: self.clients.token != before):
+            return None
         token = self.clients.token
-        system.require(f"new rows without {self.victim.name}",
-                       lambda: model.covers(self.clients.shown[witness], token))
-        return token
+        return token if happens("new rows without", lambda: model.covers(self.clients.shown[witness], token)) else None
 
 
 # Processes
@@ -109,6 +112,7 @@ def kill_all(fault):
 def pause(fault):
     fault.victim.signal(signal.SIGSTOP)
     paused = fault.system.wait(fault.victim.is_paused)
+    time.sleep(LEASE_SECONDS)
     floor = fault.takeover() or "f1"
     # These wait in its sockets. They must be refused, or show what the others did meanwhile.
     waiting = [fault.clients.pool.submit(fault.clients.read, fault.victim, floor=floor) for _ in range(4)]

@@ -62,7 +62,8 @@ def inject(options, system, clients):
               f"{'' if took_effect else ', no effect'}")
         if system.is_cluster:
             decided = record_decisions(system, decided)
-        if time.monotonic() > end:
+        # A slow machine gets through few faults. One of them without effect must not make the run void.
+        if time.monotonic() > end and (number >= 5 or not select(system.history.events, "fault", "fail")):
             break
 
 
