@@ -143,7 +143,8 @@ def pause_broker(fault):
 
 @nemesis()
 def clock_jump(fault):
-    return fault.lasting([fault.victim], f"clock.read.after=shift@{fault.random.choice([-86400, -3600, 3600, 86400])}")
+    """Well under a day, because idempotency keys expire after a day by the clocks of the nodes."""
+    return fault.lasting([fault.victim], f"clock.read.after=shift@{fault.random.choice([-21600, -3600, 3600, 21600])}")
 
 
 # Scaling while a snapshot is written
