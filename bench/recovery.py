@@ -14,9 +14,9 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "chaos"))
-from cluster import Member, until  # noqa: E402
-from node import free_port  # noqa: E402
-from snapshots import order  # noqa: E402
+from cluster import Member, until
+from node import free_port
+from snapshots import order
 
 PIPELINE = """
 CREATE SOURCE bid WITH (connector = 'generator', kind = 'bid', count = '{records}', rate = '0', partitions = '2');

@@ -96,10 +96,32 @@ def stopped(folder):
             node.stop()
 
 
+def leftovers(folder):
+    """A writer that was replaced while it stood still must not delete what its successor has prepared."""
+    out, job = os.path.join(folder, "out"), os.path.join(folder, "sink.sql")
+    os.mkdir(out)
+    with open(job, "w", encoding="utf-8") as file:
+        file.write(f"CREATE TABLE t (n int); CREATE SINK s FROM t WITH (connector = 'file', path = '{out}', interval = '0 s');")
+    node = Node(os.path.join(folder, "sink-data"), job).start()
+    try:
+        wait("a sink marks its folder", lambda: any(name.endswith(".sink") for name in os.listdir(out)))
+        node.stop()
+        mark = next(name for name in os.listdir(out) if name.endswith(".sink")).removesuffix("sink")
+        earlier, later = (os.path.join(out, f"{mark}77.{writer}.part") for writer in (0, 999))
+        for path in (earlier, later):
+            os.mknod(path)
+        node.start().append("t", [{"n": 1}])
+        wait("an earlier writer's unfinished file goes", lambda: not os.path.exists(earlier))
+    finally:
+        node.stop()
+    check("a later writer's stays", os.path.exists(later))
+
+
 def main():
     with tempfile.TemporaryDirectory(prefix="dataprism-") as folder:
         jobs(folder)
         stopped(folder)
+        leftovers(folder)
     print("files: all right")
 
 

@@ -18,9 +18,8 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(HERE)), "chaos"))
-from node import Node  # noqa: E402
-from snapshots import order, snapshots  # noqa: E402
-
+from node import Node
+from snapshots import order, snapshots
 
 TABLES = ["everything", "accounts", "orders", "readings"]
 

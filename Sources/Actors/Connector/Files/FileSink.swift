@@ -14,6 +14,7 @@ actor FileSink: SinkTarget {
     private nonisolated let executor = WorkerExecutor(index: -1)
     /// The sink's name in the form used in file names.
     private let name: String
+    private var mayHaveLeftovers = true
 
     nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
@@ -84,11 +85,12 @@ actor FileSink: SinkTarget {
             close(descriptor)
             try syncFolder()
         }
-        removeLeftovers()
+        mayHaveLeftovers = true
         return true
     }
 
     func prepare(_ batch: SinkBatch) throws(ConnectorError) -> String? {
+        if mayHaveLeftovers { removeLeftovers(upTo: batch.record.writer) }
         let path = path(of: batch.record)
         guard access(path, F_OK) != 0 else {
             throw ConnectorError("\"\(path)\" exists already, so another sink writes to this folder, too")
@@ -148,9 +150,14 @@ actor FileSink: SinkTarget {
         guard fsync(descriptor) == 0 else { throw failure("sync", folder) }
     }
 
-    /// Removes files that earlier writers prepared but the log did not record.
-    private func removeLeftovers() {
-        for path in FileTopicOptions.files(matching: hiddenStart + "*.part") { unlink(path) }
+    /// Removes files that earlier writers prepared but the log did not record. Those of later writers stay, because
+    /// this one may have been replaced while it stood still.
+    private func removeLeftovers(upTo writer: Int64) {
+        for path in FileTopicOptions.files(matching: hiddenStart + "*.part") {
+            let number = path.split(separator: ".").dropLast().last.flatMap { Int64($0) }
+            if let number, number <= writer { unlink(path) }
+        }
+        mayHaveLeftovers = false
     }
 
     private func failure(_ step: String, _ path: String) -> ConnectorError {
