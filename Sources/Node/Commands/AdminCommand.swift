@@ -54,7 +54,7 @@ struct AdminCommand: AsyncParsableCommand {
 
     struct Assignment: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows who owns what.",
+            abstract: "Shows how the work is divided among the nodes.",
             discussion: """
                 Example:
                   dataprism admin assignment

@@ -26,7 +26,9 @@ struct ClusterCommand: AsyncParsableCommand {
         @Option(help: ArgumentHelp("Where they keep their state and the log.", valueName: "dir")) var data =
             "data/cluster"
         @Option(
-            help: ArgumentHelp("The event log: \(LogLocation.forms) (default: log below the data).", valueName: "log")
+            help: ArgumentHelp(
+                "The event log: \(LogLocation.forms) (default: the folder log in the data directory).", valueName: "log"
+            )
         )
         var log: String?
         @Option(

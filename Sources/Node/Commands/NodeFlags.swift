@@ -8,7 +8,9 @@ struct NodeFlags: ParsableArguments {
     @Option(help: ArgumentHelp("Where the node keeps its state (default: data).", valueName: "dir"))
     var data: String?
 
-    @Option(help: ArgumentHelp("The event log: \(LogLocation.forms) (default: log below the data).", valueName: "log"))
+    @Option(
+        help: ArgumentHelp(
+            "The event log: \(LogLocation.forms) (default: the folder log in the data directory).", valueName: "log"))
     var log: String?
 
     @Option(
@@ -26,7 +28,7 @@ struct NodeFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "A folder whose files sources may read (default: all folders); may be repeated.", valueName: "dir")
+            "A folder that file sources may read (default: all folders); may be repeated.", valueName: "dir")
     )
     var files: [String] = []
 
@@ -38,7 +40,7 @@ struct NodeFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Where snapshots are, which make starts fast: a folder that all nodes share, or none (default: beside an embedded log).",
+            "The folder for snapshots, or none. All nodes must share it (default: beside an embedded log).",
             valueName: "dir"))
     var snapshots: String?
 
@@ -59,7 +61,7 @@ struct NodeFlags: ParsableArguments {
 
 /// The flags of a node that is one of several.
 struct ClusterFlags: ParsableArguments {
-    @Option(help: ArgumentHelp("The node's name in its cluster (default: node- and its port).", valueName: "name"))
+    @Option(help: ArgumentHelp("The node's name in its cluster (default: node-PORT).", valueName: "name"))
     var name: String?
 
     @Option(
@@ -79,7 +81,7 @@ struct ClusterFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "A file with the cluster's secret. Only its owner may be able to read it.", valueName: "file"))
+            "A file with the cluster's secret. It must be readable only by its owner.", valueName: "file"))
     var clusterSecretFile: String?
 
     @Option(help: ArgumentHelp("A PEM file with this node's certificate.", valueName: "file"))

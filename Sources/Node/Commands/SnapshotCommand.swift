@@ -118,9 +118,9 @@ struct SnapshotCommand: AsyncParsableCommand {
 
     struct Delete: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "No longer keeps a snapshot.",
+            abstract: "Deletes a snapshot.",
             discussion: """
-                The last one stays if records that only it knows were deleted from the log.
+                You cannot delete the last snapshot once records that it covers were deleted from the log.
 
                 Example:
                   dataprism snapshot delete 1234

@@ -210,7 +210,7 @@ struct ServeFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Where web pages are from that may use the node, such as https://app.example.com; may be repeated.",
+            "A site whose web pages may use the node, such as https://app.example.com; may be repeated.",
             valueName: "origin"))
     var allowOrigin: [String] = []
 
