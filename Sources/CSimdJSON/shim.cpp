@@ -467,7 +467,9 @@ struct dp_decoder {
         std::string_view text;
         if (type == ondemand::json_type::string) {
             if (value.get_string().get(text)) return fail(column, "not a valid string");
-            return take_text(column, text);
+            // Only the general reader knows whether "1.234" has a decimal point.
+            bool may_group = text.size() > 4 && text[text.size() - 4] == '.' && is_number(text);
+            return may_group ? take_read(column, true, text) : take_text(column, text);
         }
         // The reader also checks their contents.
         if (type == ondemand::json_type::object || type == ondemand::json_type::array) return take_parsed(column, type, value);
@@ -556,7 +558,7 @@ struct dp_decoder {
             std::string_view token = trimmed(value.raw_json_token());
             switch (parse_integer(token, number)) {
             case Integer::not_integer:
-                return rules == DP_LENIENT && is_number(token) ? take_read(column, true, token) : fail(column, "not an integer");
+                return rules == DP_LENIENT && is_number(token) ? take_read(column, false, token) : fail(column, "not an integer");
             case Integer::out_of_range: return fail(column, "out of range");
             case Integer::ok: break;
             }
@@ -902,6 +904,8 @@ struct dp_decoder {
             if (before == std::string_view::npos || !std::strchr(":,[", record[before])) continue;
             return fail(not_json + (": write " + std::string(word) + " in quotes"));
         }
+        size_t last = record.find_last_not_of(" \t\r\n]}");
+        if (last != std::string_view::npos && record[last] == ',') return fail(not_json + std::string(": no value follows the last comma"));
         size_t first = record.find_first_not_of(" \t", 1);
         if (first != std::string_view::npos && record[first] == '\'') return fail(not_json + std::string(": names and texts need double quotes"));
         return message.c_str();
@@ -947,6 +951,9 @@ struct dp_decoder {
             Column &column = columns[count];
             if (is_tombstone && !column.is_key) {
                 column.put_null();
+            } else if (text.empty() && is_quoted && column.type == DP_BYTES && !take_text(column, text)) {
+                // Types such as varchar(n) have an empty value, too.
+                continue;
             } else if (text.empty() && (!is_quoted || column.type != DP_TEXT)) {
                 if (!column.is_nullable) return fail(column, "must not be null");
                 column.put_null();

@@ -11,6 +11,8 @@ final class JSONValueReader {
     /// The last error message, ending with a zero byte.
     private var message: UnsafeMutablePointer<CChar>
 
+    private static let withPoint = InputText(ReadingOptions(["decimal": "."]))
+
     /// Longer messages are cut to this many bytes.
     private static let messageBytesMax = 512
 
@@ -85,6 +87,8 @@ final class JSONValueReader {
         }
         guard let element = type.element else {
             if let lenient, isString { return try lenient.datum(text, type, modifier) }
+            // A number of JSON has a decimal point, whatever the options say.
+            if lenient != nil, type.isNumeric { return try Self.withPoint.datum(text, type, modifier) }
             guard isString || type.isNumeric || type == .boolean else {
                 throw RowFailure("22P02", "not a string, as type \(type.name) is written in JSON")
             }

@@ -51,7 +51,7 @@ package struct InputDescription: Sendable {
         let delimiter = names[layout.delimiter] ?? "\"\(Character(Unicode.Scalar(layout.delimiter)))\""
         findings.append("fields between \(delimiter)")
         if layout.skipped > 0 {
-            findings.append("the data begins after line \(layout.skipped), which names the columns")
+            findings.append("a header names the columns")
         }
         if layout.decimal == 0x2C { findings.append("numbers with a decimal comma") }
         if layout.decimal == 0, columns.contains(where: { $0.type == .numeric }) {
@@ -73,7 +73,7 @@ package struct InputDescription: Sendable {
         for delimiter in given ?? [0x2C, 0x3B, 0x09, 0x7C] {
             var layout = InputLayout.unseen(schema)
             layout.delimiter = delimiter
-            if !text.contains(0x0A), text.contains(0x0D) { layout.lineEnd = 0x0D }
+            layout.lineEnd = LayoutFinder.lineEnd(of: text, isWhole: isWhole)
             let records = Self.records(text, layout, isWhole)
             guard !records.isEmpty else { return false }
             // The number of fields that most records have.
@@ -81,7 +81,7 @@ package struct InputDescription: Sendable {
             for record in records { counts[record.count, default: 0] += 1 }
             guard let most = counts.max(by: { ($0.value, $0.key) < ($1.value, $1.key) }) else { continue }
             let share = most.key == 1 ? 0 : Double(most.value) / Double(records.count)
-            if best.map({ share > $0.share || share == $0.share && most.key > $0.width }) ?? true {
+            if best.map({ share > $0.share || share == $0.share && most.key >= max($0.width, 2) }) ?? true {
                 best = (records, most.key, share)
             }
         }
@@ -109,6 +109,8 @@ package struct InputDescription: Sendable {
             }
             add(name, written: ColumnName.written(name), type, reason)
         }
+        // A table takes a single word for a value.
+        if hasHeader, columns.map(\.type) == [.text] { schema.options["header"] = "true" }
         return !columns.isEmpty
     }
 

@@ -109,6 +109,15 @@ package struct InputLayout: Hashable, Sendable, Codable {
         return layout
     }
 
+    /// The layout of a text that continues another one after a rotation. Writers rarely repeat their header then.
+    package func continuing(_ earlier: InputLayout) -> InputLayout {
+        guard skipped == 0, earlier.fieldCount > 0 else { return self }
+        var layout = earlier
+        layout.skipped = 0
+        layout.notes = ["no header: the one from before the rotation is used"]
+        return layout
+    }
+
     /// Whether each line that begins with a brace is a record that needs no change.
     package var isDirect: Bool { shape == .lines && lineEnd == 0x0A && (form == .object || form == .asIs) }
 

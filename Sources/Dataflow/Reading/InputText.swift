@@ -28,6 +28,10 @@ struct InputText {
         var plain: [UInt8] = []
         if let date = SpelledDate(text) {
             try date.append(options.dateOrder, to: &plain)
+        } else if text.count == 14, text.allSatisfy({ $0 &- 0x30 <= 9 }), text.starts(with: "20".utf8) {
+            // Date and time without separators.
+            plain = Array(text)
+            plain.insert(0x20, at: 8)
         } else {
             do throws(RowFailure) {
                 return try JSONValueReader.parse(text, as: type, modifier)
@@ -35,6 +39,10 @@ struct InputText {
                 if let reason = Self.reason(text, type) { throw reason }
                 plain.append(contentsOf: text)
             }
+        }
+        // Browsers and Java write a narrow blank before AM and PM.
+        if let at = plain.firstIndex(of: 0xE2), plain[at...].starts(with: [0xE2, 0x80, 0xAF]) {
+            plain.replaceSubrange(at..<at + 3, with: [0x20])
         }
         // Many programs write a comma before the fractions of a second.
         if let comma = plain.lastIndex(of: 0x2C), comma >= 3, plain[comma - 3] == 0x3A { plain[comma] = 0x2E }
@@ -83,6 +91,12 @@ struct InputText {
                 }
                 // 12.0 is a whole number too.
                 guard let decimal = DecimalText.parse(plain), let whole = Self.whole(decimal) else { throw refusal }
+                // Spreadsheets cut numbers of twelve digits or more, such as bar codes, to 4.00638E+12.
+                if whole.magnitude >= 100_000_000_000, plain.count <= 12, plain.suffix(4).starts(with: "E+".utf8) {
+                    let shown = String(decoding: text, as: UTF8.self)
+                    throw RowFailure(
+                        "22P02", "\(shown) may have lost digits in a spreadsheet: save the number with all its digits")
+                }
                 var digits: [UInt8] = []
                 IntegerText.append(whole, to: &digits)
                 return try digits.withUnsafeBufferPointer { digits throws(RowFailure) -> Datum in

@@ -10,7 +10,7 @@ package struct LayoutFinder {
     package static let sampleBytes = 64 << 10
     private static let recordsMax = 200
     /// The most records above the names of the columns, such as a title.
-    private static let titleMax = 10
+    private static let titleMax = 30
 
     /// Finds the layout from the first text of a file or request, without a byte order mark; nil if it has no complete
     /// line yet.
@@ -20,7 +20,7 @@ package struct LayoutFinder {
         of sample: UnsafeRawBufferPointer, isWhole: Bool, for schema: TableSchema
     ) -> InputLayout? {
         var finder = LayoutFinder(sample, isWhole: isWhole, schema)
-        return schema.format == .csv ? finder.fields() : finder.objects()
+        return schema.format == .csv ? finder.fields() : finder.objects().map(finder.notingNames)
     }
 
     private init(_ sample: UnsafeRawBufferPointer, isWhole: Bool, _ schema: TableSchema) {
@@ -29,9 +29,17 @@ package struct LayoutFinder {
         self.isWhole = isWhole
         options = ReadingOptions(schema.options)
         layout = InputLayout.unseen(schema)
-        if !sample.contains(0x0A), let position = sample.firstIndex(of: 0x0D), isWhole || position + 1 < sample.count {
-            layout.lineEnd = 0x0D
-        }
+        layout.lineEnd = Self.lineEnd(of: sample, isWhole: isWhole)
+    }
+
+    /// A carriage return if lines end with that alone. Quoted fields of such a text may still have line feeds.
+    static func lineEnd(of sample: UnsafeRawBufferPointer, isWhole: Bool) -> UInt8 {
+        let line = sample.prefix { $0 != 0x0A }
+        guard let first = line.firstIndex(of: 0x0D) else { return 0x0A }
+        let hasMore = line[first...].contains { $0 != 0x0D }
+        if line.count == sample.count { return isWhole || hasMore ? 0x0D : 0x0A }
+        func isQuoted(at end: Int) -> Bool { line[..<end].count { $0 == 0x22 } % 2 == 1 }
+        return hasMore && !isQuoted(at: first) && isQuoted(at: line.endIndex) ? 0x0D : 0x0A
     }
 
     // MARK: JSON
@@ -55,6 +63,32 @@ package struct LayoutFinder {
         // Some programs write no line ends between objects, or the commas of an array behind them.
         let next = sample[end..<lineEnd].first { $0 > 0x20 }
         return next == 0x7B || next == 0x2C ? documents : layout
+    }
+
+    /// Adds a note if the first object has unknown fields and also lacks columns. One of the names is probably wrong.
+    private func notingNames(_ layout: InputLayout) -> InputLayout {
+        var object = JSONFields()
+        guard let start = sample.firstIndex(of: 0x7B), let end = RecordCutter.documentEnd(sample, start, sample.count),
+            object.read(UnsafeRawBufferPointer(rebasing: sample[start..<end]))
+        else { return layout }
+        let names = object.fields.map { String(decoding: $0.name, as: UTF8.self) }
+        let given = Set(names.map { $0.lowercased() })
+        let missing = schema.columns.map(\.name).filter { !given.contains($0.lowercased()) }
+        if missing.isEmpty { return layout }
+        let known = Set(schema.columns.map { $0.name.lowercased() } + ["_deleted", "__deleted"])
+        // A name with escapes may be that of a column.
+        let others = names.filter { !known.contains($0.lowercased()) && !$0.utf8.contains(0x5C) }
+        if others.isEmpty { return layout }
+        var layout = layout
+        layout.notes.append(
+            "the first record lacks \(Self.list(missing)), and no column is named \(Self.list(others))")
+        return layout
+    }
+
+    private static func list(_ names: [String]) -> String {
+        let shown = names.prefix(20).map { "\"\($0.prefix(100))\"" }
+        let more = names.count - shown.count
+        return shown.joined(separator: ", ") + (more > 0 ? " and \(more) more" : "")
     }
 
     // MARK: CSV
@@ -83,12 +117,17 @@ package struct LayoutFinder {
             layout.delimiter = delimiter
             guard let trial = trial(layout, skipping: skipped) else { return nil }
             let isBetter = best.map { best in
+                // A delimiter that never occurs would make a header of a title.
+                if best.good > 0, schema.columns.count > 1, !sample.contains(delimiter) { return false }
                 let (mine, others) = (trial.header?.count ?? 0, best.header?.count ?? 0)
-                return mine != others ? mine > others : trial.good > best.good
+                if mine != others { return mine > others }
+                return trial.good == best.good ? hasDecimalCommas(trial) : trial.good > best.good
             }
             if isBetter ?? true { best = trial }
-            // No other delimiter can do better than a comma that fits everything.
-            if trial.good > 0, trial.first + trial.good == trial.records.count, trial.header?.missing.isEmpty ?? true {
+            // No other delimiter can do better than one that fits all names and records.
+            if trial.good > 0, trial.first + trial.good == trial.records.count,
+                trial.header?.missing.isEmpty ?? !sample.contains(where: { $0 == 0x3B || $0 == 0x09 || $0 == 0x7C })
+            {
                 break
             }
         }
@@ -97,6 +136,17 @@ package struct LayoutFinder {
         settleValues(&trial)
         trial.layout.skipped = skipped + trial.first
         return trial.layout
+    }
+
+    /// Whether commas stand inside numbers. `Ada;12,50` has two fields between commas, too, but these are not meant.
+    private func hasDecimalCommas(_ trial: Trial) -> Bool {
+        guard trial.good > 0, trial.header == nil else { return false }
+        return trial.records.contains { record in
+            zip(record, schema.columns).contains { field, column in
+                column.type.isNumeric && field.bytes.contains(0x2C)
+                    && field.bytes.withUnsafeBufferPointer { Numerals.read($0, decimal: 0x2C) } != .other
+            }
+        }
     }
 
     /// Reads `sep=;`, the first line that tells spreadsheets the delimiter.
@@ -146,26 +196,47 @@ package struct LayoutFinder {
     /// Looks for the record that names the columns.
     private func findHeader(_ trial: inout Trial) {
         guard options.header != false else { return }
+        var isBelowData = false
         for (index, record) in trial.records.prefix(Self.titleMax).enumerated() {
+            if isData(record) {
+                isBelowData = true
+                continue
+            }
             let match = HeaderMatch(record.map(\.string), schema.columns)
-            let named = record.count { !$0.isBlank }
-            guard match.count > 0, !isData(record) else { continue }
-            // Most of the names must be columns. A single one may also be a value.
-            let isHeader =
-                match.others.isEmpty && (match.count > 1 || schema.columns.contains { $0.type != .text })
-                || match.count > 1 && 2 * match.count > named || options.header == true && index == 0
-            guard isHeader else { continue }
+            // A title may have the name of a column, too. The line with more of them wins.
+            guard match.count > trial.header?.count ?? 0 else { continue }
+            let isClear = match.count > 1 && 2 * match.count > record.count { !$0.isBlank }
+            if isBelowData {
+                // The lines above are records if they can be read just as those below.
+                guard isClear, !match.isInPlace || options.header == true else { continue }
+            } else {
+                guard isClear || mayBeHeader(match, at: index, of: trial.records) else { continue }
+            }
             trial.header = match
             trial.first = index + 1
-            return
+            if isClear || match.missing.isEmpty { break }
         }
-        // The options announce a header, but its names match no column.
-        guard options.header == true, let record = trial.records.first else { return }
+        guard trial.header == nil, let record = trial.records.first else { return }
         if isData(record) {
+            guard options.header == true else { return }
             trial.layout.notes.append("header = 'true', but the first line holds values: it is read as a record")
-        } else {
+        } else if options.header == true {
             trial.first = 1
+            trial.layout.notes.append("the header names no column: the fields are read by position")
+        } else if HeaderMatch(record.map(\.string), schema.columns).count > 0 {
+            trial.layout.notes.append("the first line is read as a record: if it names columns, set header = 'true'")
         }
+    }
+
+    /// Whether a line is the header although few of its fields name columns. They may also be values.
+    private func mayBeHeader(_ match: HeaderMatch, at index: Int, of records: [[RecordForm.FieldText]]) -> Bool {
+        if options.header == true, index == 0 { return true }
+        if match.others.isEmpty { return match.count > 1 || schema.columns.contains { $0.type != .text } }
+        let record = records[index]
+        if fits(record, count: nil, fields: nil) { return false }
+        if match.count > 1 { return true }
+        return index + 1 < records.count && records[index + 1].count == record.count
+            && !record.contains { Self.looksLike(.numeric, $0) && !$0.isBlank }
     }
 
     /// Whether a record has values that fit columns of types other than text.
@@ -206,26 +277,33 @@ package struct LayoutFinder {
     /// Finds the field of each column, by name or by position.
     private func settleColumns(_ trial: inout Trial) {
         guard let header = trial.header else { return }
-        let others = header.others.map { "\"\(header.names[$0])\"" }.joined(separator: ", ")
-        let missing = header.missing.map { "\"\($0.name)\"" }.joined(separator: ", ")
+        let others = Self.list(header.others.map { header.names[$0] })
+        let missing = Self.list(header.missing.map(\.name))
+        if trial.first > 1 {
+            let lines = trial.first == 2 ? "1 line" : "\(trial.first - 1) lines"
+            trial.layout.notes.append("\(lines) above the header: left out")
+        }
+        // If all known names are in their places, the others are translations.
+        if header.isInPlace, header.deletion == nil, !header.missing.isEmpty {
+            let pairs = schema.columns.indices.filter { header.fields[$0] == nil }.map {
+                "\"\(header.names[$0])\" as \"\(schema.columns[$0].name)\""
+            }
+            trial.layout.notes.append("read by position: " + pairs.joined(separator: ", "))
+            return
+        }
         if let name = header.repeated {
             trial.layout.refusal = "the header has the name \"\(name)\" twice"
         } else if !header.others.isEmpty, !header.missing.isEmpty {
-            // If all known names are in their places, the others are translations.
-            if header.isInPlace {
-                let pairs = header.others.map { "\"\(header.names[$0])\" as \"\(schema.columns[$0].name)\"" }
-                trial.layout.notes.append("read by position: " + pairs.joined(separator: ", "))
-                return
-            }
             trial.layout.refusal =
                 "the header has \(others), and the table \(missing): give the columns the same names, in any order"
         } else if let column = header.missing.first(where: { !$0.isNullable }) {
             trial.layout.refusal = "the header has no column \"\(column.name)\", which must not be null"
         }
+        guard trial.layout.refusal == nil else { return }
         if !header.others.isEmpty { trial.layout.notes.append("no column is named \(others): left out") }
         if !header.missing.isEmpty { trial.layout.notes.append("the header does not name \(missing): NULL") }
         let isSame = header.others.isEmpty && header.deletion == nil && header.missing.isEmpty && header.isInPlace
-        if isSame, trial.layout.refusal == nil { return }
+        if isSame { return }
         trial.layout.fieldCount = header.names.count - header.names.reversed().prefix { $0.isEmpty }.count
         trial.layout.deletion = header.deletion
         for index in schema.columns.indices { trial.layout.columns[index].field = header.fields[index] }

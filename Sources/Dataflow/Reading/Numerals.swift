@@ -36,6 +36,8 @@ enum Numerals {
         }
         guard plain.contains(where: { $0 >= 0x30 }) else { return .other }
         let exponent = text[position..<end]
+        let power = exponent.dropFirst().drop { $0 == 0x2B || $0 == 0x2D }
+        guard exponent.isEmpty || !power.isEmpty && power.allSatisfy({ $0 &- 0x30 <= 9 }) else { return .other }
         let isFraction = plain.first { $0 >= 0x30 } == 0x30 && marks.count == 1 && marks[0].before == 1
         guard let point = isFraction ? marks[0].mark != 0x20 : point(marks, digits, decimal) else { return .ambiguous }
         let groups = point ? marks.dropLast() : marks[...]
@@ -118,7 +120,7 @@ enum Numerals {
         switch text[at] {
         case 0x2E, 0x2C, 0x27, 0x20: return (text[at], 1)
         case 0xC2 where at + 1 < end && text[at + 1] == 0xA0: return (0x20, 2)
-        case 0xE2 where at + 2 < end && text[at + 1] == 0x80 && (text[at + 2] == 0xAF || text[at + 2] == 0x89):
+        case 0xE2 where at + 2 < end && text[at + 1] == 0x80 && [0xAF, 0x89, 0x99].contains(text[at + 2]):
             return (0x20, 3)
         default: return nil
         }

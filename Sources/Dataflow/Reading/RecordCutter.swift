@@ -3,7 +3,7 @@ internal import Glibc
 /// Finds where the records of a text begin and end.
 package struct RecordCutter: Sendable {
     private let layout: InputLayout
-    /// A longer record means that a quote or a bracket was not closed, so it is cut at its first line end.
+    /// A longer record means that a quote or a bracket was not closed, so it is cut at a line end.
     private static let recordBytesMax = SourceDecoder.recordBytesMax
 
     package init(_ layout: InputLayout) {
@@ -55,6 +55,8 @@ package struct RecordCutter: Sendable {
     private func piece(_ text: UnsafeRawBufferPointer, _ start: Int, _ end: Int) -> Piece {
         var stop = end
         if stop > start, text[stop - 1] == 0x0D { stop -= 1 }
+        // On Windows, some programs double the carriage return.
+        if layout.shape == .fields, stop > start, text[stop - 1] == 0x0D { stop -= 1 }
         return Piece(record: UnsafeRawBufferPointer(rebasing: text[start..<stop]), end: min(end + 1, text.count))
     }
 
@@ -63,19 +65,25 @@ package struct RecordCutter: Sendable {
         var position = start
         let limit = min(text.count, start + Self.recordBytesMax)
         var isAtField = true
+        var hasClosed = false
         var isQuoted = false
         while position < limit {
             let byte = text[position]
             if isQuoted {
                 if byte == layout.quote {
                     if position + 1 < text.count, text[position + 1] == byte { position += 1 } else { isQuoted = false }
+                    hasClosed = !isQuoted
                 }
             } else if byte == layout.lineEnd {
                 return piece(text, start, position)
             } else if byte == layout.quote, isAtField {
                 isQuoted = true
                 isAtField = false
+            } else if let line, position > line, hasClosed, byte != layout.delimiter, byte != 0x0D {
+                // That quote opens a field of a later record. So the first one was never closed.
+                return piece(text, start, line)
             } else {
+                hasClosed = false
                 isAtField = byte == layout.delimiter || isAtField && layout.isSpaced && byte == 0x20
             }
             position += 1
@@ -98,7 +106,13 @@ package struct RecordCutter: Sendable {
             return Piece(record: UnsafeRawBufferPointer(rebasing: text[begin..<end]), end: end)
         }
         guard isLast || limit < text.count else { return nil }
-        return piece(text, begin, text[begin...].firstIndex(of: layout.lineEnd) ?? text.count)
+        // The objects inside a broken one are no records. The next record is not indented further than this one.
+        let indent = text[start..<begin].reversed().prefix { $0 != layout.lineEnd }.count
+        for end in begin..<text.count where text[end] == layout.lineEnd {
+            let first = text[(end + 1)...].prefix(indent + 1).first { !Self.isBetweenDocuments($0) }
+            if first == 0x7B { return piece(text, begin, end) }
+        }
+        return isLast ? piece(text, begin, text.count) : nil
     }
 
     private static func isBetweenDocuments(_ byte: UInt8) -> Bool {

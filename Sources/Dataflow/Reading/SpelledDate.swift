@@ -24,6 +24,7 @@ struct SpelledDate {
             (first, separator) = (number.value, mark)
             guard [0x2E, 0x2F, 0x2D, 0x20].contains(mark) else { return nil }
             scanner.position += 1
+            scanner.skip { $0 == 0x20 }
             if let month = scanner.month() {
                 scanner.skip { [0x2E, 0x2F, 0x2D, 0x20, 0x2C].contains($0) }
                 (second, isNamed) = (month, true)
@@ -31,12 +32,13 @@ struct SpelledDate {
                 guard mark != 0x20, let number = scanner.number(2), scanner.next == mark else { return nil }
                 second = number.value
                 scanner.position += 1
+                scanner.skip { $0 == 0x20 }
             }
         }
         guard let year = scanner.number(4), year.digits == 4 || year.digits == 2 else { return nil }
         (self.year, hasWholeYear) = (year.value, year.digits == 4)
         if let next = scanner.next {
-            guard [0x20, 0x2C, 0x54, 0x74].contains(next) else { return nil }
+            guard next <= 0x20 || [0x2C, 0x3A, 0x54, 0x74].contains(next) else { return nil }
             // Some people write a comma between date and time.
             if next == 0x2C { scanner.position += 1 }
         }
@@ -70,13 +72,16 @@ struct SpelledDate {
         IntegerText.append(month, width: 2, to: &text)
         text.append(0x2D)
         IntegerText.append(day, width: 2, to: &text)
-        text.append(contentsOf: rest)
+        // Web servers write a colon before the time.
+        if rest.first == 0x3A { text.append(0x20) }
+        text.append(contentsOf: rest.drop { $0 == 0x3A })
     }
 
     private struct Scanner {
         private let text: UnsafeBufferPointer<UInt8>
         var position = 0
 
+        private static let weekdays = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"]
         private static let months = [
             "january", "february", "march", "april", "may", "june", "july", "august", "september", "october",
             "november", "december",
@@ -84,7 +89,8 @@ struct SpelledDate {
 
         init(_ text: UnsafeBufferPointer<UInt8>) {
             self.text = text
-            skip { $0 == 0x20 }
+            skip { $0 <= 0x20 }
+            if name(of: Self.weekdays) != nil { skip { $0 == 0x20 || $0 == 0x2C } }
         }
 
         var next: UInt8? { position < text.count ? text[position] : nil }
@@ -103,14 +109,16 @@ struct SpelledDate {
             return position > start ? (value, position - start) : nil
         }
 
-        /// Reads the name of a month, or at least its first three letters. Returns its number.
-        mutating func month() -> Int? {
+        mutating func month() -> Int? { name(of: Self.months) }
+
+        /// Reads one of the names, or at least its first three letters. Returns its number, from 1.
+        private mutating func name(of names: [String]) -> Int? {
             let letters = text[position...].prefix { $0 | 0x20 >= 0x61 && $0 | 0x20 <= 0x7A }
             guard (3...9).contains(letters.count) else { return nil }
-            let month = Self.months.firstIndex { $0.utf8.starts(with: letters.lazy.map { $0 | 0x20 }) }
-            guard let month else { return nil }
+            let index = names.firstIndex { $0.utf8.starts(with: letters.lazy.map { $0 | 0x20 }) }
+            guard let index else { return nil }
             position += letters.count
-            return month + 1
+            return index + 1
         }
     }
 }

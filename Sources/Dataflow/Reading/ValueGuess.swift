@@ -18,6 +18,9 @@ enum ValueGuess {
             let hasZeros = values.contains { $0.bytes.count > 1 && $0.bytes[0] == 0x30 }
             return hasZeros ? (.text, "some digits begin with 0") : (.bigint, nil)
         }
+        if all({ $0.bytes.first == 0x2B && $0.bytes.count > 8 && !$0.bytes.contains(0x2E) && isNumber($0) }) {
+            return (.text, "these look like phone numbers")
+        }
         if all(isNumber) { return isTime ? (.timestamp, "the numbers count from 1970") : (.numeric, nil) }
         if all({ reads($0, as: .uuid) }) { return (.uuid, nil) }
         if all(isDate) {

@@ -173,4 +173,65 @@ import Dataflow
         }
         #expect(layout?.notes == ["read by position: \"colour\" as \"size\""])
     }
+
+    private static let parts = TextTable(
+        [
+            ColumnSchema(name: "id", type: .bigint), ColumnSchema(name: "part", type: .text),
+            ColumnSchema(name: "shelf", type: .text),
+        ], .csv)
+
+    @Test(arguments: [
+        "id,shelf,part,a,b,c,d\n4,top,bolt,,,,\n", "Part\nid,shelf,part\n4,top,bolt\n",
+        "Part,all,Shelf,any\nid,shelf,part\n4,top,bolt\n",
+        String(repeating: "# remark\n", count: 15) + "id,shelf,part\n4,top,bolt\n",
+        "id,part,shelf\r\r\n4,bolt,top\r\r\n", "id,part,shelf,note\r4,bolt,top,\"a\nb\"\r",
+        ",part,shelf\n4,bolt,top\n", "id,part,part\n4,bolt,top\n",
+    ])
+    func theHeaderIsFound(_ text: String) throws {
+        #expect(try Self.parts.read(text) == .init(rows: ["4|bolt|top"]))
+    }
+
+    @Test func oneKnownNameInAnotherPlaceForbidsReadingByPosition() throws {
+        let result = try Self.parts.read("no,shelf,item\n4,top,bolt\n")
+        #expect(result.rows.isEmpty && result.refused.first?.contains("\"item\"") == true)
+    }
+
+    @Test(arguments: ["id,part,shelf", "Part,,", "Part", "5,\"nut,low", "x,shelf,low"])
+    func aBadLineTakesNoOtherRecordWithIt(_ line: String) throws {
+        let result = try Self.parts.read("4,bolt,top\n\(line)\n6,pin,low\n7,\"cog\",top\n")
+        #expect(result.rows == ["4|bolt|top", "6|pin|low", "7|cog|top"] && result.refused.count == 1)
+    }
+
+    @Test func linesThatAreLeftOutAreNoted() {
+        #expect(Self.parts.notes("Stock\nMay\nid,part,shelf\n") == ["2 lines above the header: left out"])
+    }
+
+    @Test func aDecimalCommaIsNoDelimiter() throws {
+        let table = TextTable([ColumnSchema(name: "a", type: .text), ColumnSchema(name: "b", type: .numeric)], .csv)
+        #expect(try table.read("bolt;0,35\nnut;11,20\n").rows == ["bolt|0.35", "nut|11.20"])
+        #expect(try table.read("bolt;M,35\n").rows == ["bolt;M|35"])
+        #expect(try table.read("bolt;8,35\nnut,20\n").rows == ["bolt;8|35", "nut|20"])
+    }
+
+    @Test func aNumberThatASpreadsheetHasCutIsRefused() throws {
+        let result = try Self.parts.read("4.00638E+12,a,b\n2e+05,c,d\n")
+        #expect(result.rows == ["200000|c|d"] && result.refused.first?.contains("lost digits") == true)
+    }
+
+    @Test(arguments: [
+        ("mail\nkim@example.com\n", "kim@example.com"), ("seat,phone\n12E,+15555550123\n", "12E|+15555550123"),
+        (",part\n0,bolt\n", "0|bolt"), ("bolt;0,35\nnut;1,20\n", "bolt|0.35"),
+    ])
+    func aDescribedTableReadsItsFile(_ text: String, _ first: String) throws {
+        let description = Array(text.utf8).withUnsafeBytes { InputDescription($0, isWhole: true) }
+        var table = Self.parts
+        table.schema = try #require(description).schema
+        #expect(try table.read(text).rows.first == first)
+    }
+
+    @Test func emptyQuotesAreAnEmptyValueIfTheTypeHasOne() throws {
+        let types: [DataType] = [.integer, .character, .date]
+        let table = TextTable(types.map { ColumnSchema(name: $0.name, type: $0) }, .csv)
+        #expect(try table.read("1,\"\",\"\"\n2,,\n").rows == ["1||-", "2|-|-"])
+    }
 }

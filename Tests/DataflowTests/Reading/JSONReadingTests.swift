@@ -84,4 +84,30 @@ import Dataflow
         }
         #expect(decoder.unknownFields == ["a": 2, "b": 1])
     }
+
+    @Test func theDecimalMarkCountsForTextsAndNotForNumbers() throws {
+        let columns = [ColumnSchema(name: "a", type: .numeric), ColumnSchema(name: "b", type: .integer)]
+        let text = #"{"a":"2.500","b":"3.000"}{"a":2.500,"b":3.000}"#
+        #expect(try TextTable(columns, .json, options: ["decimal": ","]).read(text).rows == ["2500|3000", "2.500|3"])
+        #expect(try TextTable(columns, .json).read(text).rows == ["2.500|3"])
+    }
+
+    @Test func objectsInsideABrokenOneAreNoRecords() throws {
+        let table = TextTable([ColumnSchema(name: "id", type: .integer)], .json)
+        let broken = "[\n {\"id\": 1},\n {\n  \"id\": 2,\n  \"lines\": [\n   {\"id\": 90},\n"
+        #expect(try table.read(broken).rows == ["1"])
+        let result = try table.read(broken + " {\"id\": 3}\n")
+        #expect(result.rows == ["1", "3"] && result.refused.count == 1)
+    }
+
+    @Test func aNameThatIsProbablyWrongIsNoted() {
+        let table = TextTable([ColumnSchema(name: "part_no", type: .integer)], .json)
+        #expect(
+            table.notes(#"{"partNo":1}"#) == [#"the first record lacks "part_no", and no column is named "partNo""#])
+        #expect(table.notes(#"{"PART_NO":1,"more":2}"#) == [])
+    }
+
+    @Test func aSurplusCommaIsNamed() throws {
+        #expect(try TextTable.orders(.json).read(#"{"id":1,}"#).refused.first?.contains("last comma") == true)
+    }
 }

@@ -31,6 +31,10 @@ struct TextTable {
         var deleted: [String] = []
     }
 
+    func notes(_ text: String) -> [String]? {
+        Array(text.utf8).withUnsafeBytes { LayoutFinder.layout(of: $0, isWhole: true, for: schema) }?.notes
+    }
+
     func read(_ text: String) throws -> Result { try read(Array(text.utf8)) }
 
     func read(_ bytes: [UInt8]) throws -> Result {

@@ -32,6 +32,9 @@ import Dataflow
     @Test(arguments: [
         ("9-Apr-2026", "2026-04-09"), ("09 APRIL 2026", "2026-04-09"), ("Apr 9, 2026", "2026-04-09"),
         ("9-Apr-26", "2026-04-09"), ("4/19/26", "2026-04-19"), ("9 Apr 2026 11:30 PM", "2026-04-09 23:30:00"),
+        ("Thu, 09 Apr 2026 08:15:00 GMT", "2026-04-09 08:15:00"), ("09/Apr/2026:08:15:00 +0000", "2026-04-09 08:15:00"),
+        ("20260409081500", "2026-04-09 08:15:00"), ("9. 4. 2026", "2026-04-09"),
+        ("Apr 9, 2026, 1:05\u{202F}PM", "2026-04-09 13:05:00"),
     ])
     func monthsMayHaveNames(_ text: String, _ time: String) throws {
         let rows = [time.count > 10 ? time : time + " 00:00:00"]
@@ -68,5 +71,11 @@ import Dataflow
         #expect(late(table.schema) == 0)
         table.schema.eventTime?.skew = nil
         #expect(late(table.schema) == 1)
+    }
+
+    /// Some exports add a tab, so that spreadsheets leave the value alone.
+    @Test func aTabBesideADateDoesNotSwapDayAndMonth() throws {
+        let table = Self.table(.csv, ["date_order": "dmy", "delimiter": ","])
+        #expect(try table.read("\t09/04/2026\n10/04/2026\t\n").rows == ["2026-04-09 00:00:00", "2026-04-10 00:00:00"])
     }
 }
