@@ -28,10 +28,12 @@ import Actors
         func move(_ name: String, to other: String) { #expect(rename(path + "/" + name, path + "/" + other) == 0) }
 
         func set(
-            _ pattern: String, follow: Bool = true, recorded: [UInt8]? = nil, rules: Int = ReadingRules.newest
+            _ pattern: String, follow: Bool = true, recorded: [UInt8]? = nil, rules: Int = ReadingRules.newest,
+            key: [Int] = []
         ) throws -> FileSet {
             let schema = TableSchema(
-                name: "t", topic: "t", columns: [ColumnSchema(name: "id", type: .integer)], format: .json,
+                name: "t", topic: "t", columns: [ColumnSchema(name: "id", type: .integer)], primaryKey: key,
+                format: pattern.contains(".csv") ? .csv : .json,
                 connector: "file", options: ["path": path + "/" + pattern, "follow": follow ? "true" : "false"],
                 rules: rules)
             return try FileSet(schema, try FileOptions(schema), partitionCount: 1, recorded: recorded)
@@ -116,5 +118,44 @@ import Actors
         let set = try Folder().set("none.json", follow: false)
         let error = #expect(throws: ConnectorError.self) { try set.next() }
         #expect(error?.isMissing == true && error?.message.contains("none.json") == true)
+    }
+
+    @Test(arguments: ["a.csv", "a.csv*"]) func aHeaderStillCountsAfterARotation(_ pattern: String) throws {
+        let folder = try Folder()
+        try folder.write("size,id\n50,1\n", to: "a.csv")
+        let set = try folder.set(pattern)
+        #expect(try Self.rest(of: set).records == ["1"])
+        try folder.write("size,id\n50,1\n", to: "a.csv.1")
+        #expect(truncate(folder.path + "/a.csv", 0) == 0)
+        #expect(try Self.rest(of: set).records.isEmpty)
+        try folder.append("60,2\n", to: "a.csv")
+        #expect(try Self.rest(of: set).records == ["2"])
+    }
+
+    @Test func aLineThatWaitsForItsEndIsNotedOnce() throws {
+        let folder = try Folder()
+        try folder.write(Self.lines(1) + "{\"id\":2}", to: "a.log")
+        let set = try folder.set("a.log")
+        #expect(try (0..<120).flatMap { _ in try set.next().notes }.count == 1)
+    }
+
+    @Test func aFileThatWasReadIsClosed() throws {
+        let folder = try Folder()
+        try folder.write(Self.lines(1), to: "a.log")
+        let set = try folder.set("a.log", follow: false)
+        #expect(try Self.rest(of: set).records == Self.records(1))
+        let open = try FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd").map {
+            URL(fileURLWithPath: "/proc/self/fd/" + $0).resolvingSymlinksInPath().path
+        }
+        #expect(!open.contains(folder.path + "/a.log"))
+        #expect(try set.next().records.isEmpty)
+    }
+
+    @Test func filesOfATableWithAKeyAreReadInTheOrderOfTheirNames() throws {
+        let folder = try Folder()
+        try folder.write(Self.lines(2), to: "day2.log")
+        try folder.write(String(repeating: Self.lines(1), count: 50_001), to: "day1.log")
+        let records = try Self.rest(of: try folder.set("day*", follow: false, key: [0])).records
+        #expect(records.count == 50_002 && records.last == Self.records(2).last)
     }
 }

@@ -63,6 +63,8 @@ final class FileCursor {
     private var pending: [UInt8] = []
     private var pendingUsed = 0
     private(set) var isAtEnd = false
+    /// How many reads in a row have found nothing new.
+    private var idleReads = 0
 
     /// How many bytes are read at once.
     private static let chunkBytes = 1 << 20
@@ -85,6 +87,12 @@ final class FileCursor {
         if mark.bytes > 0 { try stream.seek(to: mark.bytes) }
     }
 
+    /// Whether text is left behind the last record.
+    var hasRest: Bool { pending[pendingUsed...].contains { $0 > 0x20 } }
+
+    /// Whether the last line has lacked its line end for about five seconds. It is true for one read only.
+    var isStuckInLine: Bool { idleReads == 50 && hasRest }
+
     var isSeekable: Bool { stream.isSeekable }
 
     /// Checks that the file still holds what was read (``FileStream/checkUnchanged()``). For cursors that hash.
@@ -103,6 +111,7 @@ final class FileCursor {
         while mark.records < limit && mark.bytes - start.bytes < Int64(bytesMax) {
             if take(limit, isLast: false, collecting, &bytes, &lengths) { continue }
             let isMore = try fill()
+            idleReads = isMore ? 0 : idleReads + 1
             if !isMore {
                 isAtEnd = true
                 guard isFollowed || stream.isWhole else {

@@ -94,5 +94,7 @@ package enum FileLook {
         ([0x50, 0x4B, 0x03, 0x04], "a spreadsheet or another zip archive"),
         ([0xD0, 0xCF, 0x11, 0xE0], "an old spreadsheet"),
         ([0x50, 0x41, 0x52, 0x31], "a Parquet file"),
+        ([0xFD, 0x37, 0x7A, 0x58], "an xz archive"),
+        (Array("BZh91AY".utf8), "a bzip2 archive"),
     ]
 }

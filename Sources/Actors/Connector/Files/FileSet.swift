@@ -15,6 +15,8 @@ package final class FileSet {
     private var positions: [FilePosition]
     /// Open files, by their index in `positions`.
     private var cursors: [Int: FileCursor] = [:]
+    /// Files that are not followed and were read to their end. They are closed, since there may be thousands.
+    private var finished: Set<Int> = []
     /// Files that may be unfinished copies, by path: their size, and since when they have had it.
     private var doubts: [String: (size: Int64, since: ContinuousClock.Instant)] = [:]
     /// Since when a file that left its path has had no new data, by its index.
@@ -57,11 +59,13 @@ package final class FileSet {
     package func next() throws(ConnectorError) -> Step {
         var step = Step()
         try findFiles()
-        for place in positions.indices where !positions[place].isPast {
+        for place in positions.indices where !positions[place].isPast && !finished.contains(place) {
             let records = try read(place)
             guard records.count > 0 else { continue }
             silentSince[place] = nil
             step.records.append((positions[place].partition, records))
+            // Rows of later files replace those with the same key, so they must not overtake them.
+            if !schema.primaryKey.isEmpty, cursors[place]?.isAtEnd == false { break }
         }
         (step.notes, notes) = (notes, [])
         if !step.records.isEmpty { step.position = try FilePosition.encode(positions, rules: schema.rules) }
@@ -73,6 +77,12 @@ package final class FileSet {
         let records = try cursor.read(
             bytesMax: Self.bytesPerRead, recordsMax: Self.recordsPerRead, collecting: true)
         positions[place].mark = cursor.mark
+        if !options.isFollowed, cursor.isAtEnd, !cursor.hasRest {
+            cursors[place] = nil
+            finished.insert(place)
+        } else if cursor.isStuckInLine {
+            notes.append("\(positions[place].path): the last line is not read until it has a line end")
+        }
         return records
     }
 
@@ -269,7 +279,14 @@ package final class FileSet {
     }
 
     private func layout(of path: String) throws(ConnectorError) -> InputLayout? {
-        let layout = try FileLook.layout(of: path, in: folders, for: schema, options)
+        var layout = try FileLook.layout(of: path, in: folders, for: schema, options)
+        if options.isFollowed,
+            let earlier = positions.last(where: {
+                $0.layout != nil && ($0.path.hasPrefix(path) || path.hasPrefix($0.path))
+            })?.layout
+        {
+            layout = layout?.continuing(earlier)
+        }
         notes += (layout?.notes ?? []).map { "\(path): \($0)" }
         return layout
     }
