@@ -36,7 +36,10 @@ struct InputText {
             do throws(RowFailure) {
                 return try JSONValueReader.parse(text, as: type, modifier)
             } catch {
-                if let reason = Self.reason(text, type) { throw reason }
+                if let reason = Self.reason(text) { throw reason }
+                if type != .date, let time = Self.milliseconds(text) {
+                    return type == .timestamp ? .timestamp(time) : .timestamptz(time)
+                }
                 plain.append(contentsOf: text)
             }
         }
@@ -51,8 +54,8 @@ struct InputText {
         }
     }
 
-    /// Why a number is neither a date nor a time; nil if the text is no number.
-    private static func reason(_ text: UnsafeBufferPointer<UInt8>, _ type: DataType) -> RowFailure? {
+    /// Why a number is neither a date nor a time; nil if it may be one, or is no number.
+    private static func reason(_ text: UnsafeBufferPointer<UInt8>) -> RowFailure? {
         let shown = String(decoding: text.prefix(200), as: UTF8.self)
         guard let number = Double(shown), number.isFinite else { return nil }
         // Spreadsheets count days from 1899-12-30. These are the years 1954 to 2118.
@@ -63,10 +66,16 @@ struct InputText {
                 "\(shown) may be a spreadsheet's number for \(date): format the column as a date, and save the file again"
             )
         }
-        // Eight digits are a date that does not exist.
-        guard type != .date, shown.utf8.count != 8 else { return nil }
-        return RowFailure(
-            "22007", "\(shown) is no time from 2001 to 2100: set time_unit = 'milliseconds' or another unit")
+        return nil
+    }
+
+    /// Reads a whole number that fits no other rule as milliseconds since 1970, as in JSON.
+    private static func milliseconds(_ text: UnsafeBufferPointer<UInt8>) -> Int64? {
+        // Such digits are meant as a year, a month and a day.
+        let isDate = [8, 12, 14].contains(text.count) && ["19", "20"].contains { text.starts(with: $0.utf8) }
+        guard !isDate, let number = Int64(String(decoding: text, as: UTF8.self)) else { return nil }
+        var time: Int64 = 0
+        return dp_epoch_time(number, DP_MILLISECONDS, &time) != 0 ? time : nil
     }
 
     private func number(_ text: UnsafeBufferPointer<UInt8>, _ type: DataType) throws(RowFailure) -> Datum {

@@ -66,7 +66,9 @@ enum ValueGuess {
     }
 
     private static func isPlausibleTime(_ value: RecordForm.FieldText) -> Bool {
-        value.bytes.count >= 9 && reads(value, as: .timestamp)
+        // Small numbers would be read, too, but as times in 1970.
+        let digits = value.bytes.prefix { $0 != 0x2E }.count
+        return [10, 13, 14, 16, 19].contains(digits) && reads(value, as: .timestamp)
     }
 
     private static func isTimeName(_ name: String) -> Bool {

@@ -23,7 +23,7 @@ import Dataflow
         #expect(try Self.table(.json).read("{\"at\":60000}").rows == ["1970-01-01 00:01:00"])
         #expect(try Self.table(.json, ["time_unit": "seconds"]).read("{\"at\":60000}").rows == ["1970-01-01 16:40:00"])
         #expect(try Self.table(.csv, ["time_unit": "seconds"]).read("60000\n").rows == ["1970-01-01 16:40:00"])
-        #expect(try Self.table(.csv).read("9000\n").refused.first?.contains("time_unit") == true)
+        #expect(try Self.table(.csv).read("9000\n").rows == ["1970-01-01 00:00:09"])
         // A spreadsheet's number is no time.
         let refused = try Self.table(.csv).read("46065.25\n").refused
         #expect(refused.first?.contains("a spreadsheet's number for 2026-02-12") == true)
