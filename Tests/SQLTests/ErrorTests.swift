@@ -276,6 +276,24 @@ struct ErrorTests {
         try check(wanted)
     }
 
+    @Test(
+        "SEARCH and CYCLE are not passed over",
+        arguments: ["CYCLE n SET seen USING p", "SEARCH DEPTH FIRST BY n SET p"])
+    func searchAndCycle(_ clause: String) throws {
+        try check(
+            Case(
+                "WITH RECURSIVE «r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) \(clause) SELECT n FROM r", "0A000",
+                "SEARCH or CYCLE in WITH is not supported"))
+    }
+
+    @Test(
+        "a view cannot move the clock beyond all times",
+        arguments: ["current_date - 2000000000", "now() - interval '1 month 2000000000 days'"])
+    func farClock(_ time: String) {
+        let error = Pipeline().error("\(Self.setup) CREATE MATERIALIZED VIEW v AS SELECT 1 FROM bid WHERE ts > \(time)")
+        #expect(error?.message == "moving now() by more than 36000 years in a view is not supported")
+    }
+
     func check(_ wanted: Case) throws {
         var pipeline = Pipeline()
         try pipeline.run(Self.setup)

@@ -102,7 +102,7 @@ enum BandJoin {
                 let days = Int128(interval.months) * month + Int128(interval.days)
                 return Int64(exactly: days * Int128(Timestamp.microsecondsPerDay) + Int128(interval.microseconds))
             }
-            guard lengths.count == 2, lengths.allSatisfy({ abs($0) < lengthMax }),
+            guard lengths.count == 2, lengths.allSatisfy({ $0.magnitude < lengthMax }),
                 abs(inner.least) < lengthMax, abs(inner.most) < lengthMax
             else { return nil }
             let (least, most) = (min(lengths[0], lengths[1]), max(lengths[0], lengths[1]))

@@ -16,6 +16,8 @@ enum TemporalFilters {
         for conjunct in condition.conjuncts {
             if !conjunct.readsClock {
                 kept.append(conjunct)
+            } else if distance(conjunct) >= 1 << 60 {
+                throw refusal("moving now() by more than 36000 years in a view")
             } else if let months = months(conjunct) {
                 calendar.append(months)
             } else {
@@ -43,6 +45,18 @@ enum TemporalFilters {
         }
         let temporal = Plan.analytic(filtered, .temporal(OperatorKind.Temporal(bounds: bounds + spans)))
         return .selecting(temporal, Array(0..<width))
+    }
+
+    /// How far all constants together may move the clock, in microseconds. A limit keeps sums from overflowing.
+    private static func distance(_ expression: Expression) -> Int128 {
+        let aDay = Int128(Timestamp.microsecondsPerDay)
+        switch expression {
+        case .literal(.integer(let days), _): return Int128(days.magnitude) * aDay
+        case .literal(.interval(let value), _):
+            let days = Int128(value.months.magnitude) * 30 + Int128(value.days.magnitude)
+            return days * aDay + Int128(value.microseconds.magnitude)
+        default: return expression.readsClock ? expression.children.map(distance).reduce(0, +) : 0
+        }
     }
 
     /// A comparison that moves the clock by months or cuts it to a unit other than days. nil for others.

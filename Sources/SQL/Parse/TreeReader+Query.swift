@@ -23,6 +23,13 @@ extension TreeReader {
             if clause.recursive != 0 { recursive = Int(clause.location) }
             for item in Self.list(clause.ctes, clause.n_ctes) {
                 let table = item.pointee.common_table_expr.pointee
+                guard table.search_clause == nil, table.cycle_clause == nil else {
+                    throw .unsupported(
+                        "SEARCH or CYCLE in WITH", at: Int(table.location),
+                        hint:
+                            "Collect the path in an array: path || id. Order by it, or stop with WHERE id <> ALL (path)."
+                    )
+                }
                 with.append(
                     CommonTableSyntax(
                         name: Self.string(table.ctename),

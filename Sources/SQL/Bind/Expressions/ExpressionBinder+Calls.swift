@@ -27,7 +27,11 @@ extension ExpressionBinder {
             return Bound(expression: try aggregate(call, location), location: location)
         }
         if WindowNames.all.contains(call.name) {
-            if call.isWithinGroup { throw .unsupported("\(call.name)(…) WITHIN GROUP", at: location) }
+            if call.isWithinGroup {
+                throw .unsupported(
+                    "\(call.name)(…) WITHIN GROUP", at: location,
+                    hint: "Count the rows before the value: count(*) FILTER (WHERE x < 10).")
+            }
             throw Failure("42809", "window function \(call.name) requires an OVER clause", at: location)
         }
         if !TableFunctionRegistry.candidates(named: call.name).isEmpty, !call.name.hasPrefix("hop_") {
