@@ -19,6 +19,36 @@ extension Statements {
         "SELECT t.id, (SELECT count(*) FROM u WHERE u.c > t.b) AS n FROM t",
         "SELECT t.id, u.id AS u FROM t JOIN u ON t.s LIKE u.s || '%'",
         "SELECT t.id, b.l FROM t JOIN (VALUES (0, 2, 'low'), (2, NULL, 'high')) b(lo, hi, l) ON t.n >= b.lo AND (t.n < b.hi OR b.hi IS NULL)",
+        "SELECT t.id, u.id AS u FROM t JOIN u ON (u.a IS NULL OR t.n >= u.a) AND (t.n < u.c OR u.c IS NULL)",
+        "SELECT t.id, u.id AS u FROM t LEFT JOIN u ON int4range(t.a, t.b) @> u.c",
+        "SELECT t.id, u.id AS u FROM t JOIN u ON numrange(u.a, 9) <@ numrange(t.a, t.b)",
+        "SELECT t.id, e.v FROM t JOIN e ON tsrange(t.ts, t.ts + interval '2 seconds', '[]') && tsrange(e.ts, NULL)",
+        "SELECT t.id, e.v FROM t JOIN e ON e.ts::date <@ daterange(t.ts::date, t.ts::date + t.a - 1)",
+        "SELECT t.id, e.v FROM t JOIN e ON (e.d < t.a OR e.d IS NULL) AND (e.v > t.id OR e.v IS NULL)",
+    ]
+
+    /// Conditions that decide whether a sub-query has a row, or that keep rows from what would fail for them.
+    static let guards = [
+        "SELECT id, x.m FROM t, LATERAL (SELECT count(*) AS m FROM u WHERE u.a = t.a HAVING count(*) < 2) x",
+        "SELECT id, (SELECT count(*) FROM u WHERE u.a = t.a HAVING count(*) < 2) AS m FROM t",
+        "SELECT id FROM t WHERE EXISTS (SELECT 1 FROM u WHERE u.a = t.a HAVING count(*) = 0)",
+        "SELECT id, (SELECT regr_count(c, a) FROM u WHERE u.a = t.a) AS m FROM t",
+        "SELECT id, (SELECT max(octet_length(p) + c) FROM u) AS m FROM (SELECT id, rpad('x', a)::bpchar AS p FROM t) x",
+        "SELECT id, CASE jsonb_typeof(j) WHEN 'object' THEN ARRAY(SELECT jsonb_object_keys(j)) ELSE ARRAY(SELECT jsonb_array_elements_text(j)) END AS m FROM t",
+        "SELECT id FROM t WHERE jsonb_typeof(j) <> 'array' OR EXISTS (SELECT 1 FROM jsonb_array_elements_text(j) x WHERE x = 'two')",
+        "SELECT id, a <> 1 AND (SELECT sum(c / (t.a - 1)) FROM u) > 20 AS m FROM t",
+        "SELECT id, coalesce(nullif(a, 2), (SELECT max(c / (t.a - 1)) FROM u)) AS m FROM t",
+        "SELECT id, CASE WHEN a = 1 THEN (SELECT sum(c * b) FROM u) END AS x, CASE WHEN a = 2 THEN (SELECT sum(c * b) FROM u) END AS y FROM t",
+        "SELECT id, CASE WHEN a = 1 THEN (SELECT sum(c * b) FROM u) END AS x, (SELECT sum(c * b) FROM u) AS y FROM t",
+        "SELECT a, CASE WHEN count(*) > 1 THEN (SELECT sum(c / t.a) FROM u) END AS m FROM t GROUP BY a",
+        "SELECT id, CASE WHEN a <> 1 THEN 4 / (a - 1) IN (SELECT c FROM u) END AS m FROM t",
+        "SELECT sum((SELECT count(*) FROM jsonb_each(j))) FILTER (WHERE jsonb_typeof(j) = 'object') FROM t",
+        "SELECT id, m, k FROM t, LATERAL (SELECT count(*) AS m FROM jsonb_each(j)) x, LATERAL (SELECT max(key) AS k FROM jsonb_each(j)) y WHERE jsonb_typeof(j) = 'object' AND m > 1",
+        "SELECT id, key FROM t LEFT JOIN jsonb_each(j) ON key > 'k' WHERE jsonb_typeof(j) = 'object'",
+        "SELECT id, x FROM t LEFT JOIN jsonb_array_elements(j) x ON true WHERE jsonb_typeof(j) = 'array'",
+        "SELECT t.id, u.id AS u FROM t LEFT JOIN u ON t.a <> 1 AND u.c > 4 / (t.a - 1)",
+        "SELECT t.id, u.id AS u FROM t JOIN u ON t.a <> 1 AND u.c = 4 / (t.a - 1) OR t.id = u.id",
+        "SELECT id FROM t WHERE NOT EXISTS (SELECT 1 FROM u WHERE t.a <> 1 AND u.c > 4 / (t.a - 1))",
     ]
 
     /// Numerics of more than 38 digits, in every part of a statement.

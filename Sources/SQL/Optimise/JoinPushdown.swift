@@ -107,6 +107,8 @@ struct JoinSides {
     private var left: [Expression]
     private var right: [Expression]
     private let widths: (left: Int, right: Int)
+    /// Conditions on one side alone. A row that fails them has no partner, so its keys need not be computed.
+    private var guards: (left: [Expression], right: [Expression]) = ([], [])
 
     init(left: Plan, right: Plan) {
         self.left = left.columns
@@ -114,8 +116,17 @@ struct JoinSides {
         widths = (self.left.count, self.right.count)
     }
 
+    /// Notes a condition that the join checks. If it reads one side alone, it guards that side's later keys.
+    mutating func note(_ condition: Expression) {
+        let (used, width) = (condition.columnsUsed, widths.left)
+        guard !used.isEmpty, condition.readsRowAlone else { return }
+        if used.allSatisfy({ $0 < width }) { guards.left.append(condition) }
+        if used.allSatisfy({ $0 >= width }) { guards.right.append(condition.mappingColumns { $0 - width }) }
+    }
+
     /// Uses a condition as a key. Returns false if this is not possible.
     mutating func add(_ condition: Expression) -> Bool {
+        note(condition)
         guard let (first, second, isNullSafe) = Self.equality(condition) else { return false }
         let width = widths.left
         func isLeft(_ expression: Expression) -> Bool {
@@ -152,7 +163,12 @@ struct JoinSides {
 
     /// The columns for an expression on each side. Missing ones are added.
     mutating func columns(_ first: Expression, _ second: Expression) -> OperatorKind.Join.Range.Pair {
-        .init(left: Self.column(first, in: &left), right: Self.column(second, in: &right))
+        // A key that is made of times alone stays as it is, so that it can still show when state may be deleted.
+        func guarded(_ key: Expression, _ tests: [Expression]) -> Expression {
+            key.inputs.allSatisfy { ClockTypes.all.contains($0.type) } ? key : key.guarded(by: tests)
+        }
+        let (first, second) = (guarded(first, guards.left), guarded(second, guards.right))
+        return .init(left: Self.column(first, in: &left), right: Self.column(second, in: &right))
     }
 
     private static func column(_ expression: Expression, in list: inout [Expression]) -> Int {

@@ -37,7 +37,7 @@ enum Analytic: Hashable {
     func isBelow(_ condition: Expression, inputCount: Int) -> Bool {
         let used = condition.columnsUsed
         switch self {
-        case .expand(let expand): return !expand.keepsEmpty && used.allSatisfy { $0 < inputCount }
+        case .expand: return used.allSatisfy { $0 < inputCount }
         case .session(let session): return !used.isEmpty && used.isSubset(of: session.partitionBy)
         case .over(let over): return !used.isEmpty && used.isSubset(of: over.partitionBy)
         case .temporal: return true

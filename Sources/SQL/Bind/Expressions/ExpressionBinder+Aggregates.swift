@@ -24,7 +24,7 @@ extension ExpressionBinder {
             guard let filter else { return self }
             var use = self
             func wrap(_ value: Expression) -> Expression {
-                if value.children.isEmpty { return value }
+                if value.children.isEmpty, value.subqueries.isEmpty { return value }
                 return .branches(
                     [Expression.Branch(condition: filter, value: value)], otherwise: .literal(.null, type: value.type),
                     type: value.type)
@@ -128,7 +128,8 @@ extension ExpressionBinder {
     /// Binds a call as an aggregate, wherever it is.
     func aggregateUse(_ call: CallSyntax, _ location: Int) throws(Failure) -> AggregateUse {
         guard let function = AggregateNames.function(call.name) else {
-            throw .unsupported("aggregate function \(call.name)", at: location)
+            throw .unsupported(
+                "aggregate function \(call.name)", at: location, hint: "Collect the values with array_agg.")
         }
         let filter = try call.filter.map { (syntax) throws(Failure) in
             let before = (clause, allowsAggregates)

@@ -117,6 +117,9 @@ extension QueryBinder {
             return try self.merged(pairs, scope, merged, kind)
         }
         let unnested = try unnesting.whole(inner)
+        if inner.mayFailOfOuterValues {
+            laterals.append(Lateral(unnesting: unnesting, inner: inner, unnested: unnested.plan))
+        }
         var tests = unnested.conditions(correlations, shift: width)
         guard kind == .left, own?.subqueries.isEmpty ?? true else {
             let joined = Plan.selecting(.filtered(.cross(plan, unnested.plan, location: location), tests), all)

@@ -62,7 +62,8 @@ extension QueryBinder {
         // This comes after the list, as in PostgreSQL. If both have an error, the list's is shown.
         if let condition = select.condition {
             let binder = ExpressionBinder(scope: scope, clause: "WHERE", queries: self)
-            plan = try filtered(plan, try binder.condition(condition, "WHERE"), binder)
+            let test = try binder.condition(condition, "WHERE")
+            plan = try filtered(try guardingLaterals(plan, by: test.conjuncts), test, binder)
         }
         let grouped = try groupKeys(select.groupBy, items, columns, scope, binder)
         var sets = select.groupingSets?.map { set in set.map { grouped.places[$0] } }

@@ -48,6 +48,7 @@ final class QueryBinder {
     var recursions: [Recursion] = []
     /// Where each of them was used, by the name of its leaf.
     var recursionUses: [String: [Int]] = [:]
+    var laterals: [Lateral] = []
     /// How many relations were used so far. See ``Limits/relationsMax``.
     private var relationCount = 0
     /// The expressions around the present sub-query, outermost first.

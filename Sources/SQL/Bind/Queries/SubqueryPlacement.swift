@@ -11,6 +11,8 @@ struct SubqueryPlacement {
     /// The rows before other sub-queries of the same place were joined to them. A sub-query reads its outer values
     /// here, or the plan would double with each of them. nil: the rows given.
     var base: Plan?
+    /// Tests that are true of the rows that need the present sub-query's value.
+    var guards: [Expression] = []
 
     /// The rows that fulfil the condition.
     func filter(_ plan: Plan, _ condition: Expression) throws(Failure) -> Plan {
@@ -33,10 +35,11 @@ struct SubqueryPlacement {
     ) {
         var result = plan
         var placement = self
-        placement.base = base ?? plan
         var values: [Int: Expression] = [:]
         for expression in expressions {
             for number in expression.subqueries where values[number] == nil && !except.contains(number) {
+                placement.guards = expressions.guards(of: number)
+                placement.base = .filtered(base ?? plan, uses[number].plan.mayFailOfOuterValues ? placement.guards : [])
                 values[number] = try placement.value(&result, uses[number])
             }
         }
@@ -65,7 +68,7 @@ struct SubqueryPlacement {
 
     /// The operands of a sub-query over the plan. Sub-queries inside them are added first.
     private func operands(_ plan: inout Plan, _ use: SubqueryUse) throws(Failure) -> [Expression] {
-        let (wider, operands) = try place(plan, try translated(use.operands))
+        let (wider, operands) = try place(plan, try translated(use.operands).map { $0.guarded(by: guards) })
         plan = wider
         return operands
     }

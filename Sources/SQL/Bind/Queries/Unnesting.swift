@@ -229,11 +229,11 @@ struct Unnesting {
         var inner = try unnest(input)
         var conjuncts = condition.conjuncts
         if let empty = inner.emptyRow {
-            // The row for no input either passes or does not. If that depends on the outer row, it must exist.
+            // The row for no input must exist if it may pass. Otherwise it would stand in for a row that fails the
+            // condition.
             let test = ConstantFolding.foldAll(condition.substituting(empty))
             switch test.literalValue {
-            case .boolean(true): break
-            case .boolean, .null: inner.emptyRow = nil
+            case .boolean(false), .null: inner.emptyRow = nil
             default: inner = materialised(inner, empty)
             }
         }
@@ -435,13 +435,17 @@ struct Unnesting {
 extension AggregateCall {
     /// The value if there are no rows.
     var valueOfNothing: Expression {
-        function == .count ? .literal(.bigint(0), type: .bigint) : .literal(.null, type: type)
+        function == .count || function == .regrCount ? .literal(.bigint(0), type: .bigint) : .literal(.null, type: type)
     }
 }
 
 extension Expression {
     /// The value's text, if equal values may print differently, as 1.0 and 1.00. Otherwise nil.
     var identity: Expression? {
+        // A cast would drop the blanks at the end.
+        if type == .character, let concat = FunctionRegistry.candidates(named: "concat", for: [type]).first {
+            return .call(concat.key, [self], type: .text)
+        }
         guard type.hasSeveralEncodings, let cast = FunctionRegistry.cast(from: type, to: .text) else { return nil }
         return .call(cast.functionKey, [self], type: .text)
     }

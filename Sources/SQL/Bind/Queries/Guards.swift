@@ -1,0 +1,92 @@
+internal import Dataflow
+
+// A sub-query is computed apart from its outer rows, and a join's key apart from its condition. A guard is a test that
+// keeps rows away from them, so that rows which never need their value cause no error.
+
+extension Expression {
+    /// Whether a row's columns are all that it reads.
+    var readsRowAlone: Bool {
+        if case .slot = self { return false }
+        return children.isEmpty ? !readsClock : children.allSatisfy(\.readsRowAlone)
+    }
+
+    /// The value where the tests are true. If it may fail, it is NULL elsewhere.
+    func guarded(by tests: [Expression]) -> Expression {
+        guard mayFail, let test = Plan.conjunction(tests) else { return self }
+        return .branches([Branch(condition: test, value: self)], otherwise: .literal(.null, type: type), type: type)
+    }
+
+    /// For each place of a sub-query: tests that are true of the rows that need its value there.
+    fileprivate func guards(of subquery: Int) -> [[Expression]] {
+        if case .slot(.subquery, subquery, _) = self { return [[]] }
+        func isNotTrue(_ test: Expression) -> Expression {
+            .not(.coalesce([test, .literal(.boolean(false), type: .boolean)], type: .boolean))
+        }
+        let parts = children
+        var passed: [Expression] = []
+        var found: [[Expression]] = []
+        for (index, part) in parts.enumerated() {
+            found += part.guards(of: subquery).map { passed.filter(\.readsRowAlone) + $0 }
+            switch self {
+            case .and: passed.append(isNotTrue(.not(part)))
+            case .or: passed.append(isNotTrue(part))
+            case .coalesce: passed.append(.isNull(part))
+            case .branches where index.isMultiple(of: 2): passed.append(part)
+            case .branches: passed[passed.count - 1] = isNotTrue(parts[index - 1])
+            default: break
+            }
+        }
+        return found
+    }
+}
+
+extension [Expression] {
+    /// Tests that never fail, and are true of each row for which one of the expressions needs a sub-query's value.
+    func guards(of subquery: Int) -> [Expression] {
+        let places: [[Expression]] = flatMap { $0.guards(of: subquery) }
+        let tests = places.compactMap(Plan.conjunction).map(Expression.attempt)
+        if tests.count < places.count { return [] }
+        return tests.count > 1 ? [.or(tests)] : tests
+    }
+}
+
+extension Plan {
+    /// Whether some outer value may make a part of it fail.
+    var mayFailOfOuterValues: Bool {
+        if outerColumns.isEmpty { return false }
+        if case .analytic(_, .expand) = self { return true }
+        return expressions.contains(where: \.mayFail) || inputs.contains(where: \.mayFailOfOuterValues)
+    }
+}
+
+extension QueryBinder {
+    /// A LATERAL sub-query that may fail, before and after its correlations were removed.
+    struct Lateral {
+        var unnesting: Unnesting
+        var inner: Plan
+        var unnested: Plan
+    }
+
+    /// A plan whose LATERAL sub-queries leave out the outer rows that fail the tests. The caller applies the tests.
+    func guardingLaterals(_ plan: Plan, by tests: [Expression]) throws(Failure) -> Plan {
+        guard !laterals.isEmpty, !tests.isEmpty else { return plan }
+        var tests = tests
+        switch plan {
+        case .project(_, let expressions): tests = tests.map { $0.substituting(expressions) }
+        case .filter, .cross, .analytic(_, .expand): break
+        case .join(_, _, let join) where join.kind != .full: break
+        default: return plan
+        }
+        var inputs = plan.inputs
+        let width = inputs[0].types.count
+        tests = tests.filter { test in test.readsRowAlone && test.columnsUsed.allSatisfy { $0 < width } }
+        let lateral = laterals.first { inputs == [$0.unnesting.outer, $0.unnested] }
+        inputs[0] = try guardingLaterals(inputs[0], by: tests)
+        if let lateral {
+            let outer = Plan.filtered(inputs[0], tests.map { $0.mayFail ? .attempt($0) : $0 })
+            let unnesting = Unnesting(outer: outer, correlations: lateral.unnesting.correlations)
+            inputs[1] = try unnesting.whole(lateral.inner).plan
+        }
+        return plan.with(inputs: inputs)
+    }
+}
