@@ -29,18 +29,15 @@ final class RangeIndex {
     /// Entries ascending by `low`, with a tree of their greatest `high`.
     private struct Run {
         var entries: ContiguousArray<Entry>
-        /// The maximum of every eight entries, then of every eight of those, and so on, until at most eight are left.
-        var greatest: [ContiguousArray<Int64>] = []
+        /// A Fenwick tree: at `i` is the maximum of the entries from `i & (i + 1)` to `i`.
+        var greatest: ContiguousArray<Int64>
 
         init(_ entries: ContiguousArray<Entry>) {
             self.entries = entries
-            var level = ContiguousArray(entries.lazy.map(\.span.high))
-            while level.count > 8 {
-                level = ContiguousArray(
-                    stride(from: 0, to: level.count, by: 8).map { start in
-                        level[start..<min(start + 8, level.count)].reduce(.min, max)
-                    })
-                greatest.append(level)
+            greatest = ContiguousArray(entries.lazy.map(\.span.high))
+            for index in entries.indices {
+                let parent = index | (index + 1)
+                if parent < entries.count { greatest[parent] = max(greatest[parent], greatest[index]) }
             }
         }
 
@@ -54,26 +51,14 @@ final class RangeIndex {
             return low
         }
 
-        /// Calls `body` with the rows that reach `low`, among the entries before `end` below these nodes of a level.
-        /// Level −1 is the entries themselves.
-        private func visit(_ blocks: Range<Int>, level: Int, end: Int, low: Int64, _ body: (Stamped) -> Void) {
-            if level < 0 {
-                for index in blocks where entries[index].span.high >= low { body(entries[index].number) }
-                return
+        /// The last entry before `end` that reaches `low`.
+        func last(before end: Int, reaching low: Int64) -> Int? {
+            var end = end
+            while end > 0 {
+                if entries[end - 1].span.high >= low { return end - 1 }
+                end = greatest[end - 1] < low ? end & (end - 1) : end - 1
             }
-            // The number of entries below one node of the next level down.
-            let size = 1 << (3 * level)
-            for block in blocks where greatest[level][block] >= low {
-                let first = block * 8
-                visit(first..<min(first + 8, (end + size - 1) / size), level: level - 1, end: end, low: low, body)
-            }
-        }
-
-        /// Calls `body` with the rows whose spans overlap this one.
-        func visit(_ span: Span, _ body: (Stamped) -> Void) {
-            let end = end(span.high)
-            let size = 1 << (3 * greatest.count)
-            visit(0..<(end + size - 1) / size, level: greatest.count - 1, end: end, low: span.low, body)
+            return nil
         }
     }
 
@@ -88,11 +73,13 @@ final class RangeIndex {
     init(_ columns: Columns) { self.columns = columns }
 
     var byteCount: Int {
-        runs.reduce(0) { $0 + $1.entries.capacity * (MemoryLayout<Entry>.stride + 2) } + added.capacity * 8
+        runs.reduce(0) { $0 + $1.entries.capacity * (MemoryLayout<Entry>.stride + 8) } + added.capacity * 8
             + stamps.capacity * 4
     }
 
     func insert(_ numbers: UnsafeBufferPointer<Int32>) {
+        // Rows may come and go for a long time without a search.
+        if added.count > 2 * stamps.count { added = ContiguousArray(added.lazy.filter(isLive)) }
         for number in numbers {
             while stamps.count <= Int(number) { stamps.append(0) }
             added.append(Stamped(row: number, stamp: stamps[Int(number)]))
@@ -120,14 +107,18 @@ final class RangeIndex {
 
     /// Calls `body` with every pair of a position in `spans` and a stored row whose spans overlap, until it returns
     /// false.
+    @inline(__always)
     func search(_ spans: ContiguousArray<Span?>, in rows: RowStore, _ body: (_ place: Int, _ row: Int32) -> Bool) {
         settle(rows)
-        var goesOn = true
         for run in runs {
             for (place, span) in spans.enumerated() {
                 guard let span else { continue }
-                run.visit(span) { number in if goesOn, isLive(number) { goesOn = body(place, number.row) } }
-                if !goesOn { return }
+                var end = run.end(span.high)
+                while let found = run.last(before: end, reaching: span.low) {
+                    let number = run.entries[found].number
+                    if isLive(number), !body(place, number.row) { return }
+                    end = found
+                }
             }
         }
     }
