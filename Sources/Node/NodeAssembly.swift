@@ -34,12 +34,8 @@ struct NodeAssembly {
         let memory = MemoryLimit.budget(settings.memory)
         let known = KnownLog(directory)
         try known.checkThere(settings)
-        do throws(LogError) {
-            log = try await settings.log.open(readAheadBytes: memory.others / 8)
-        } catch {
-            throw ConfigurationFailure("the log in \(settings.log.place): \(error.message)")
-        }
         if let problem = settings.log.problem { logger.warning("\(problem)") }
+        log = try await settings.log.openForNode(readAheadBytes: memory.others / 8, logger)
         try await known.check(log, settings)
         if let cluster = settings.cluster {
             link = await ClusterLink(cluster, logger: logger)
