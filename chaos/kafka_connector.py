@@ -76,6 +76,41 @@ def newest(brokers, topic, partitions):
     return rows
 
 
+def deleted_topic(folder, broker, admin):
+    """Somebody deletes a table's topic of a log in Kafka. Only that table stops, and it can be created again."""
+    path = os.path.join(folder, "own.sql")
+    with open(path, "w", encoding="utf-8") as handle:
+        handle.write("CREATE TABLE other (id bigint); CREATE MATERIALIZED VIEW others AS SELECT count(*) AS n FROM other;")
+    node = Node(os.path.join(folder, "own"), path, environment={"DATAPRISM_LOG": f"kafka://{broker.address}/own"}).start()
+
+    def counted(table, topic, rows):
+        token = node.append(topic, [{"id": 1}] * rows)["token"]
+        return node.sql(f"SELECT n FROM {table}s", after=token)[0]["n"]
+
+    def is_refused():
+        return b"own.item" in node.request("POST", "/sql", b"SELECT n FROM items")[2]
+
+    try:
+        for number, rows in enumerate((50, 3)):
+            statements = f"CREATE TABLE item (id bigint) WITH (topic = 'item{number}'); CREATE MATERIALIZED VIEW items AS SELECT count(*) AS n FROM item"
+            node.sql(statements)
+            until("an empty view", lambda: node.sql("SELECT n FROM items") == [{"n": 0}])
+            if counted("item", f"item{number}", rows) != rows:
+                sys.exit("kafka_connector: a table with a new topic misses records")
+            admin.delete_topics([f"own.item{number}"])[f"own.item{number}"].result(20)
+            if number == 1:
+                with open(path, "a", encoding="utf-8") as handle:
+                    handle.write(statements)
+                node.kill()
+                node.start()
+            until("a query to name the deleted topic", is_refused)
+            if counted("other", "other", 1) != number + 1:
+                sys.exit("kafka_connector: a deleted topic changes another table")
+            node.sql("DROP TABLE item CASCADE")
+    finally:
+        node.kill()
+
+
 def main():
     folder = tempfile.mkdtemp(prefix="dataprism-kafka-connector-")
     broker = kafka.Broker(os.path.join(folder, "broker")).start()
@@ -167,6 +202,8 @@ def main():
         until("what is left to be read", counted)
         gap = f"the records {end} to {end + 29} of partition 0 were deleted before they were read"
         until("the gap to be recorded", lambda: [row["message"] for row in node.sql('SELECT message FROM "payments.dead"')] == [gap])
+        node.kill()
+        deleted_topic(folder, broker, admin)
         print(f"kafka_connector: {count} records, each once; {len(people)} rows by key, the same in the topic that the sink writes")
     finally:
         if node and node.process.poll() is None:

@@ -35,7 +35,7 @@ private struct NoServer: Poster {
         let end = try #require(try await consumer.offsets([partition], at: .end)[partition])
         let cursor = try await consumer.cursor(topic, 0, from: 0)
         var values: [String] = []
-        while cursor.position < end {
+        while cursor.position < end, !Task.isCancelled {
             values += try await cursor.next(bytesMax: 1 << 20).records.records.map {
                 String(decoding: $0.value ?? [], as: UTF8.self)
             }
@@ -160,7 +160,9 @@ private struct NoServer: Poster {
         let partition = TopicPartition(topic, 0)
         // Readers see the end of a transaction a little later.
         var end: Int64 = 0
-        while end == 0 { end = try #require(try await consumer.offsets([partition], at: .end)[partition]) }
+        while end == 0, !Task.isCancelled {
+            end = try #require(try await consumer.offsets([partition], at: .end)[partition])
+        }
         await consumer.close()
         let schema = TableSchema(
             name: "t", topic: topic, columns: [ColumnSchema(name: "a", type: .bigint)], primaryKey: [], format: .json,

@@ -50,6 +50,14 @@ import Testing
             ])
     }
 
+    /// The bug: a log in Kafka refuses the copy, and the source never gets past it.
+    @Test func aRecordThatIsTooLargeIsCopiedAsItsRefusal() {
+        let value = "{\"a\":\"\(String(repeating: "x", count: 1 << 20))\"}"
+        let texts = Self.texts(Self.schema([("a", .text)], [:]), [(nil, value), (nil, "{}")])
+        #expect(texts[0].hasPrefix("\0the record has 1048584 bytes; the limit is 1048576\0{"))
+        #expect(texts[0].utf8.count < 5_000 && texts[1] == "{}")
+    }
+
     /// The bug: a replay that reads other pieces gives records other append times, and with them other orders.
     @Test func batchesOfAVirtualTopicDoNotDependOnWhatIsReadAtOnce() {
         let (offsets, seconds): ([Int64], [Int64]) = ([10, 11, 12, 15, 16, 17, 18], [1, 1, 2, 2, 2, 9, 9])

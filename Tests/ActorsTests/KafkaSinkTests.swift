@@ -40,7 +40,13 @@ private final class ModelKafka: Sendable {
 
     private let state: Mutex<State>
 
-    init(seed: UInt64) { state = Mutex(State(rng: SinkRandom(seed: seed))) }
+    /// The mutant: transactions lack the marks with their epochs.
+    private let skipsMarks: Bool
+
+    init(seed: UInt64, skipsMarks: Bool = false) {
+        state = Mutex(State(rng: SinkRandom(seed: seed)))
+        self.skipsMarks = skipsMarks
+    }
 
     var rows: [(key: [UInt8]?, value: [UInt8]?)] { state.withLock { $0.rows.records } }
     var lateCommits: Int { state.withLock { $0.lateCommits } }
@@ -68,6 +74,7 @@ private final class ModelKafka: Sendable {
     fileprivate func append(_ rows: RecordSet, _ marks: RecordSet, _ id: String?, _ number: Int) throws(LogError)
         -> Int64
     {
+        let marks = skipsMarks ? RecordSet() : marks
         let result: Result<Int64, LogError> = state.withLock { state in
             if let id, state.producers[id] != number { return .failure(LogError(.fenced, "a newer producer")) }
             switch Int.random(in: 0..<10, using: &state.rng) {
@@ -198,18 +205,28 @@ private actor SlowOutput: KafkaOutput {
     }
 
     @Test(arguments: 0..<40) func everyChangeOfAKeyComesOnce(seed: UInt64) async throws {
+        #expect(try await Self.repeated(ModelKafka(seed: seed), seed: seed) == [])
+    }
+
+    @Test func aMutantThatSkipsTheEpochIsCaught() async throws {
+        #expect(try await Self.repeated(ModelKafka(seed: 1, skipsMarks: true), seed: 1) != [])
+    }
+
+    /// The keys of changes that came more than once.
+    private static func repeated(_ kafka: ModelKafka, seed: UInt64) async throws -> [String] {
         let input = ModelInput(seed: seed, epochs: 80)
-        let kafka = ModelKafka(seed: seed)
+        var repeated: [String] = []
         try await Self.run(Self.sink(key: [0], "exactly_once"), input, kafka, seed: seed)
         var rows: [String: String] = [:]
         for (key, value) in kafka.rows {
             let key = try #require(Self.text(key))
             // A change that comes again changes nothing.
-            #expect(rows[key] != Self.text(value), "\(key)")
+            if rows[key] == Self.text(value) { repeated.append(key) }
             rows[key] = Self.text(value)
         }
         let last = try #require(input.rows(at: 80))
         #expect(rows.values.sorted() == last.map { Self.line($0.key, $0.value) }.sorted())
+        return repeated
     }
 
     @Test(arguments: 0..<20) func everyRowWithoutAKeyComesOnce(seed: UInt64) async throws {

@@ -54,6 +54,31 @@ struct KafkaClientTests {
         await consumer.close()
     }
 
+    /// The bug: the old leader is asked for five more minutes, and all views stand still.
+    @Test("ends come from a partition's new leader", arguments: [false, true])
+    func newLeader(isOldOneGone: Bool) async throws {
+        let kafka = try MockKafka(brokers: 3)
+        kafka.make("t")
+        kafka.lead("t", by: 1)
+        let consumer = try KafkaConsumer(kafka.settings)
+        func isAnswered() async throws -> Bool {
+            try Task.checkCancellation()
+            do throws(LogError) {
+                return try await consumer.offsets([.init("t", 0)], at: .end).count == 1
+            } catch {
+                return false
+            }
+        }
+        while try await !isAnswered() {}
+        if isOldOneGone {
+            kafka.stop(1)
+            #expect(try await !isAnswered())
+        }
+        kafka.lead("t", by: 2)
+        while try await !isAnswered() {}
+        await consumer.close()
+    }
+
     /// The bug: each try asks anew, so a broker that takes longer than a try never gets its records through.
     @Test("a slow broker's answer is for the next try")
     func slowBroker() async throws {
@@ -66,6 +91,7 @@ struct KafkaClientTests {
         let reader = KafkaTopicReader(kafka.settings, topic: "t", aheadBytes: 0, patience: .milliseconds(40))
         var (count, tries) = (0, 0)
         while count == 0 {
+            try Task.checkCancellation()
             tries += 1
             do throws(LogError) {
                 let found = try await reader.read(0, from: 0, bytesMax: 1_000, withHeaders: false)

@@ -1,4 +1,3 @@
-import Glibc
 import Log
 import Testing
 
@@ -48,6 +47,7 @@ extension LogConformanceTests {
                     var positions: [TopicPartition: Int64] = [:]
                     var texts: [TopicPartition: Set<String>] = [:]
                     while texts[partitions[0]]?.count != 3 * rounds {
+                        try Task.checkCancellation()
                         let bounds = try await log.bounds(partitions)
                         for partition in partitions {
                             let end = try #require(bounds[partition]).end
@@ -117,15 +117,18 @@ extension LogConformanceTests {
                     KafkaAppend(topic: String(name), partition: 0, records: Self.record("from outside"))
                 ])
                 #expect(places[0].runs == [OffsetRun(offset: 0, count: 1)])
-                while try await log.bounds([partition])[partition]?.end == 0 { _ = await iterator.next() }
+                while try await log.bounds([partition])[partition]?.end == 0 {
+                    try #require(await iterator.next() != nil)
+                }
                 #expect(Self.texts(try await log.read(partition, from: 0, bytesMax: 100)) == ["from outside"])
                 await producer.close()
             }
         }
 
-        @Test("a broker that stands still costs errors, and nothing that was acknowledged")
+        @Test(
+            "a broker that stands still costs errors, and nothing that was acknowledged",
+            .enabled(if: KafkaBroker.process != nil))
         func brokerStandsStill() async throws {
-            let broker = try #require(getenv("KAFKA_PID").flatMap { pid_t(String(cString: $0)) })
             try await with { log, _ in
                 let partition = TopicPartition("t", 0)
                 try await log.createTopic("t", TopicConfiguration(partitions: 1))
@@ -133,7 +136,7 @@ extension LogConformanceTests {
                 var acknowledged: [String] = []
                 var failures = 0
                 for round in 0..<12 {
-                    if round == 4 { kill(broker, SIGSTOP) }
+                    if round == 4 { KafkaBroker.pause() }
                     do throws(LogError) {
                         _ = try await writer.append(
                             [PartitionAppend(partition: partition, records: Self.record("\(round)"))], idempotency: nil)
@@ -141,10 +144,10 @@ extension LogConformanceTests {
                     } catch {
                         failures += 1
                         #expect([.busy, .storage, .indefinite].contains(error.code), "\(error)")
-                        kill(broker, SIGCONT)
+                        KafkaBroker.resume()
                     }
                 }
-                kill(broker, SIGCONT)
+                KafkaBroker.resume()
                 #expect(failures > 0 && acknowledged.count >= 7)
                 let found = Self.texts(try await log.last(99, of: partition))
                 #expect(Set(found).count == found.count && Set(found).isSuperset(of: acknowledged))
@@ -164,9 +167,68 @@ extension LogConformanceTests {
                 try await other.deleteTopic("b")
                 await other.close()
                 var end: Int64 = 0
-                while end == 0 { end = try #require(try await log.bounds([partitions[0]])[partitions[0]]).end }
+                while end == 0, !Task.isCancelled {
+                    end = try #require(try await log.bounds([partitions[0]])[partitions[0]]).end
+                }
                 #expect(Self.texts(try await log.read(partitions[0], from: 0, bytesMax: 9)) == ["x"])
             }
+        }
+
+        /// The bug: records are acknowledged at offsets that readers have passed, or that old notices hide.
+        @Test("a topic that others made anew is refused, and one that the log made anew begins at 0")
+        func topicMadeAnew() async throws {
+            try await with { log, directory in
+                let partition = TopicPartition("t", 0)
+                func append(_ count: Int) async throws {
+                    var records = RecordSet()
+                    for _ in 0..<count { records.append(value: Array("x".utf8)) }
+                    _ = try await log.openWriter("w").append(
+                        [PartitionAppend(partition: partition, records: records)], idempotency: nil)
+                }
+                try await log.createTopic("t", .init(partitions: 1))
+                try await append(20)
+                #expect(Self.texts(try await log.last(99, of: partition)).count == 20)
+                let other = try await KafkaBroker.log(directory)
+                try await other.deleteTopic("t")
+                await expectError(.topicUnknown) { _ = try await log.bounds([partition]) }
+                let stranger = try KafkaConsumer(KafkaBroker.settings)
+                try await stranger.createTopic(
+                    directory.path.dropFirst("/tmp/".count) + ".t", partitions: 1, replicas: nil, configuration: [:])
+                await stranger.close()
+                await expectError(.offsetOutOfRange) { _ = try await log.bounds([partition]) }
+                await expectError(.offsetOutOfRange) { try await append(1) }
+                try await other.deleteTopic("t")
+                await other.close()
+                try await log.createTopic("t", .init(partitions: 1))
+                try await append(2)
+                let later = try await KafkaBroker.log(directory)
+                for log in [log, later] { #expect(try await log.bounds([partition])[partition]?.end == 3) }
+                await later.close()
+            }
+        }
+
+        /// The bug: the claim counts as given up, and a request that comes again is appended twice.
+        @Test("a key is in use while its answer cannot be read yet")
+        func claimBeforeItsAnswer() async throws {
+            let directory = try TemporaryDirectory()
+            defer { directory.remove() }
+            await (try KafkaBroker.log(directory)).close()
+            let producer = try KafkaProducer(KafkaBroker.settings)
+            func append(_ value: String) async throws {
+                var records = RecordSet()
+                records.append(key: Array("t/k".utf8), value: Array(value.utf8))
+                let topic = "\(directory.path.dropFirst("/tmp/".count))._dataprism.answers"
+                _ = try await producer.append([KafkaAppend(topic: topic, partition: 0, records: records)])
+            }
+            // This is what readers see if another transaction is open between the two records.
+            let clock = TestClock()
+            try await append("c \(clock.now)")
+            let log = try await KafkaBroker.log(directory, clock)
+            await expectError(.busy) { _ = try await log.storedAnswer(topic: "t", key: "k") }
+            try await append("a \(clock.now) 7 done")
+            #expect(try await log.storedAnswer(topic: "t", key: "k")?.bodyHash == 7)
+            await producer.close()
+            await log.close()
         }
 
         /// The bug: more partitions than cursors, and one takes another's place for ever.
@@ -196,14 +258,13 @@ extension LogConformanceTests {
         }
 
         /// The bug: the error says that nothing was appended, and the broker commits all the same.
-        @Test("a commit that nobody answers may have happened")
+        @Test("a commit that nobody answers may have happened", .enabled(if: KafkaBroker.process != nil))
         func commitWithoutAnAnswer() async throws {
-            let broker = try #require(getenv("KAFKA_PID").flatMap { pid_t(String(cString: $0)) })
             try await with { log, directory in
                 try await log.createTopic("t", TopicConfiguration(partitions: 1))
                 let name = directory.path.dropFirst("/tmp/".count) + ".t"
                 let producer = try KafkaProducer(KafkaBroker.settings, transactionalID: String(name)) { _ in
-                    kill(broker, SIGSTOP)
+                    KafkaBroker.pause()
                 }
                 try await producer.fence()
                 await expectError(.indefinite) {
@@ -211,7 +272,7 @@ extension LogConformanceTests {
                         KafkaAppend(topic: String(name), partition: 0, records: Self.record("1"))
                     ])
                 }
-                kill(broker, SIGCONT)
+                KafkaBroker.resume()
                 await producer.close()
             }
         }

@@ -4,7 +4,7 @@ import Testing
 
 /// What every backend must keep, run over each: `backends` is the list of makers. A backend that loses a record, cuts an atomic
 /// append, lets a fenced writer in or moves an offset fails here.
-@Suite("Event log conformance", .serialized)
+@Suite("Event log conformance", .serialized, .timeLimit(.minutes(2)))
 struct LogConformanceTests {
     /// Kafka if there is a broker: `chaos/kafka.py swift test …` starts one.
     static let backends: [Backend] = KafkaBroker.brokers == nil ? [.embedded] : [.embedded, .kafka]
@@ -88,6 +88,18 @@ struct LogConformanceTests {
             _ = try await writer.append([PartitionAppend(partition: .init("t", 0), records: set)], idempotency: nil)
             let batches = try await log.read(.init("t", 0), from: 0, bytesMax: 100)
             #expect(batches.map(\.records).filter { $0.count > 0 } == [set])
+        }
+    }
+
+    @Test("a record may be as large as tables allow, and have a key besides", arguments: backends)
+    func largeRecord(_ backend: Backend) async throws {
+        try await with(backend) { log, _ in
+            try await log.createTopic("t", TopicConfiguration(partitions: 1))
+            var set = RecordSet()
+            set.append(key: Array(repeating: 1, count: 1_000), value: Array(repeating: 2, count: 1 << 20))
+            _ = try await log.openWriter("w").append(
+                [PartitionAppend(partition: .init("t", 0), records: set)], idempotency: nil)
+            #expect(try await log.last(1, of: .init("t", 0)).first?.records.bytes.count == set.bytes.count)
         }
     }
 
@@ -292,7 +304,9 @@ struct LogConformanceTests {
         _ = try await writer.append(
             [PartitionAppend(partition: .init("t", 0), records: records(0..<1))], idempotency: nil)
         var iterator = stream.makeAsyncIterator()
-        while try await other.bounds([.init("t", 0)])[.init("t", 0)]?.end == 0 { _ = await iterator.next() }
+        while try await other.bounds([.init("t", 0)])[.init("t", 0)]?.end == 0 {
+            try #require(await iterator.next() != nil)
+        }
         await log.close()
         await other.close()
         await expectError(.closed) { _ = try await log.topics() }

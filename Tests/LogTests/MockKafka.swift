@@ -12,11 +12,11 @@ final class MockKafka: @unchecked Sendable {
     private let client: OpaquePointer
     private let cluster: OpaquePointer
 
-    init() throws {
+    init(brokers: Int32 = 1) throws {
         let configuration = rd_kafka_conf_new()
         rd_kafka_conf_set(configuration, "log_level", "0", nil, 0)
         guard let client = rd_kafka_new(RD_KAFKA_PRODUCER, configuration, nil, 0),
-            let cluster = rd_kafka_mock_cluster_new(client, 1)
+            let cluster = rd_kafka_mock_cluster_new(client, brokers)
         else { throw TestFailure(message: "librdkafka makes no cluster") }
         (self.client, self.cluster) = (client, cluster)
     }
@@ -39,6 +39,11 @@ final class MockKafka: @unchecked Sendable {
         rd_kafka_mock_topic_set_error(
             cluster, topic, isKnown ? RD_KAFKA_RESP_ERR_NO_ERROR : RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART)
     }
+
+    /// Brokers are counted from 1.
+    func lead(_ topic: String, by broker: Int32) { rd_kafka_mock_partition_set_leader(cluster, topic, 0, broker) }
+
+    func stop(_ broker: Int32) { rd_kafka_mock_broker_set_down(cluster, broker) }
 
     /// Each answer takes this long.
     func delay(milliseconds: Int32) { rd_kafka_mock_broker_set_rtt(cluster, -1, milliseconds) }

@@ -107,6 +107,35 @@ internal import Logging
         return ends
     }
 
+    /// The ends of partitions of the log, as one cut. In Kafka, others can delete a table's topic or make it anew. Only
+    /// that source stops then, so that the other views go on and its tables can be dropped.
+    func ends(stored partitions: [TopicPartition]) async throws(CoordinationError) -> [TopicPartition: Int64] {
+        while true {
+            let read = partitions.filter { driver.stoppedSources[$0.topic] == nil }
+            do throws(CoordinationError) {
+                let bounds = try await context.bounds(read)
+                return partitions.reduce(into: [:]) { $0[$1] = bounds[$1]?.end ?? covered[$1] }
+            } catch {
+                guard await stopMissing(read) else { throw error }
+            }
+        }
+    }
+
+    /// Stops the sources whose topics have lost their records. Returns false if there are none.
+    private func stopMissing(_ partitions: [TopicPartition]) async -> Bool {
+        var hasStopped = false
+        for (name, own) in Dictionary(grouping: partitions, by: \.topic) where !name.hasPrefix(PlatformTopic.prefix) {
+            do throws(LogError) {
+                _ = try await context.log.bounds(own)
+            } catch {
+                guard [.topicUnknown, .partitionUnknown, .offsetOutOfRange].contains(error.code) else { continue }
+                stop(name, "\(error.message). Drop its tables, and create them with another topic name", isLost: true)
+                hasStopped = hasStopped || driver.stoppedSources[name] != nil
+            }
+        }
+        return hasStopped
+    }
+
     /// Follows all open topics until the task is cancelled.
     func run() async {
         await withDiscardingTaskGroup { group in

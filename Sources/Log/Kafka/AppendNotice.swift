@@ -13,7 +13,18 @@ struct AppendNotice {
         self.ranges = ranges
     }
 
-    var bytes: [UInt8] {
+    /// Says that a topic is new, by an end at offset 0. What was known of an older one with its name is void.
+    init(created topic: String) { self.init(isAtomic: false, ranges: [(TopicPartition(topic, 0), 0, 0)]) }
+
+    var created: String? { ranges.first { $0.end == 0 }?.partition.topic }
+
+    var records: RecordSet {
+        var records = RecordSet()
+        records.append(value: bytes)
+        return records
+    }
+
+    private var bytes: [UInt8] {
         var text = isAtomic ? "1" : "0"
         for range in ranges {
             text += "\n\(range.partition.topic) \(range.partition.partition) \(range.start) \(range.end)"

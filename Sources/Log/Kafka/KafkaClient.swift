@@ -28,7 +28,9 @@ final class KafkaClient: @unchecked Sendable {
     ) throws(LogError) {
         context = Context(deliveries)
         rd_kafka_conf_set_opaque(configuration, Unmanaged.passUnretained(context).toOpaque())
-        rd_kafka_conf_set_log_cb(configuration) { client, level, _, text in
+        rd_kafka_conf_set_log_cb(configuration) { client, level, facility, text in
+            // That a producer ignores a consumer's property is no reason for anything.
+            guard let facility, strcmp(facility, "CONFWARN") != 0 else { return }
             guard level <= 5, let client, let text, let opaque = rd_kafka_opaque(client) else { return }
             let line = String(cString: text)
             Context.of(opaque).complaint.withLock { $0 = line }
@@ -59,7 +61,8 @@ final class KafkaClient: @unchecked Sendable {
 
     /// An error of librdkafka, with the attempt that failed.
     func error(_ code: rd_kafka_resp_err_t, _ attempt: String) -> LogError {
-        let reason = String(cString: rd_kafka_err2str(code))
+        let isGivenUp = code == RD_KAFKA_RESP_ERR__PURGE_QUEUE || code == RD_KAFKA_RESP_ERR__PURGE_INFLIGHT
+        let reason = isGivenUp ? "no broker took the records in time" : String(cString: rd_kafka_err2str(code))
         let known = context.complaint.withLock { $0 }
         let kind = Self.kind(code)
         let detail = kind.isOutage && !known.isEmpty ? "\(reason); \(known)" : reason

@@ -38,6 +38,8 @@ package final class KafkaConsumer: Sendable {
                 "fetch.queue.backoff.ms": "10", "queued.max.messages.kbytes": "\(max(1, aheadBytes >> 10))",
                 "fetch.message.max.bytes": "\(min(Self.requestBytes, aheadBytes))",
                 "check.crcs": "true", "auto.offset.reset": "error",
+                // Until then, librdkafka asks a broker that is gone for offsets. Its default is five minutes.
+                "topic.metadata.refresh.interval.ms": "3000",
             ],
             fixed: [
                 "isolation.level": seesOpen ? "read_uncommitted" : "read_committed", "enable.partition.eof": "true",
@@ -85,7 +87,7 @@ package final class KafkaConsumer: Sendable {
     /// Ends a cursor. Its partition can then have another one.
     package func end(_ cursor: KafkaCursor) async {
         do throws(LogError) {
-            try await call { () throws(LogError) in cursor.stop() }
+            try await call(needsBroker: false) { () throws(LogError) in cursor.stop() }
         } catch {
             // The thread has ended, and so has the reading.
             return
@@ -116,7 +118,28 @@ package final class KafkaConsumer: Sendable {
         -> [TopicPartition: Int64]
     {
         guard !partitions.isEmpty else { return [:] }
-        return try await call { () throws(LogError) in try self.findOffsets(partitions, at: position) }
+        let deadline = ContinuousClock.now + Self.newTopicPatience
+        while true {
+            do throws(LogError) {
+                return try await call { () throws(LogError) in try self.findOffsets(partitions, at: position) }
+            } catch {
+                guard error.code.isOutage, .now < deadline else { throw error }
+            }
+            // A partition may have another leader, or its first one may not be ready. librdkafka does not try again.
+            try await Self.pause(.milliseconds(20))
+            for topic in Set(partitions.map(\.topic)).sorted() {
+                guard try await partitionCount(of: topic) == nil else { continue }
+                throw LogError(.storage, "Kafka: the topic \(topic) was deleted")
+            }
+        }
+    }
+
+    static func pause(_ duration: Duration) async throws(LogError) {
+        do {
+            try await Task.sleep(for: duration)
+        } catch {
+            throw LogError(.closed, "cancelled")
+        }
     }
 
     func findOffsets(_ partitions: [TopicPartition], at position: Position) throws(LogError) -> [TopicPartition: Int64]
@@ -150,7 +173,7 @@ package final class KafkaConsumer: Sendable {
         return found
     }
 
-    /// How long a new topic may be unknown to some brokers.
+    /// How long a new topic or leader may be unknown to some brokers.
     private static let newTopicPatience = Duration.seconds(1)
 
     /// The number of partitions of a topic. nil if no broker has heard of it for a while.
@@ -159,11 +182,7 @@ package final class KafkaConsumer: Sendable {
         while true {
             if let count = try await partitionCounts(of: topic)[topic] { return count }
             guard .now < deadline else { return nil }
-            do {
-                try await Task.sleep(for: .milliseconds(20))
-            } catch {
-                throw LogError(.closed, "cancelled")
-            }
+            try await Self.pause(.milliseconds(20))
         }
     }
 
@@ -206,13 +225,14 @@ package final class KafkaConsumer: Sendable {
     }
 
     /// Runs work that may wait for a broker on the thread for that.
-    func call<Value: Sendable>(_ work: @escaping @Sendable () throws(LogError) -> Value) async throws(LogError) -> Value
-    {
+    func call<Value: Sendable>(
+        needsBroker: Bool = true, _ work: @escaping @Sendable () throws(LogError) -> Value
+    ) async throws(LogError) -> Value {
         let asked = ContinuousClock.now
         let result: Result<Value, LogError> = await withCheckedContinuation { continuation in
             let isTaken = calls.submit {
                 // The calls before this one waited in vain, and so would this one.
-                guard ContinuousClock.now - asked < .milliseconds(Self.answerMilliseconds) else {
+                guard !needsBroker || ContinuousClock.now - asked < .milliseconds(Self.answerMilliseconds) else {
                     return continuation.resume(
                         returning: .failure(LogError(.busy, "Kafka: no broker answers calls in time")))
                 }

@@ -72,11 +72,10 @@ final class KafkaDeliveries: @unchecked Sendable {
         if failures[number] == nil { failures[number] = error }
     }
 
-    /// Gives up records without a report. Returns false if there are none.
-    func giveUp() -> Bool {
+    /// Gives up records without a report.
+    func giveUp() {
         let late = missing.indices.filter { missing[$0] > 0 && failures[$0] == nil }
         for number in late { fail(number, RD_KAFKA_RESP_ERR__MSG_TIMED_OUT) }
         if !late.isEmpty { isIndefinite = true }
-        return !late.isEmpty
     }
 }

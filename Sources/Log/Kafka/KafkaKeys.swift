@@ -30,8 +30,6 @@ struct KafkaKeys: Sendable {
         var claim: Claim
         /// Later claims of the key, in order. Usually there are none.
         var later: [Claim] = []
-        /// The offset of the newest answer. It may belong to an append that was given up.
-        var answer: Int64?
     }
 
     private var entries: [Key: Entry] = [:]
@@ -63,11 +61,8 @@ struct KafkaKeys: Sendable {
 
     mutating func note(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at offset: Int64) {
         let key = Key(key)
-        if value.first == UInt8(ascii: "a") {
-            entries[key]?.answer = offset
-            return
-        }
-        guard let time = Int64(String(decoding: value.dropFirst(2), as: UTF8.self)) else { return }
+        guard value.first == UInt8(ascii: "c"), let time = Int64(String(decoding: value.dropFirst(2), as: UTF8.self))
+        else { return }
         let claim = Claim(offset: offset, time: time)
         guard entries[key] == nil else {
             entries[key]?.later.append(claim)
@@ -89,11 +84,11 @@ struct KafkaKeys: Sendable {
         }
     }
 
-    /// The first claim of the key below `offset` that is not older than `time`, and where its answer may be.
-    mutating func claim(_ key: Key, below offset: Int64, notBefore time: Int64) -> (claim: Int64, answer: Int64?)? {
+    /// The first claim of the key below `offset` that is not older than `time`.
+    mutating func claim(_ key: Key, below offset: Int64, notBefore time: Int64) -> Int64? {
         while let entry = entries[key], entry.claim.time < time { remove(key, claim: entry.claim.offset) }
         guard let entry = entries[key], entry.claim.offset < offset else { return nil }
-        return (entry.claim.offset, entry.answer)
+        return entry.claim.offset
     }
 
     /// Removes a claim that was given up or is too old.

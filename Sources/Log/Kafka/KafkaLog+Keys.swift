@@ -45,41 +45,38 @@ extension KafkaLog {
         let oldest = options.now() - Self.answerMicroseconds
         try await tail.reach(kafka(Self.answers).topic, tail.seen.withLock { $0.keysBegin })
         while let claim = tail.seen.withLock({ $0.keys.claim(hashed, below: .max, notBefore: oldest) }) {
-            if let answer = try await answer(to: claim.claim, from: claim.answer, KafkaKeys.text(topic, key)) {
+            if let answer = try await answer(to: claim, KafkaKeys.text(topic, key)) {
                 return answer
             }
-            tail.seen.withLock { $0.keys.remove(hashed, claim: claim.claim) }
+            tail.seen.withLock { $0.keys.remove(hashed, claim: claim) }
         }
         return nil
     }
 
     /// The answer that was committed with a claim. nil if the claim was given up. Waits while the transaction is open.
-    private func answer(to claim: Int64, from start: Int64?, _ text: [UInt8]) async throws(LogError)
-        -> IdempotentAnswer?
-    {
-        let deadline = ContinuousClock.now + .seconds(2)
-        var offset = max(claim, start ?? 0)
+    ///
+    /// Only the claim shows what became of it. Another open transaction may lie between it and its answer.
+    private func answer(to claim: Int64, _ text: [UInt8]) async throws(LogError) -> IdempotentAnswer? {
+        let deadline = ContinuousClock.now + .milliseconds(KafkaConsumer.answerMilliseconds)
+        var offset = claim
         while true {
-            guard let end = try await bounds([Self.answers])[Self.answers]?.end else { return nil }
-            guard end <= offset else { break }
-            guard .now < deadline else {
-                throw LogError(.busy, "another append with the same idempotency key is still running")
+            guard let bounds = try await bounds([Self.answers])[Self.answers], bounds.earliest <= claim else {
+                return nil
             }
-            do {
-                try await Task.sleep(for: .milliseconds(5))
-            } catch {
-                throw LogError(.closed, "cancelled")
+            guard bounds.end > offset else {
+                guard .now < deadline else {
+                    throw LogError(.busy, "another append with the same idempotency key is still running")
+                }
+                try await KafkaConsumer.pause(.milliseconds(5))
+                continue
             }
-        }
-        while true {
-            let batches = try await read(Self.answers, from: offset, bytesMax: 1 << 16)
-            guard let last = batches.last else { return nil }
-            for batch in batches {
+            for batch in try await read(Self.answers, from: offset, bytesMax: 1 << 16) {
+                if offset == claim, batch.firstOffset > claim { return nil }
                 for record in batch.records.records where record.key == text {
                     if let found = KafkaKeys.decode(record.value ?? []) { return found.answer }
                 }
+                offset = batch.end
             }
-            offset = last.end
         }
     }
 }

@@ -17,7 +17,7 @@ package final class KafkaLog: EventLog {
         package init() {}
     }
 
-    /// Brokers and properties.
+    /// Brokers and properties, for producers.
     let settings: KafkaSettings
     private let prefix: String
     let options: Options
@@ -35,6 +35,15 @@ package final class KafkaLog: EventLog {
         var ends: [TopicPartition: Int64] = [:]
         /// The offsets below which records were to be deleted.
         var trimmed: [TopicPartition: Int64] = [:]
+        /// Where this process' last transactions ended, and until when ``bounds(_:)`` waits for them.
+        var committed: [TopicPartition: (end: Int64, until: ContinuousClock.Instant)] = [:]
+
+        mutating func forget(_ topic: String) {
+            partitionCounts[topic] = nil
+            ends = ends.filter { $0.key.topic != topic }
+            trimmed = trimmed.filter { $0.key.topic != topic }
+            committed = committed.filter { $0.key.topic != topic }
+        }
     }
 
     private static let ownPrefix = "_dataprism."
@@ -46,26 +55,38 @@ package final class KafkaLog: EventLog {
     private static let own = [noticeTopic, keyTopic, writerTopic, identityTopic]
     /// Unneeded records are deleted once there are this many.
     private static let trimmedAtOnce: Int64 = 1_000
+    /// Brokers confirm a commit before its partitions show it. Ends wait this long for that. They cannot wait for ever,
+    /// because another writer's open transaction hides it, too.
+    private static let commitPatience = Duration.milliseconds(250)
+    /// Kafka's default is below the size that a table's record may have.
+    private static let recordBytesMax = "\(8 << 20)"
+    /// The settings of a topic that keeps everything, whatever the brokers' defaults are.
+    private static let keeping = [
+        "cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1", "max.message.bytes": recordBytesMax,
+    ]
 
     /// Opens the log, and creates its own topics if they are missing.
     package init(_ settings: KafkaSettings, prefix: String, options: Options = Options()) async throws(LogError) {
-        self.settings = settings
+        var writing = settings
+        writing.properties.merge(["message.max.bytes": Self.recordBytesMax]) { given, _ in given }
+        self.settings = writing
         self.prefix = prefix.isEmpty ? "" : prefix + "."
         self.options = options
         asker = try KafkaConsumer(settings)
         readers = KafkaReaders(settings, aheadBytes: options.readAheadBytes)
-        plain = KafkaPlainProducer(settings)
+        plain = KafkaPlainProducer(writing)
         tail = try KafkaTail(
             settings, ranges: self.prefix + Self.noticeTopic, keys: self.prefix + Self.keyTopic,
             writers: self.prefix + Self.writerTopic)
         let day = "\(25 * 3_600_000)"
         for (topic, configuration) in [
             (Self.noticeTopic, ["retention.ms": day]), (Self.keyTopic, ["retention.ms": day]),
-            (Self.writerTopic, ["cleanup.policy": "compact"]), (Self.identityTopic, ["retention.ms": "-1"]),
+            (Self.writerTopic, ["cleanup.policy": "compact"]), (Self.identityTopic, [:]),
         ] {
             do throws(LogError) {
                 try await asker.createTopic(
-                    self.prefix + topic, partitions: 1, replicas: options.replicas, configuration: configuration)
+                    self.prefix + topic, partitions: 1, replicas: options.replicas,
+                    configuration: Self.keeping.merging(configuration) { $1 })
             } catch  where error.code == .topicExists {
                 // Another node may have just created it.
                 _ = try await asker.partitionCount(of: self.prefix + topic)
@@ -77,7 +98,8 @@ package final class KafkaLog: EventLog {
         let watch = KafkaWatch(asker, tail.watchers) { [weak self] in self?.knownPartitions ?? [] }
         try tail.start(
             Dictionary(uniqueKeysWithValues: starts.map { ($0.key.topic, $0.value) }), keysBegin: keysBegin
-        ) { [readers, prefix = self.prefix] appended in
+        ) { [weak self, readers, prefix = self.prefix] appended in
+            self?.forgetCreated()
             readers.stopIdle()
             var named: [TopicPartition: Int64] = [:]
             for (partition, end) in appended {
@@ -89,6 +111,35 @@ package final class KafkaLog: EventLog {
 
     /// The partitions whose ends were requested, by their names in Kafka.
     private var knownPartitions: [TopicPartition] { known.withLock { $0.ends.keys.map { kafka($0) } } }
+
+    private func forgetCreated() {
+        tail.seen.withLock { seen in
+            for topic in seen.created { known.withLock { $0.forget(topic) } }
+            seen.created = []
+        }
+    }
+
+    func knownEnds(_ partitions: [TopicPartition]) -> [TopicPartition: Int64] {
+        known.withLock { known in partitions.reduce(into: [:]) { $0[$1] = known.ends[$1] } }
+    }
+
+    /// Fails if a partition has fewer records than it had.
+    func check(_ partition: TopicPartition, endsAt end: Int64, before: [TopicPartition: Int64]) throws(LogError) {
+        guard let before = before[partition], end < before else { return }
+        throw LogError(
+            partition.topic.hasPrefix(Self.ownPrefix) ? .storage : .offsetOutOfRange,
+            "Kafka: \(kafka(partition)) ends at offset \(end), but had reached \(before): it was made anew or has lost records"
+        )
+    }
+
+    func noteCommitted(_ appends: [PartitionAppend], _ places: [KafkaPlaces]) {
+        let until = ContinuousClock.now + Self.commitPatience
+        known.withLock { known in
+            for (append, place) in zip(appends, places) where place.end > known.committed[append.partition]?.end ?? 0 {
+                known.committed[append.partition] = (place.end, until)
+            }
+        }
+    }
 
     /// The name of a partition in Kafka.
     func kafka(_ partition: TopicPartition) -> TopicPartition {
@@ -114,37 +165,36 @@ package final class KafkaLog: EventLog {
     package func createTopic(_ name: String, _ configuration: TopicConfiguration) async throws(LogError) {
         try TopicConfiguration.check(name: name)
         try configuration.check(name)
+        var values = Self.keeping
         // Readers rely on append times, and only the brokers know them.
-        var values = ["message.timestamp.type": "LogAppendTime", "retention.ms": "-1", "retention.bytes": "-1"]
+        values["message.timestamp.type"] = "LogAppendTime"
         if let age = configuration.retentionAge { values["retention.ms"] = "\((age + 999) / 1000)" }
         if let bytes = configuration.retentionBytes { values["retention.bytes"] = "\(bytes)" }
-        if known.withLock({ $0.partitionCounts[name] }) == nil {
-            do throws(LogError) {
-                try await asker.createTopic(
-                    prefix + name, partitions: configuration.partitions, replicas: options.replicas,
-                    configuration: values)
-                return known.withLock { $0.partitionCounts[name] = configuration.partitions }
-            } catch  where error.code == .topicExists {
-                // The configuration is compared below.
-            }
+        do throws(LogError) {
+            try await asker.createTopic(
+                prefix + name, partitions: configuration.partitions, replicas: options.replicas, configuration: values)
+            let notices = prefix + Self.noticeTopic
+            let places = try await plain.append([
+                KafkaAppend(topic: notices, partition: 0, records: AppendNotice(created: name).records)
+            ])
+            try await tail.reach(notices, places[0].end)
+            return forgetCreated()
+        } catch  where error.code == .topicExists {
+            // The configuration is compared below.
         }
-        let count = try await partitionCount(name)
-        let found = try await asker.configurations(of: [prefix + name])[prefix + name] ?? [:]
-        guard count == configuration.partitions, found["retention.ms"] ?? "-1" == values["retention.ms"],
-            found["retention.bytes"] ?? "-1" == values["retention.bytes"]
-        else {
-            throw LogError(.topicExists, "topic \(name) exists with another configuration")
+        var found = try await asker.configurations(of: [prefix + name])[prefix + name] ?? [:]
+        found["partitions"] = "\(try await partitionCount(name))"
+        values["partitions"] = "\(configuration.partitions)"
+        for setting in ["partitions", "cleanup.policy", "retention.ms", "retention.bytes"] {
+            guard let has = found[setting], let needs = values[setting], has != needs else { continue }
+            throw LogError(.topicExists, "the Kafka topic \(prefix + name) has \(setting)=\(has), but needs \(needs)")
         }
     }
 
     package func deleteTopic(_ name: String) async throws(LogError) {
         _ = try await partitionCount(name)
         try await asker.deleteTopic(prefix + name)
-        known.withLock { known in
-            known.partitionCounts[name] = nil
-            known.ends = known.ends.filter { $0.key.topic != name }
-            known.trimmed = known.trimmed.filter { $0.key.topic != name }
-        }
+        known.withLock { $0.forget(name) }
         tail.seen.withLock { $0.ranges.forget([name]) }
     }
 
@@ -173,7 +223,7 @@ package final class KafkaLog: EventLog {
     private func partitionCount(_ topic: String) async throws(LogError) -> Int {
         if let count = known.withLock({ $0.partitionCounts[topic] }) { return count }
         guard let count = try await asker.partitionCount(of: prefix + topic) else {
-            throw LogError(.topicUnknown, "there is no topic \(topic)")
+            throw LogError(.topicUnknown, "Kafka has no topic \(prefix + topic)")
         }
         known.withLock { $0.partitionCounts[topic] = count }
         return count
@@ -217,7 +267,16 @@ package final class KafkaLog: EventLog {
         // For Dataprism's own topics, only one partition at a time matters.
         let isCut = partitions.contains { !$0.topic.hasPrefix(Self.ownPrefix) }
         let open = isCut ? tail.seen.withLock { $0.ranges.openPartitions } : []
+        let before = knownEnds(partitions)
+        let committed = known.withLock { known in partitions.map { known.committed[$0] } }
         var ends = try await ends(of: Set(partitions), and: open)
+        for (partition, committed) in zip(partitions, committed) {
+            while let committed, ends[partition] ?? 0 < committed.end, .now < committed.until {
+                try await KafkaConsumer.pause(.milliseconds(2))
+                ends = try await self.ends(of: Set(partitions), and: open)
+            }
+            try check(partition, endsAt: ends[partition] ?? 0, before: before)
+        }
         let earliest = plainNames(try await asker.offsets(partitions.map { kafka($0) }, at: .earliest))
         if isCut {
             // If these ends cover a part of an append, there is already a notice about the rest.
@@ -229,7 +288,7 @@ package final class KafkaLog: EventLog {
         var bounds: [TopicPartition: PartitionBounds] = [:]
         known.withLock { known in
             for partition in partitions {
-                // A new leader may know less than the previous one.
+                // A later call may have returned first.
                 let end = max(ends[partition] ?? 0, known.ends[partition] ?? 0)
                 known.ends[partition] = end
                 bounds[partition] = PartitionBounds(earliest: min(earliest[partition] ?? 0, end), end: end)
@@ -245,12 +304,14 @@ package final class KafkaLog: EventLog {
         do throws(LogError) {
             return plainNames(try await asker.offsets(partitions.union(open).map { kafka($0) }, at: .end))
         } catch {
-            // Somebody may have deleted one of the others' topics. Nothing can cut an append there any more.
-            let others = Set(open.map(\.topic)).subtracting(partitions.map(\.topic))
-            guard error.code != .busy, !others.isEmpty else { throw error }
+            // Somebody may have deleted a table's topic. Nothing can cut an append there any more.
+            let tables = Set(partitions.union(open).map(\.topic)).filter { !$0.hasPrefix(Self.ownPrefix) }
+            guard error.code == .storage, !tables.isEmpty else { throw error }
             let counts = try await asker.partitionCounts()
-            let gone = others.filter { counts[prefix + $0] == nil }
+            let gone = tables.filter { counts[prefix + $0] == nil }
             guard !gone.isEmpty else { throw error }
+            known.withLock { known in for topic in gone { known.partitionCounts[topic] = nil } }
+            for partition in partitions { try await check(partition) }
             tail.seen.withLock { $0.ranges.forget(gone) }
             let rest = partitions.union(open.filter { !gone.contains($0.topic) })
             return plainNames(try await asker.offsets(rest.map { kafka($0) }, at: .end))
@@ -401,8 +462,7 @@ package final class KafkaLog: EventLog {
                 ranges.append((TopicPartition(topic, append.partition ?? 0), place.first, place.end))
             }
             guard !ranges.isEmpty else { return }
-            var records = RecordSet()
-            records.append(value: AppendNotice(isAtomic: true, ranges: ranges).bytes)
+            let records = AppendNotice(isAtomic: true, ranges: ranges).records
             _ = try plain.appendWaiting([KafkaAppend(topic: notices, partition: 0, records: records)])
         }
     }
@@ -414,10 +474,10 @@ package final class KafkaLog: EventLog {
         let places = try await plain.append([
             KafkaAppend(topic: prefix + partition.topic, partition: partition.partition, records: append.records)
         ])
-        var notice = RecordSet()
-        notice.append(
-            value: AppendNotice(isAtomic: false, ranges: [(partition, places[0].first, places[0].end)]).bytes)
-        plain.send(KafkaAppend(topic: prefix + Self.noticeTopic, partition: 0, records: notice))
+        if !places[0].runs.isEmpty {
+            let notice = AppendNotice(isAtomic: false, ranges: [(partition, places[0].first, places[0].end)])
+            plain.send(KafkaAppend(topic: prefix + Self.noticeTopic, partition: 0, records: notice.records))
+        }
         await trimUnneeded([append], places)
         return AppendResult(appends: places)
     }

@@ -302,7 +302,8 @@ final class KafkaTransactions: @unchecked Sendable {
     private func check(_ failure: OpaquePointer?, _ attempt: String) throws(LogError) {
         guard let failure else { return }
         defer { rd_kafka_error_destroy(failure) }
-        let error = client.error(rd_kafka_error_code(failure), attempt)
+        var error = client.error(rd_kafka_error_code(failure), attempt)
+        error.message += " (\(String(cString: rd_kafka_error_string(failure))))"
         if rd_kafka_error_is_fatal(failure) != 0 { end = error }
         throw error
     }
@@ -370,7 +371,9 @@ final class KafkaTransactions: @unchecked Sendable {
         rd_kafka_purge(
             client.pointer, RD_KAFKA_PURGE_F_QUEUE | RD_KAFKA_PURGE_F_INFLIGHT | RD_KAFKA_PURGE_F_NON_BLOCKING)
         rd_kafka_flush(client.pointer, Self.purgeMilliseconds)
-        // Their reports may still come. The next append would take them for its own, so there is none.
-        if deliveries.giveUp() { end = LogError(.busy, "Kafka: a producer still has records that were given up") }
+        deliveries.giveUp()
+        // Their reports may still come, and the next append would take them for its own. Brokers would also miss their
+        // sequence numbers.
+        end = LogError(.busy, "Kafka: a producer has given up records that no broker took in time")
     }
 }

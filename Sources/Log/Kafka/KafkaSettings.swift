@@ -64,6 +64,7 @@ package struct KafkaSettings: Sendable, Hashable {
 
     /// For every client: a returning broker is found within a second, and only Dataprism creates topics.
     private static let common = [
+        "log.thread.name": "false",
         "client.id": "dataprism", "reconnect.backoff.ms": "50", "reconnect.backoff.max.ms": "1000",
         "socket.connection.setup.timeout.ms": "5000", "socket.timeout.ms": "10000",
         "socket.keepalive.enable": "true", "socket.nagle.disable": "true", "allow.auto.create.topics": "false",

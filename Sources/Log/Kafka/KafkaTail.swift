@@ -16,6 +16,8 @@ final class KafkaTail: @unchecked Sendable {
         var positions: [String: Int64] = [:]
         /// Where the topic of keys ended when the log was opened.
         fileprivate(set) var keysBegin: Int64 = 0
+        /// Topics that were created since the log last looked here.
+        var created: Set<String> = []
         fileprivate var waiters: [Waiter] = []
         fileprivate var isClosed = false
     }
@@ -49,7 +51,7 @@ final class KafkaTail: @unchecked Sendable {
             RD_KAFKA_CONSUMER,
             try settings.configuration(
                 defaults: [
-                    "fetch.wait.max.ms": "500", "fetch.error.backoff.ms": "50",
+                    "fetch.wait.max.ms": "500", "fetch.error.backoff.ms": "50", "fetch.queue.backoff.ms": "10",
                     "queued.max.messages.kbytes": "\(KafkaConsumer.aheadBytes >> 10)",
                 ],
                 fixed: [
@@ -140,6 +142,11 @@ final class KafkaTail: @unchecked Sendable {
         let key = UnsafeRawBufferPointer(start: message.pointee.key, count: message.pointee.key_len)
         if topic == ranges {
             guard let notice = AppendNotice(value) else { return }
+            if let created = notice.created {
+                seen.ranges.forget([created])
+                seen.created.insert(created)
+                return
+            }
             if notice.isAtomic { seen.ranges.add(notice.ranges) }
             for range in notice.ranges { appended[range.partition] = max(appended[range.partition] ?? 0, range.end) }
         } else if topic == keys {

@@ -10,7 +10,7 @@ final class KafkaWriter: LogWriter {
     private struct State {
         var producer: KafkaProducer?
         var isOpening = false
-        var waiters: [CheckedContinuation<Void, Never>] = []
+        var waiters: [CheckedContinuation<Result<KafkaProducer, LogError>?, Never>] = []
         var end: LogError?
     }
 
@@ -51,16 +51,18 @@ final class KafkaWriter: LogWriter {
                     defer { state.waiters = [] }
                     return state.waiters
                 }
-                for waiter in waiters { waiter.resume() }
+                // They share a failure, too. If each tried in turn, the last would wait for all the time-outs.
+                for waiter in waiters { waiter.resume(returning: result) }
                 return try result.get()
             case .wait:
-                await withCheckedContinuation { continuation in
+                let result: Result<KafkaProducer, LogError>? = await withCheckedContinuation { continuation in
                     let isOver = state.withLock { state in
                         if state.isOpening { state.waiters.append(continuation) }
                         return !state.isOpening
                     }
-                    if isOver { continuation.resume() }
+                    if isOver { continuation.resume(returning: nil) }
                 }
+                if let result { return try result.get() }
             }
         }
     }
@@ -86,12 +88,22 @@ final class KafkaWriter: LogWriter {
         }
         let claim = idempotency.map { log.claim($0, count: appends.count) }
         if let claim { records.append(claim.append) }
+        let ends = log.knownEnds(appends.map(\.partition))
+        let following: @Sendable ([KafkaPlaces]) throws(LogError) -> [KafkaAppend] = {
+            [log] (places) throws(LogError) in
+            // Nobody would ever read records below a known end.
+            for (append, place) in zip(appends, places) where !place.runs.isEmpty {
+                try log.check(append.partition, endsAt: place.first, before: ends)
+            }
+            return try claim?.following(places) ?? []
+        }
         var tries = 0
         while true {
             tries += 1
             let producer = try await producer()
             do throws(LogError) {
-                let places = try await producer.append(records, following: claim?.following)
+                let places = try await producer.append(records, following: following)
+                log.noteCommitted(appends, places)
                 await log.trimUnneeded(appends, places)
                 return AppendResult(appends: Array(places.prefix(appends.count)))
             } catch {

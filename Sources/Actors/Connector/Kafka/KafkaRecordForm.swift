@@ -108,7 +108,15 @@ package final class KafkaRecordForm {
                     key: key, value: value, partition: partition, offset: found.offsets[number],
                     time: found.times[number], headers: found.headers.isEmpty ? [] : found.headers[number])
                 let start = bytes.count
-                let outcome = append(record, to: &bytes)
+                var outcome = append(record, to: &bytes)
+                if bytes.count - start > SourceDecoder.recordBytesMax {
+                    // It becomes a dead letter anyway, and the log may not take it whole.
+                    let reason =
+                        "the record has \(bytes.count - start) bytes; the limit is \(SourceDecoder.recordBytesMax)"
+                    bytes.removeSubrange(start...)
+                    RefusedRecord.append(value ?? key ?? .init(start: nil, count: 0), because: reason, to: &bytes)
+                    outcome = .value
+                }
                 let count = Int32(bytes.count - start)
                 switch outcome {
                 case .value: lengths.append(.init(key: -1, value: count))

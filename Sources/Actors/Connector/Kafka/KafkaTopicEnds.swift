@@ -105,7 +105,8 @@ package actor KafkaTopicEnds {
     }
 
     package func close() async {
-        await consumer?.close()
+        let open = consumer
         (consumer, checked) = (nil, nil)
+        await open?.close()
     }
 }
