@@ -57,10 +57,11 @@ def main():
             appended = int(appended[appended.index("records_per_second") + 1])
             print(f"librdkafka alone wrote {written:,.0f} records/s, Dataprism appended {appended:,.0f} records/s: {appended / written:.2f}", flush=True)
             rates = {"alone": [], "to a view": []}
-            for _ in range(ROUNDS):
+            for number in range(ROUNDS):
                 rates["alone"].append(events / timed([alone, "consume", *arguments]))
                 started = time.monotonic()
-                node = Node(os.path.join(folder, "data"), pipeline).start(wait=300)
+                # A new folder has no snapshot, so the node reads all records.
+                node = Node(os.path.join(folder, f"round-{number}"), pipeline).start(wait=300)
                 while node.sql("SELECT sum(events) AS n FROM totals")[0]["n"] not in (events, str(events)):
                     time.sleep(0.01)
                 rates["to a view"].append(events / (time.monotonic() - started))

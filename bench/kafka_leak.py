@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Memory of a node over half an hour on a broker: bench/kafka_leak.py BINARY [MINUTES].
+"""Memory of a node over half an hour on a broker: bench/kafka_leak.py BINARY [MINUTES [EVENTS_PER_SECOND]].
 
 Two nodes have their log in Kafka, copy a topic of others, and write a view to another one. Each minute the second node is killed and comes back,
 so that work moves, and the broker stops and starts. The first node's memory in the end must be within a tenth of what it was after a sixth
@@ -7,7 +7,6 @@ of the time, which is five minutes of thirty.
 """
 
 import os
-import signal
 import sys
 import tempfile
 import threading
@@ -42,15 +41,16 @@ def megabytes(pid):
 
 
 class Load(threading.Thread):
-    """About a thousand events and a thousand payments a second."""
+    """At most `rate` events and as many payments a second."""
 
-    def __init__(self, member, brokers):
+    def __init__(self, member, brokers, rate):
         super().__init__(daemon=True)
         self.member, self.stop, self.taken, self.payments = member, threading.Event(), 0, 0
+        self.rate = rate
         self.producer = Producer({"bootstrap.servers": brokers}, logger=kafka.QUIET)
 
     def run(self):
-        while not self.stop.wait(0.05):
+        while not self.stop.wait(50 / self.rate):
             try:
                 self.member.append("events", [{"id": self.taken + i, "grp": i, "amount": i} for i in range(50)], timeout=10)
                 self.taken += 50
@@ -70,7 +70,7 @@ def main():
     with tempfile.TemporaryDirectory(prefix="dataprism-kafka-leak-") as folder:
         broker = kafka.Broker(os.path.join(folder, "broker")).start()
         os.environ["TEST_LOG"] = f"kafka://{broker.address}/leak"
-        admin = AdminClient({"bootstrap.servers": broker.address})
+        admin = AdminClient({"bootstrap.servers": broker.address}, logger=kafka.QUIET)
         for future in admin.create_topics([NewTopic(name, num_partitions=3, replication_factor=1) for name in ("payments", "totals")]).values():
             future.result(20)
         kept, moved = (Member(folder, name, free_port(), f"127.0.0.1:{free_port()}") for name in ("kept", "moved"))
@@ -80,7 +80,7 @@ def main():
             until("a node", 60, lambda: kept.cluster()["isReady"])
             kept.sql(PIPELINE.format(brokers=broker.address))
             moved.start(join=kept.listen)
-            load = Load(kept, broker.address)
+            load = Load(kept, broker.address, float(sys.argv[3]) if len(sys.argv) > 3 else 1000)
             load.start()
             began, found = time.monotonic(), []
             while time.monotonic() - began < minutes * 60:
@@ -88,10 +88,7 @@ def main():
                 found.append((time.monotonic() - began, megabytes(kept.pid)))
                 print(f"  after {found[-1][0] / 60:4.1f} minutes {found[-1][1]:6.0f} MB, {load.taken} events, {load.payments} payments", flush=True)
                 moved.kill()
-                os.kill(kept.pid, signal.SIGSTOP)
-                time.sleep(0.3)
-                broker.stop()
-                os.kill(kept.pid, signal.SIGCONT)
+                broker.stop_under(kept.process.send_signal)
                 time.sleep(2)
                 broker.start()
                 moved.start(join=kept.listen)

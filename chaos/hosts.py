@@ -106,6 +106,7 @@ def main():
     parser.add_argument("--keep", help="work in this folder and leave it behind")
     arguments = parser.parse_args()
     if INSIDE not in os.environ:
+        kafka.install()
         own_network()
     ip("link", "set", "lo", "up")
     ip("link", "add", "bridge", "type", "bridge")

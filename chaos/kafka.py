@@ -10,6 +10,7 @@ It loses acknowledged records when it is killed, so it is only ever asked to sto
 clients stand still before, if it is to start again. And readers of committed records do not
 see all that a transactional id writes after it has given up a transaction."""
 
+import atexit
 import fcntl
 import logging
 import os
@@ -20,6 +21,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from pathlib import Path
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from node import free_port  # noqa: E402
@@ -42,6 +44,7 @@ def install():
             subprocess.run([sys.executable, "-m", "venv", VENV], check=True)
             subprocess.run([os.path.join(VENV, "bin", "pip"), "install", "-q", *PACKAGES], check=True)
             found = [os.path.join(folder, name) for folder, _, names in os.walk(os.path.join(VENV, "lib")) for name in names]
+            shutil.rmtree(libraries + ".new", ignore_errors=True)
             os.makedirs(libraries + ".new")
             # The broker itself, not the script that starts it: its pid is what is stopped and held up.
             for link, path in [("librdkafka.so.1", next(f for f in found if "/librdkafka" in f and ".so" in f)),
@@ -56,6 +59,9 @@ class Broker:
         """`inside` makes a command that runs where the host is."""
         install()
         self.folder, self.port, self.host, self.process, self.inside = folder, port or free_port(), host, None, inside
+        # It has a session of its own, so it would outlive a test that fails or is ended.
+        atexit.register(self.stop)
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 
     @property
     def address(self):
@@ -80,7 +86,28 @@ class Broker:
         if self.process and self.process.poll() is None:
             self.process.send_signal(signal.SIGCONT)
             self.process.terminate()
-            self.process.wait(20)
+            try:
+                self.process.wait(60)
+            finally:
+                self.process.kill()
+
+    def stop_under(self, signal_clients):
+        """Stops it without a loss: its clients stand still until it has answered all they sent, and has ended."""
+        signal_clients(signal.SIGSTOP)
+        try:
+            end, quiet = time.monotonic() + 10, 0
+            while quiet < 10 and time.monotonic() < end:
+                time.sleep(0.03)
+                quiet = 0 if self.is_busy() else quiet + 1
+            self.stop()
+        finally:
+            signal_clients(signal.SIGCONT)
+
+    def is_busy(self):
+        try:
+            return any(") R " in stat.read_text() for stat in Path(f"/proc/{self.process.pid}/task").glob("*/stat"))
+        except OSError:
+            return True
 
     def pause(self):
         self.process.send_signal(signal.SIGSTOP)

@@ -131,7 +131,8 @@ class Topic:
         while messages := self.consumer.consume(1000, timeout=0.3):
             for message in messages:
                 if message.error():
-                    raise OSError(str(message.error()))
+                    # The broker was away. The records behind this do not come again.
+                    continue
                 if message.value() is None:
                     sys.exit(f"sinks: a group went from the topic: {message.key()}")
                 self.values.append(message.value().decode())
@@ -141,11 +142,7 @@ class Topic:
 def disturb(broker, nodes, number, rng):
     """Stops the broker in some rounds, and lets it stand still in others. Returns the thread that brings it back."""
     if number % 3 == 0:
-        # It forgets what it acknowledged just before.
-        nodes.signal(signal.SIGSTOP)
-        time.sleep(0.3)
-        broker.stop()
-        nodes.signal(signal.SIGCONT)
+        broker.stop_under(nodes.signal)
         back = threading.Timer(rng.uniform(0, 4), broker.start)
     elif number % 3 == 2:
         broker.pause()

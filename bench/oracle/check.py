@@ -145,11 +145,16 @@ def reported(events, query, workers):
     """What the sink of bench/nexmark counts in a run of its own."""
     with tempfile.TemporaryDirectory(prefix="dataprism-oracle-") as folder:
         job = os.path.join(folder, "job.sql")
+        tables, environment = sources(events), dict(os.environ, SWIFT_BACKTRACE="enable=no")
+        if log := os.environ.get("TEST_LOG"):
+            # Under chaos/kafka.py, the events go through a log on its broker.
+            tables = tables.replace("topic = 'nexmark'", "storage = 'stored'")
+            environment["DATAPRISM_LOG"] = f"{log}-{query}-{workers}"
         with open(job, "w", encoding="utf-8") as handle, open(os.path.join(NEXMARK, f"{query}.sql"), encoding="utf-8") as body:
-            handle.write(sources(events) + "\n" + body.read())
+            handle.write(tables + "\n" + body.read())
         out = subprocess.run(
             [binary(), "run", job, "--data", os.path.join(folder, "data"), "--workers", str(workers), "--json"],
-            check=True, stdout=subprocess.PIPE, text=True, env=dict(os.environ, SWIFT_BACKTRACE="enable=no")).stdout
+            check=True, stdout=subprocess.PIPE, text=True, env=environment).stdout
     sink = json.loads(out.strip().split("\n")[-1])["sinks"][0]
     return sink["rows"], sink["checksum"]
 
