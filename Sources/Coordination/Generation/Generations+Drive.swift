@@ -214,7 +214,7 @@ extension Generations {
             }
         }
         guard !stored.isEmpty else { return (ends, paced) }
-        for (partition, bounds) in try await context.bounds(stored) { ends[partition] = bounds.end }
+        ends.merge(try await kafka.ends(stored: stored)) { $1 }
         return (ends, paced)
     }
 
