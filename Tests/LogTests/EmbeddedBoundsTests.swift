@@ -197,9 +197,11 @@ struct EmbeddedBoundsTests {
             var set = RecordSet()
             noise.withUnsafeBytes { set.append(key: nil, value: $0) }
             var largest = 0
-            for _ in 0..<240 {
+            // No copy is due after the first append, so only the size of the second one makes the log start over.
+            for megabytes in [14, 56] + Array(repeating: 1, count: 170) {
                 _ = try await writer.append(
-                    [PartitionAppend(partition: Self.place, records: set)], idempotency: nil)
+                    Array(repeating: PartitionAppend(partition: Self.place, records: set), count: megabytes),
+                    idempotency: nil)
                 var status = stat()
                 #expect(stat(directory.path + "/log.sqlite-wal", &status) == 0)
                 largest = max(largest, Int(status.st_size))

@@ -36,15 +36,15 @@ struct Checkpoint {
     }
 
     /// Copies the rest between two commits, and lets the log start over. With `truncating`, its file also becomes
-    /// empty. Returns false if a reader of an older state is in the way.
-    func startOver(truncating: Bool = false) throws(LogError) -> Bool {
+    /// empty. `more` is the size of the next commit. Returns false if a reader of an older state is in the way.
+    func startOver(before more: Int = 0, isPatient: Bool = false, truncating: Bool = false) throws(LogError) -> Bool {
         guard locks.lock(.checkpoint, atMost: options.busyMilliseconds) else { return false }
         defer { locks.unlock(.checkpoint) }
         guard locks.takeTurn(atMost: options.busyMilliseconds) else { return false }
         defer { locks.endTurn() }
         // Another process may have done this already.
-        guard truncating || locks.writeAheadBytes > options.writeAheadBytes else { return true }
-        connection.setBusyTimeout(milliseconds: Self.readersMilliseconds)
+        guard truncating || locks.writeAheadBytes + more > options.writeAheadBytes else { return true }
+        connection.setBusyTimeout(milliseconds: isPatient ? options.busyMilliseconds / 2 : Self.readersMilliseconds)
         defer { connection.setBusyTimeout(milliseconds: options.busyMilliseconds) }
         var isDone = false
         try connection.run("PRAGMA wal_checkpoint(\(truncating ? "TRUNCATE" : "RESTART"))") { row throws(LogError) in

@@ -177,7 +177,7 @@ private final class GroupCommit {
         var outcomes: [LogError?] = []
         var hasWritten = false
         do throws(LogError) {
-            try makeRoom()
+            try makeRoom(for: group.reduce(0) { $0 + $1.bytes })
             guard locks.takeTurn(atMost: options.busyMilliseconds) else { throw heldUp() }
             defer { locks.endTurn() }
             do throws(LogError) {
@@ -198,14 +198,21 @@ private final class GroupCommit {
         return hasWritten
     }
 
-    private func makeRoom() throws(LogError) {
+    private func makeRoom(for more: Int) throws(LogError) {
         let bytes = locks.writeAheadBytes
-        guard bytes > options.writeAheadBytes else {
+        guard bytes + more > options.writeAheadBytes else {
             startOverAt = 0
             return
         }
-        guard bytes >= startOverAt else { return }
-        if try Checkpoint(connection: connection, locks: locks, options: options).startOver() { return }
+        // Large reads take their time. They are waited for only once, because the reader may be stopped.
+        let limit = options.writeAheadBytes / 2 * 3
+        let isUrgent = bytes <= limit && bytes + more > limit
+        guard bytes >= startOverAt || isUrgent else { return }
+        if try Checkpoint(connection: connection, locks: locks, options: options).startOver(
+            before: more, isPatient: isUrgent)
+        {
+            return
+        }
         startOverAt = bytes + Self.retryBytes
         guard bytes < Self.writeAheadBytesMax else {
             startOverAt = 0

@@ -21,7 +21,7 @@ package struct EmbeddedLogOptions: Sendable {
     package var readers: Int
     /// The write-ahead log is copied into the database each time it has grown by this many bytes.
     package var checkpointBytes = 16 << 20
-    /// Above this size, the write-ahead log must start over before the next commit.
+    /// The write-ahead log must start over before a commit that would make it larger than this.
     package var writeAheadBytes = 40 << 20
     /// Whether checkpoints avoid SQLite's fault (see ``Checkpoint``). False is only for proving that tests notice.
     /// Never use it for data.
