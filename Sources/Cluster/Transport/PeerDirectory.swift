@@ -107,6 +107,8 @@ package actor PeerDirectory {
             connection = try await transport.connect(to: endpoint, purpose: key.purpose)
         }
         guard let peer = connection.peer?.node, peer == key.node else {
+            // The address is right if the node is just starting, or has started again.
+            if connection.peer?.node.name == key.node.name { judged.insert(key.node) }
             let found = connection.peer.map { "\($0.node)" } ?? "somebody else"
             let error = CallError(.unavailable, "\(found) is at \(endpoint), not \(key.node)")
             connection.close(error)
