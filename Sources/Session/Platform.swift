@@ -31,13 +31,16 @@ struct Platform: Sendable {
         } catch { throw SessionError(error) }
     }
 
-    /// Waits up to `timeout` for the rows, and reads them until `deadline` at the latest. A look-up by key has none: it
-    /// takes no time, and watching it would take longer.
+    /// How often a read checks whether its query was cancelled.
+    private static let watchInterval = Duration.milliseconds(250)
+
+    /// Waits up to `timeout` for the rows, and reads them unless `watched` ends first. A look-up by key is not watched:
+    /// it takes no time, and watching it would take longer.
     func read(
         _ relations: [String], for query: QueryPlan?, after: Frontier, needsClock: Bool, timeout: Duration,
-        before deadline: ContinuousClock.Instant?
+        watched: RunningQuery?
     ) async throws(SessionError) -> ViewRead {
-        guard let deadline else {
+        guard let watched else {
             do throws(CoordinationError) {
                 return try await coordinator.read(
                     relations, for: query, after: after, needsClock: needsClock, timeout: timeout)
@@ -54,13 +57,9 @@ struct Platform: Sendable {
                 }
             }
             group.addTask {
-                do {
-                    try await Task.sleep(until: deadline)
-                    return .failure(.late)
-                } catch {
-                    // Either the rows are there, or nobody waits for them any more.
-                    return .failure(.cancelled)
-                }
+                do throws(SessionError) {
+                    while true { try await watched.wait(Self.watchInterval) }
+                } catch { return .failure(error) }
             }
             let first = await group.next()
             group.cancelAll()

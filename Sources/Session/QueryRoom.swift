@@ -4,17 +4,19 @@ internal import Synchronization
 
 /// Runs queries, nearly all on threads of their own, and shares out the node's places, time and memory among them.
 ///
-/// Each query starts as a short one. After `shortTime` it becomes a long one. Long queries have fewer places and a
-/// lower priority, so they never keep short ones waiting.
+/// Once it has its rows, each query starts as a short one. After `shortTime` it becomes a long one. Long queries have
+/// their own places and a lower priority, so they never keep short ones waiting.
 final class QueryRoom: Sendable {
     struct Limits {
-        /// How many short queries may run at once. Further ones are refused.
+        /// How many short queries may run at once. Further ones wait.
         var shortMax = 16
         /// How many long queries may run at once. A query that would exceed this is ended.
         var longMax = 16
         /// How many queries may run in all, including ended ones that have not noticed yet.
         var runningMax = 64
         var shortTime = Duration.milliseconds(250)
+        /// How often a waiting query looks for a place.
+        var placeInterval = Duration.milliseconds(10)
         /// A query that only puts this many rows and bytes in order runs on its caller's thread.
         var briefRowsMax = 1_000
         var briefBytesMax = 256 << 10
@@ -26,6 +28,8 @@ final class QueryRoom: Sendable {
 
     private struct State {
         var running: [Int: RunningQuery] = [:]
+        /// Since when each query that has a thread has had it.
+        var threads: [Int: ContinuousClock.Instant] = [:]
         var next = 1
         var long = 0
     }
@@ -42,28 +46,39 @@ final class QueryRoom: Sendable {
         self.measured = measured
     }
 
-    /// Runs a query. Returns its rows and what its operators did. It ends at the deadline, or when it or its task is
-    /// cancelled.
+    /// From now until ``leave(_:)``, operators can see the query and cancel it.
+    func enter(_ text: String, before deadline: ContinuousClock.Instant) -> RunningQuery {
+        state.withLock { state in
+            let query = RunningQuery(self, id: state.next, text, deadline)
+            state.running[query.id] = query
+            state.next += 1
+            return query
+        }
+    }
+
+    func leave(_ query: RunningQuery) {
+        let wasLong = query.isLong
+        state.withLock { state in
+            (state.running[query.id], state.threads[query.id]) = (nil, nil)
+            if wasLong { state.long -= 1 }
+        }
+        measured(query.measure)
+    }
+
+    /// Runs a query over its rows. Returns the answer and what its operators did. It ends at its deadline, or when it
+    /// or its task is cancelled.
     func run(
-        _ plan: QueryPlan, _ scans: [String: [Delta]], text: String, before deadline: ContinuousClock.Instant
+        _ query: RunningQuery, _ plan: QueryPlan, _ scans: [String: [Delta]]
     ) async throws(SessionError) -> (rows: Rows, statistics: [OperatorStatistics]) {
-        let isBrief = isBrief(plan, scans)
-        let query = RunningQuery(self, text, deadline, isBrief: isBrief)
-        let id = state.withLock { state -> Int? in
-            let shortCount = state.running.values.count { !$0.isOlder(than: limits.shortTime) }
-            guard shortCount < limits.shortMax, state.running.count < limits.runningMax else { return nil }
-            defer { state.next += 1 }
-            state.running[state.next] = query
-            return state.next
-        }
-        guard let id else {
-            throw SessionError(
-                .overload, "53300", "\(limits.shortMax) queries are starting already; try again soon")
-        }
+        if isBrief(plan, scans) { return try query.run(plan, scans, longFrom: nil).get() }
+        try query.hold(scans)
+        try await takePlace(query)
+        let longFrom = ContinuousClock.now + limits.shortTime
         let outcome = await withTaskCancellationHandler {
-            if isBrief { return query.run(plan, scans) }
-            return await withCheckedContinuation { continuation in
-                let isStarted = startThread { continuation.resume(returning: query.run(plan, scans)) }
+            await withCheckedContinuation { continuation in
+                let isStarted = startThread {
+                    continuation.resume(returning: query.run(plan, scans, longFrom: longFrom))
+                }
                 if !isStarted {
                     continuation.resume(
                         returning: .failure(
@@ -74,16 +89,22 @@ final class QueryRoom: Sendable {
         } onCancel: {
             query.end(.cancelled)
         }
-        let wasLong = query.isLong
-        state.withLock { state in
-            state.running[id] = nil
-            if wasLong { state.long -= 1 }
+        return try outcome.get()
+    }
+
+    /// Waits for a place among the short queries. None keeps one for longer than `shortTime`.
+    private func takePlace(_ query: RunningQuery) async throws(SessionError) {
+        while true {
+            let now = ContinuousClock.now
+            let isTaken = state.withLock { state in
+                let shortCount = state.threads.values.count { now - $0 <= limits.shortTime }
+                guard shortCount < limits.shortMax, state.threads.count < limits.runningMax else { return false }
+                state.threads[query.id] = now
+                return true
+            }
+            if isTaken { return }
+            try await query.wait(limits.placeInterval)
         }
-        var held = 0
-        defer { measured(QueryMeasure(time: query.age, stateBytes: held)) }
-        let answer = try outcome.get()
-        held = answer.statistics.reduce(0) { $0 + $1.stateBytes }
-        return answer
     }
 
     /// Whether the rows are there already, but for their order. So it is for a row that was found by its key.
@@ -109,7 +130,7 @@ final class QueryRoom: Sendable {
 
     /// The running queries, the oldest first.
     var lines: [QueryLine] {
-        state.withLock { $0.running }.sorted { $0.key < $1.key }.map { $1.line(id: $0) }
+        state.withLock { $0.running }.sorted { $0.key < $1.key }.map { $0.value.line }
     }
 
     /// Cancels a query. Returns false if no query with this number runs.
@@ -127,8 +148,6 @@ final class QueryRoom: Sendable {
             return true
         }
     }
-
-    fileprivate var shortTime: Duration { limits.shortTime }
 }
 
 /// The time and memory that a finished query took.
@@ -147,22 +166,21 @@ package struct QueryLine: Hashable, Sendable, Codable {
     package var bytes: Int
 }
 
-/// A query on its thread.
-private final class RunningQuery: Sendable {
+/// A query, from the wait for its rows to its answer.
+final class RunningQuery: Sendable {
     enum End { case cancelled, late, noPlace }
 
+    let id: Int
     private let room: QueryRoom
     private let text: String
     private let memory: MemoryBudget.Share
     private let began = ContinuousClock.now
     private let deadline: ContinuousClock.Instant
-    /// It has no thread of its own, so it never becomes a long one.
-    private let isBrief: Bool
-    private let state = Mutex<(end: End?, isLong: Bool)>((nil, false))
+    private let state = Mutex<(end: End?, isLong: Bool, stateBytes: Int)>((nil, false, 0))
 
-    init(_ room: QueryRoom, _ text: String, _ deadline: ContinuousClock.Instant, isBrief: Bool) {
+    fileprivate init(_ room: QueryRoom, id: Int, _ text: String, _ deadline: ContinuousClock.Instant) {
         self.room = room
-        self.isBrief = isBrief
+        self.id = id
         self.text = text
         self.deadline = deadline
         memory = room.memory.share(.queries)
@@ -175,42 +193,55 @@ private final class RunningQuery: Sendable {
     /// How many characters of a statement are shown.
     private static let textMax = 1000
 
-    func line(id: Int) -> QueryLine {
+    var line: QueryLine {
         QueryLine(
             id: id, statement: String(text.prefix(Self.textMax)), seconds: (ContinuousClock.now - began) / .seconds(1),
             bytes: memory.bytes)
     }
 
-    var age: Duration { ContinuousClock.now - began }
+    var measure: QueryMeasure { QueryMeasure(time: .now - began, stateBytes: state.withLock { $0.stateBytes }) }
 
-    func isOlder(than limit: Duration) -> Bool { age > limit }
+    /// Lets some time pass. Throws if the query is over by then.
+    func wait(_ time: Duration) async throws(SessionError) {
+        do { try await Task.sleep(until: min(.now + time, deadline)) } catch { throw .cancelled }
+        if isOver(longFrom: nil), let reason { throw reason }
+    }
+
+    /// Counts the rows that were read.
+    fileprivate func hold(_ scans: [String: [Delta]]) throws(SessionError) {
+        guard memory.set(scans.values.joined().reduce(0) { $0 + $1.byteCount }) else {
+            throw SessionError(memory.queryError)
+        }
+    }
 
     func end(_ reason: End) { state.withLock { $0.end = $0.end ?? reason } }
 
-    func run(
-        _ plan: QueryPlan, _ scans: [String: [Delta]]
+    /// `longFrom` is nil if the query has no thread of its own. Then it never becomes a long one.
+    fileprivate func run(
+        _ plan: QueryPlan, _ scans: [String: [Delta]], longFrom: ContinuousClock.Instant?
     ) -> Result<(rows: Rows, statistics: [OperatorStatistics]), SessionError> {
         var statistics: [OperatorStatistics] = []
         do throws(QueryError) {
             let result = try QueryRunner.run(
                 plan, scans: scans,
                 hold: { bytes in self.memory.set(bytes) ? nil : self.room.memory.queryError(bytes) },
-                isCancelled: { self.isOver },
+                isCancelled: { self.isOver(longFrom: longFrom) },
                 clock: { Int64((ContinuousClock.now - self.began) / .nanoseconds(1)) }, observe: { statistics = $0 })
+            state.withLock { $0.stateBytes = statistics.reduce(0) { $0 + $1.stateBytes } }
             memory.become(.answers)
             return .success((Rows(result, memory), statistics))
         } catch {
             memory.set(0)
-            return .failure(reason ?? SessionError(.execution, error.code, error.message))
+            return .failure(reason ?? SessionError(error))
         }
     }
 
     /// Whether the query must stop. Its thread asks this again and again.
-    private var isOver: Bool {
+    private func isOver(longFrom: ContinuousClock.Instant?) -> Bool {
         let now = ContinuousClock.now
         return state.withLock { state in
             if state.end == nil, now > deadline { state.end = .late }
-            if state.end == nil, !isBrief, !state.isLong, now - began > room.shortTime {
+            if state.end == nil, !state.isLong, let longFrom, now > longFrom {
                 state.isLong = room.admitLong()
                 // This affects only the calling thread, which ends with the query.
                 if state.isLong {
@@ -237,6 +268,11 @@ private final class RunningQuery: Sendable {
 extension SessionError {
     static let cancelled = SessionError(.execution, "57014", "canceling statement due to user request")
     static let late = SessionError(.execution, "57014", "canceling statement due to statement timeout")
+
+    init(_ error: QueryError) {
+        let origin: Origin = error.code == "53300" ? .overload : .execution
+        self = error == .cancelled ? .cancelled : SessionError(origin, error.code, error.message)
+    }
 }
 
 /// Runs `body` on a new thread. Returns false if none can be started.

@@ -176,7 +176,8 @@ package actor SQLSession {
         case .insert(let plan): return try await insert(plan, catalog)
         case .query(let plan, let relations):
             let isLookUp =
-                relations.count == 1 && plan.findsRow(in: relations[0], key: catalog[relations[0]]?.key ?? [])
+                relations.count == 1 && catalog[relations[0]]?.isQueryable == true
+                && plan.findsRow(in: relations[0], key: catalog[relations[0]]?.key ?? [])
             return try await query(plan, relations, isExplained: false, isLookUp: isLookUp).result
         case .explain(let lines): return Self.explanation(lines)
         case .analyze(let plan, let relations, let lines):
@@ -325,21 +326,20 @@ package actor SQLSession {
         _ plan: QueryPlan, _ relations: [String], isExplained: Bool, isLookUp: Bool = false
     ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
         let deadline = deadline
+        let query = queries.enter(
+            text.isEmpty ? "the rows of " + relations.joined(separator: ", ") : text, before: deadline)
+        defer { queries.leave(query) }
         let read: ViewRead
         do throws(SessionError) {
             read = try await platform.read(
                 relations, for: isExplained ? nil : plan, after: settings.after.merging(seen),
                 needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now),
-                before: isLookUp ? nil : deadline)
+                watched: isLookUp ? nil : query)
         } catch {
             throw error.origin == .node(.timeout) && .now >= deadline ? .late : error
         }
-        if let failure = read.failure {
-            throw failure == .cancelled ? .cancelled : SessionError(.execution, failure.code, failure.message)
-        }
-        let answer = try await queries.run(
-            read.query ?? plan.at(clock: read.clock), read.rows,
-            text: text.isEmpty ? "the rows of " + relations.joined(separator: ", ") : text, before: deadline)
+        if let failure = read.failure { throw SessionError(failure) }
+        let answer = try await queries.run(query, read.query ?? plan.at(clock: read.clock), read.rows)
         seen = seen.merging(read.frontier)
         var result = StatementResult(.rows(answer.rows, of: .select))
         result.epoch = read.epoch

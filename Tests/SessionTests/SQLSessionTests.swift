@@ -110,6 +110,53 @@ import Testing
         }
     }
 
+    /// Rows that are only repeated in the answer, and long texts that are not in it at all.
+    @Test(arguments: [
+        "SELECT repeat(a.k, 10) FROM v a, v b",
+        "SELECT max(length(repeat(k, 1000 + id::integer))) FROM v",
+        "SELECT max(length(repeat(repeat('x', 100), 1000 + i))) FROM generate_series(1, 200) AS g(i)",
+    ])
+    func whatNoOperatorKeepsIsCountedToo(text: String) async throws {
+        try await with(memory: MemoryBudget(others: 4 << 20)) { sessions in
+            let session = sessions.open()
+            let values = (1...300).map { "(\($0), '\(String(repeating: "x", count: 100))')" }
+            try await session.execute("INSERT INTO t VALUES " + values.joined(separator: ", "))
+            #expect(await refusal(session, text)?.code == "53200")
+        }
+    }
+
+    /// Some drivers write the largest number where they mean no limit.
+    @Test func theLargestLimitMayHaveAnOffset() async throws {
+        try await with { sessions in
+            let results = try await sessions.open().execute(
+                "INSERT INTO t VALUES (1, 'a'), (2, 'b'); SELECT k FROM v ORDER BY id LIMIT \(Int64.max) OFFSET 1")
+            #expect(rows(results.last) == ["b"])
+        }
+    }
+
+    @Test func manyShortQueriesAtOnceAreAllAnswered() async throws {
+        try await with { sessions in
+            try await withThrowingDiscardingTaskGroup { group in
+                for _ in 0..<100 {
+                    group.addTask {
+                        let results = try await sessions.open().execute("SELECT count(*) FROM v")
+                        #expect(rows(results.first) == ["0"])
+                    }
+                }
+            }
+            #expect(sessions.running.isEmpty)
+        }
+    }
+
+    @Test func theWaitForAnEpochDoesNotLimitTheReadingOfATable() async throws {
+        try await with { sessions in
+            try await sessions.open().execute("INSERT INTO t VALUES (1, 'a'); SELECT * FROM v")
+            var settings = SessionSettings()
+            settings.waitLimit = .zero
+            #expect(rows(try await sessions.open(settings).execute("SELECT k FROM t").first) == ["a"])
+        }
+    }
+
     @Test func errorsAreThoseOfPostgreSQL() async throws {
         try await with { sessions in
             let session = sessions.open()

@@ -8,7 +8,7 @@ package import Dataflow
 package actor ViewShard {
     package nonisolated let name: String
     package nonisolated let worker: Int
-    private nonisolated let executor: WorkerExecutor
+    nonisolated let executor: WorkerExecutor
     private var table: ViewTable
     /// The epoch of arriving rows.
     private var epoch: Int64 = ViewShard.replayEpoch
@@ -34,6 +34,7 @@ package actor ViewShard {
     /// The next changes belong to `epoch`. Versions below `forget` will never be read again.
     func begin(epoch: Int64, forgetBefore forget: Int64) {
         self.epoch = epoch
+        let forget = min(forget, pinned.min() ?? .max)
         forgotten = max(forgotten, forget)
         table.forget(before: forget)
     }
@@ -169,50 +170,31 @@ package actor ViewShard {
         table = newer
     }
 
-    /// How many slots are read before the worker checks for other work: about a millisecond.
-    private static let slotsPerPart: Int32 = 1 << 14
-    /// Nanoseconds after which a part that takes longer gives the dataflow a turn.
-    private static let turnLength: Int64 = 4_000_000
+    // MARK: Queries
 
-    /// The result of a query's fragment on the shard's rows at a finished epoch. nil if that epoch was forgotten.
-    ///
-    /// The worker goes on with the pipeline between two parts of the rows. One row is found by its key. What has been found so far is held in
-    /// `room`.
-    package func rows(
-        asOf epoch: Int64, _ fragment: QueryFragment, in room: MemoryBudget.Share
-    ) async throws(QueryError) -> [Delta]? {
-        // One row may take long, too.
-        var began = MonotonicClock.nanoseconds
-        let isCancelled = { [executor] in
-            if MonotonicClock.nanoseconds - began >= Self.turnLength {
-                executor.giveTurn()
-                began = MonotonicClock.nanoseconds
-            }
-            return Task.isCancelled
-        }
-        var runner = try FragmentRunner(fragment, isCancelled: isCancelled)
+    /// The epoch of each query that is reading. The driver knows only those that were asked on its own node.
+    private var pinned: [Int64] = []
+    /// How many of these queries have a thread of their own.
+    var slowScans = 0
+
+    /// An epoch that can still be read stays so until it is unpinned.
+    func pin(_ epoch: Int64) { pinned.append(epoch) }
+
+    func unpin(_ epoch: Int64) {
+        if let index = pinned.firstIndex(of: epoch) { pinned.remove(at: index) }
+    }
+
+    /// The rows in some slots, or the row whose key the fragment names. nil if the epoch was forgotten. Parts fit
+    /// together only if they have the same layout.
+    func part(
+        _ slots: Range<Int32>, asOf epoch: Int64, for fragment: QueryFragment
+    ) -> (rows: [Delta], layout: Int, isLast: Bool)? {
+        guard keeps(epoch) else { return nil }
         if table.findsByKey, let key = fragment.values(of: table.key) {
-            guard keeps(epoch) else { return nil }
-            try runner.push(table.rows(asOf: epoch, key: key))
-            return try runner.finish()
+            return (table.rows(asOf: epoch, key: key), table.layout, true)
         }
-        var (start, layout) = (Int32(0), table.layout)
-        while true {
-            guard keeps(epoch) else { return nil }
-            if table.layout != layout {
-                runner = try FragmentRunner(fragment, isCancelled: isCancelled)
-                (start, layout) = (0, table.layout)
-            }
-            let end = start + Self.slotsPerPart
-            try runner.push(table.rows(asOf: epoch, slots: start..<end, needed: fragment.needed))
-            guard room.set(runner.byteCount) else { throw room.queryError }
-            // The view may have changed meanwhile.
-            if table.layout == layout, end >= table.slotEnd { return try runner.finish() }
-            start = end
-            guard !Task.isCancelled else { throw .cancelled }
-            await Task.yield()
-            began = MonotonicClock.nanoseconds
-        }
+        let rows = table.rows(asOf: epoch, slots: slots, needed: fragment.needed)
+        return (rows, table.layout, slots.upperBound >= table.slotEnd)
     }
 
     package struct Size: Hashable, Sendable, Codable {

@@ -79,7 +79,7 @@ package struct ViewRead: Sendable {
         while true {
             guard let serving = node.served.serving, !node.served.isOutlived else { throw node.served.catchingUp }
             do throws(CoordinationError) {
-                return try await read(relations, tables, query, at: serving, before: deadline)
+                return try await read(relations, tables, query, at: serving)
             } catch {
                 // This epoch is no longer readable, but a newer one may be.
                 guard error.code == .superseded else { throw error }
@@ -145,13 +145,12 @@ package struct ViewRead: Sendable {
     }
 
     private func read(
-        _ relations: [String], _ tables: [String], _ query: QueryPlan?, at serving: Serving,
-        before deadline: ContinuousClock.Instant
+        _ relations: [String], _ tables: [String], _ query: QueryPlan?, at serving: Serving
     ) async throws(CoordinationError) -> ViewRead {
         let split = query?.at(clock: serving.clock).split { !tables.contains($0) }
         var failure: QueryError?
         var rows = try await rows(of: relations, split?.fragments ?? [:], &failure, at: serving)
-        rows.merge(try await tableReads.replayed(tables, to: serving.frontier, before: deadline)) { $1 }
+        rows.merge(try await tableReads.replayed(tables, to: serving.frontier)) { $1 }
         let stopped = Set((relations + tables).flatMap { node.connectors.staleTables(under: $0) }).sorted()
         // This must come after the rows are read. The epoch that this node considers the newest may be long out of
         // date.

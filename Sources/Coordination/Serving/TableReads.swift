@@ -33,10 +33,10 @@ internal import Logging
     /// node. For an upsert table it returns the newest row of each key. The replay ends at the frontier, so it shows
     /// the same state as views at that epoch.
     ///
-    /// - Throws: `tooLarge` if the rows take more than ``CoordinatorConfiguration/tableReadBytesMax``, `timeout` after
-    ///   `deadline` or if the task is cancelled, `logBusy`, or `sourceFailed`. In each case, all memory is released.
+    /// - Throws: `tooLarge` if the rows take more than ``CoordinatorConfiguration/tableReadBytesMax``, `timeout` if
+    ///   the task is cancelled, `logBusy`, or `sourceFailed`. In each case, all memory is released.
     func replayed(
-        _ tables: [String], to frontier: Frontier, before deadline: ContinuousClock.Instant
+        _ tables: [String], to frontier: Frontier
     ) async throws(CoordinationError) -> [String: [Delta]] {
         guard !tables.isEmpty else { return [:] }
         guard open < context.configuration.tableReadsMax else {
@@ -56,7 +56,7 @@ internal import Logging
             group.addTask { await pool.service.run() }
             let result: Result<[String: [Delta]], CoordinationError>
             do throws(CoordinationError) {
-                result = .success(try await run(read, on: pool, to: frontier, before: deadline))
+                result = .success(try await run(read, on: pool, to: frontier))
             } catch {
                 result = .failure(error)
             }
@@ -108,7 +108,7 @@ internal import Logging
     }
 
     private func run(
-        _ read: TableRead, on pool: WorkerPool, to frontier: Frontier, before deadline: ContinuousClock.Instant
+        _ read: TableRead, on pool: WorkerPool, to frontier: Frontier
     ) async throws(CoordinationError) -> [String: [Delta]] {
         var read = read
         await pool.openLane(read.lane)
@@ -121,7 +121,7 @@ internal import Logging
         let room = context.configuration.memory.share(.queries)
         defer { room.set(0) }
         repeat {
-            if Task.isCancelled || ContinuousClock.now > deadline {
+            if Task.isCancelled {
                 throw CoordinationError(.timeout, "the tables' records were not replayed in time")
             }
             try await runStep(&read, on: pool, to: frontier)

@@ -12,6 +12,7 @@ package final class ColumnBuffer: @unchecked Sendable {
     package init(capacity: Int) {
         self.capacity = capacity
         base = UnsafeMutableRawPointer.allocate(byteCount: max(capacity, 1), alignment: 64)
+        if capacity >= LargeBuffers.bytesMin { LargeBuffers.note(self) }
     }
 
     deinit {

@@ -85,7 +85,7 @@ extension QueryPlan {
             if next.count == 1, case .aggregate(let aggregate) = next[0].kind {
                 fragment.combine = RowCombining.combine(
                     end.types, isAppendOnly: true, aggregate.groupBy, aggregate.calls)
-            } else if end.id == output, let limit, limit + offset <= QueryFragment.topMax {
+            } else if end.id == output, let limit, limit <= QueryFragment.topMax - offset {
                 let top = OperatorKind.TopN(
                     partitionBy: [], orderBy: orderBy, limit: limit + offset, emitsRowNumber: false,
                     inputIsAppendOnly: true)
@@ -122,21 +122,28 @@ package final class FragmentRunner {
     private let source: OperatorID
     private let worker: Worker?
     private let collector: RowCollector
+    private let large = LargeBuffers()
     private let combiner: Combiner?
     private let types: [DataType]
     /// The number of rows at which to combine them.
     private var combinesAt = FragmentRunner.combineMin
     private static let combineMin = 4 * Delta.rowsMax
 
-    /// `isCancelled` is asked before each batch and between the parts of long work.
-    package init(_ fragment: QueryFragment, isCancelled: @escaping () -> Bool = { false }) throws(QueryError) {
+    /// `isCancelled` is asked before each batch and between the parts of long work. `room` counts large batches.
+    package init(
+        _ fragment: QueryFragment, in room: MemoryBudget.Share? = nil, isCancelled: @escaping () -> Bool = { false }
+    ) throws(QueryError) {
         let end = fragment.nodes[fragment.nodes.count - 1]
         source = fragment.nodes[0].id
         types = end.types
         collector = RowCollector(types)
         combiner = fragment.combine.map { Combiner($0, types: end.types) }
         worker = fragment.nodes.count > 1 ? try RowCollector.worker(fragment.nodes, output: end.id, collector) : nil
-        worker?.pause = { [collector, weak worker] in
+        worker?.pause = { [collector, large, weak worker] in
+            let bytes = large.byteCount
+            if collector.error == nil, bytes > 0, let room, !room.set(collector.bytes + bytes) {
+                collector.error = room.queryError
+            }
             if collector.error == nil, isCancelled() { collector.error = .cancelled }
             if collector.error != nil { worker?.end() }
         }
@@ -147,8 +154,10 @@ package final class FragmentRunner {
     package var byteCount: Int { collector.bytes }
 
     package func push(_ rows: [Delta]) throws(QueryError) {
-        for delta in rows {
-            if let worker { worker.push(delta, source: source) } else { collector.consume(delta) }
+        try large.counting {
+            for delta in rows {
+                if let worker { worker.push(delta, source: source) } else { collector.consume(delta) }
+            }
         }
         if let error = collector.error { throw error }
         if combiner != nil, collector.count >= combinesAt {

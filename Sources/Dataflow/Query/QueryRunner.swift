@@ -61,16 +61,18 @@ package struct QueryRunner {
         try withoutActuallyEscaping(isCancelled) { (isCancelled) throws(QueryError) in
             try withoutActuallyEscaping(hold) { (hold) throws(QueryError) in
                 // An error or too many rows end the work as quickly as a cancellation does.
-                var looks = 0
+                let large = LargeBuffers()
+                var (looks, held) = (0, 0)
                 worker.pause = { [unowned worker] in
                     looks += 1
-                    if looks % batchesPerLook == 0, collector.error == nil {
-                        collector.error = hold(given + worker.stateBytes + collector.bytes)
+                    if looks % batchesPerLook == 0 || large.byteCount > held, collector.error == nil {
+                        held = max(worker.stateBytes + collector.bytes, large.byteCount)
+                        collector.error = hold(given + held)
                     }
                     if collector.error != nil || isCancelled() { worker.end() }
                 }
                 defer { worker.pause = nil }
-                try feed(worker, plan, scans)
+                try large.counting { () throws(QueryError) in try feed(worker, plan, scans) }
             }
         }
         if let error = collector.error { throw error }
@@ -78,7 +80,10 @@ package struct QueryRunner {
         observe(worker.statistics())
         // The rows in order are made beside those that were found.
         if let error = hold(given + 2 * collector.bytes) { throw error }
-        return try arrange(Consolidation.consolidate(collector.take(), types: types), types, plan, isCancelled)
+        let found = collector.bytes
+        return try arrange(Consolidation.consolidate(collector.take(), types: types), types, plan, isCancelled) {
+            hold(given + found + max(found, $0))
+        }
     }
 
     static let tooManyRows = QueryError(
@@ -107,9 +112,9 @@ package struct QueryRunner {
     }
 
     /// Sorts, applies OFFSET and LIMIT, repeats rows by their weights, and drops the columns that are only for
-    /// ordering.
+    /// ordering. `hold` is told the size of the answer while it grows.
     private static func arrange(
-        _ deltas: [Delta], _ types: [DataType], _ plan: QueryPlan, _ isCancelled: () -> Bool
+        _ deltas: [Delta], _ types: [DataType], _ plan: QueryPlan, _ isCancelled: () -> Bool, hold: (Int) -> QueryError?
     ) throws(QueryError) -> QueryResult {
         let count = deltas.reduce(0) { $0 + $1.count }
         guard count > 0 else { return QueryResult(columns: plan.columns, batches: []) }
@@ -145,7 +150,19 @@ package struct QueryRunner {
         if cancelled {
             throw .cancelled
         }
+        let shown = columns.prefix(plan.columns.count)
+        var (batches, bytes, total) = ([Delta](), 0, 0)
         var picked: [Int32] = []
+        func endBatch() throws(QueryError) {
+            let batch = picked.withUnsafeBufferPointer { rows in
+                Delta(columns: shown.map { $0.gather(rows) }, count: rows.count)
+            }
+            picked.removeAll(keepingCapacity: true)
+            batches.append(batch)
+            bytes += batch.byteCount
+            if let error = hold(bytes) { throw error }
+            if isCancelled() { throw .cancelled }
+        }
         var skip = Int64(plan.offset)
         let limit = plan.limit ?? rowsMax
         for row in order {
@@ -156,19 +173,16 @@ package struct QueryRunner {
             let copies = weights[Int(row)]
             let skipped = min(skip, copies)
             skip -= skipped
-            for _ in 0..<min(copies - skipped, Int64(limit - picked.count)) { picked.append(row) }
-            if picked.count >= limit { break }
-        }
-        if plan.limit == nil, picked.count >= rowsMax {
-            throw tooManyRows
-        }
-        let shown = columns.prefix(plan.columns.count)
-        let batches = stride(from: 0, to: picked.count, by: Delta.rowsMax).map { start -> Delta in
-            let part = Array(picked[start..<min(start + Delta.rowsMax, picked.count)])
-            return part.withUnsafeBufferPointer { rows in
-                Delta(columns: shown.map { $0.gather(rows) }, count: part.count)
+            let taken = Int(min(copies - skipped, Int64(limit - total)))
+            total += taken
+            if plan.limit == nil, total >= rowsMax { throw tooManyRows }
+            for _ in 0..<taken {
+                picked.append(row)
+                if picked.count == Delta.rowsMax { try endBatch() }
             }
+            if total >= limit { break }
         }
+        if !picked.isEmpty { try endBatch() }
         return QueryResult(columns: plan.columns, batches: batches)
     }
 }

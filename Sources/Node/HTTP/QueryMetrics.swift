@@ -21,7 +21,7 @@ final class QueryMetrics: Sendable {
         let state = state.with { $0 }
         metrics.gauge("queries_running", "Running ad-hoc queries.", running)
         metrics.histograms(
-            "query_seconds", "Ad-hoc queries by how long their operators took.", [("", state.times)])
+            "query_seconds", "Ad-hoc queries by how long they took, with the wait for their rows.", [("", state.times)])
         metrics.gauge(
             "query_state_bytes_max", "The most memory that one query's operators have held since the node started.",
             state.stateBytesMax)
