@@ -43,6 +43,13 @@ groups:
         annotations:
           summary: "Views are more than a minute behind the log, by {{ $value }} records."
 
+      - alert: DataprismViewStopped
+        expr: max by (job, view) (dataprism_view_stopped) == 1
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "The view {{ $labels.view }} is too large or too slow: it shows old rows, or none."
+
       - alert: DataprismSourceStopped
         expr: dataprism_source_stopped == 1
         for: 1m
@@ -76,11 +83,14 @@ groups:
           summary: "More than 1 % of the requests to {{ $labels.instance }} fail."
 
       - alert: DataprismMemoryShort
-        expr: dataprism_memory_bytes > 0.9 * dataprism_memory_max_bytes
+        expr: >
+          dataprism_memory_bytes > 0.9 * dataprism_memory_max_bytes
+          or dataprism_memory_kept_bytes{kind="views"}
+            > ignoring (kind, of) 0.8 * dataprism_memory_limit_bytes{of="views"}
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "The node {{ $labels.instance }} uses {{ $value | humanize1024 }}B, more than 90 % of its memory."
+          summary: "The node {{ $labels.instance }} or its views use {{ $value | humanize1024 }}B, which is near the limit."
 
       - alert: DataprismDescriptorsShort
         expr: dataprism_descriptors_open > 0.8 * dataprism_descriptors_max

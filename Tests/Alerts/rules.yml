@@ -24,7 +24,11 @@ tests:
       - {series: 'dataprism_memory_max_bytes{job="dataprism",instance="a"}', values: '8000000000x60'}
       - {series: 'dataprism_descriptors_open{job="dataprism",instance="a"}', values: '700x60'}
       - {series: 'dataprism_descriptors_max{job="dataprism",instance="a"}', values: '1024x60'}
+      - {series: 'dataprism_memory_kept_bytes{job="dataprism",instance="a",kind="views"}', values: '700x60'}
+      - {series: 'dataprism_memory_limit_bytes{job="dataprism",instance="a",of="views"}', values: '1000x60'}
+      - {series: 'dataprism_view_stopped{job="dataprism",instance="a",view="pairs"}', values: '0x60'}
     alert_rule_test: &quiet
+      - {eval_time: 30m, alertname: DataprismViewStopped}
       - {eval_time: 30m, alertname: DataprismDown}
       - {eval_time: 30m, alertname: DataprismNotReady}
       - {eval_time: 30m, alertname: DataprismLogTrouble}
@@ -99,3 +103,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="DataprismViewsBehind"}', value: 1}
           - {labels: '{alertname="DataprismDiskFills"}', value: 1}
+
+  - interval: 1m
+    name: views fill their part of a machine that has room, and one is suspended
+    input_series:
+      - {series: 'dataprism_memory_kept_bytes{job="dataprism",instance="a",kind="views"}', values: '850x60'}
+      - {series: 'dataprism_memory_limit_bytes{job="dataprism",instance="a",of="views"}', values: '1000x60'}
+      - {series: 'dataprism_view_stopped{job="dataprism",instance="a",view="pairs"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="DataprismMemoryShort"}', value: 1}
+          - {labels: '{alertname="DataprismViewStopped"}', value: 1}

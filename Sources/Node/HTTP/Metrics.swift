@@ -44,6 +44,11 @@ enum Metrics {
         metrics.family(
             "view_active", "gauge", "1 once a view is built.",
             views.map { (label("view", $0.key), $0.value.isActive ? "1" : "0") })
+        metrics.family(
+            "view_stopped", "gauge", "1 if a view gets no new rows, because it is too large or too slow.",
+            views.map { name, view in
+                (label("view", name), view.failure != nil || view.stoppedTables.contains(name) ? "1" : "0")
+            })
         let sources = status.sources.sorted { $0.key < $1.key }
         metrics.family(
             "source_records_total", "counter",
