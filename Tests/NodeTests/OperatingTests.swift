@@ -25,21 +25,29 @@ import Testing
         }
     }
 
-    /// Large bodies wait for room; small ones are taken all the same.
+    /// A client is asked to try again only if there can be room later. Small bodies are taken all the same.
     @Test func aBodyWithoutRoomIsRefused() async throws {
         let memory = MemoryBudget(others: 1 << 20)
         try await TestNode.with(memory: memory) { node in
             let line = "{\"id\":1,\"name\":\"\(String(repeating: "x", count: 1_000))\"}\n"
             let large = try await node.push("events", String(repeating: line, count: 2_000))
-            node.expectError(large, 503)
+            node.expectError(large, 413)
             #expect(large.body.contains("1 MiB"))
-            #expect(large.headers["retry-after"] != nil)
+            node.expectError(try await node.push("events", String(repeating: "{}\n", count: 30_000)), 413)
+            let other = memory.share(.answers)
+            other.set(1 << 20)
+            let medium = String(repeating: line, count: 400)
+            let early = try await node.push("events", medium)
+            node.expectError(early, 503)
+            #expect(early.headers["retry-after"] != nil)
             #expect(try await node.push("events", line).status == 200)
+            other.set(0)
+            #expect(try await node.push("events", medium).status == 200)
             // Few bytes that become many take the room of many.
             let packed = gzip(Array(String(repeating: line, count: 2_000).utf8))
             for headers in [["content-encoding": "gzip"], [:]] {
                 let refused = try await node.send("POST", "/topics/events/records", headers: headers, body: packed)
-                node.expectError(refused, 503)
+                node.expectError(refused, 413)
                 #expect(refused.body.contains("1 MiB"), "\(refused.body)")
             }
             #expect(memory.held(.buffers) == 0)

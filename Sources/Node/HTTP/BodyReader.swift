@@ -9,9 +9,13 @@ struct BodyReader: Sendable {
     var bytesMax = 64 << 20
     /// How long a client may take to send a body.
     var time = Duration.seconds(60)
+    /// The memory that a body may take if nothing else needs any.
+    var roomBytes = Int.max
 
     /// A pushed body is there as it came, and as records.
     private static let copies = 2
+    /// What is kept for each record besides its bytes: its length, its line and its place in the log.
+    private static let recordBytes = 64
 
     /// Where a body may be large, what has come of it is held in `room`.
     func read(
@@ -35,7 +39,7 @@ struct BodyReader: Sendable {
                     guard bytes.count + part.readableBytes <= max else {
                         throw Failure(.tooLarge, "the body has more than \(max) bytes")
                     }
-                    try Self.hold(bytes.count + part.readableBytes, in: room)
+                    try hold(bytes.count + part.readableBytes, in: room)
                     part.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
                 }
                 return bytes
@@ -54,7 +58,7 @@ struct BodyReader: Sendable {
             throw Failure(.badRequest("bad_request"), "the body ended after \(bytes.count) of \(length ?? 0) bytes")
         }
         guard let encoding else { return bytes }
-        return try Self.inflated(bytes, encoding, max: max, in: room)
+        return try inflated(bytes, encoding, max: max, in: room)
     }
 
     /// A packed file that is sent as it is.
@@ -62,16 +66,22 @@ struct BodyReader: Sendable {
         guard request.headers[.contentEncoding] == nil, let encoding = BodyEncoding(firstBytesOf: body) else {
             return body
         }
-        return try Self.inflated(body, encoding, max: bytesMax, in: room)
+        return try inflated(body, encoding, max: bytesMax, in: room)
     }
 
-    private static func hold(_ bytes: Int, in room: MemoryBudget.Share?) throws(Failure) {
-        guard let room, !room.set(copies * bytes) else { return }
+    /// Takes room for a body and its records. A client is asked to try again only if that can help.
+    func hold(_ bytes: Int, records: Int = 0, in room: MemoryBudget.Share?) throws(Failure) {
+        guard let room, !room.set(Self.copies * bytes + Self.recordBytes * records) else { return }
+        guard room.bytes <= roomBytes else {
+            throw Failure(
+                .tooLarge, "the body needs more than the \(roomBytes >> 20) MiB of memory that this node has for it",
+                hint: "Send fewer records at once, or start the node with more --memory.")
+        }
         throw Failure(.notReady, room.refusal("the body") + "; try again soon, or send less at once")
     }
 
     /// The room is taken while the body grows, because a few packed bytes may become many.
-    private static func inflated(
+    private func inflated(
         _ bytes: [UInt8], _ encoding: BodyEncoding, max: Int, in room: MemoryBudget.Share?
     ) throws(Failure) -> [UInt8] {
         var refusal: Failure?

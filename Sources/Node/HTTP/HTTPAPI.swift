@@ -1,4 +1,5 @@
 internal import Coordination
+internal import Dataflow
 internal import Hummingbird
 internal import Log
 internal import NIOCore
@@ -16,6 +17,8 @@ struct HTTPAPI {
 
     func router() -> Router<NodeRequestContext> {
         let router = Router(context: NodeRequestContext.self, options: .autoGenerateHeadEndpoints)
+        var bodies = bodies
+        bodies.roomBytes = coordinator.memory.others
         let requests = RequestMetrics()
         router.add(middleware: RequestMetricsMiddleware(metrics: requests))
         router.add(middleware: FailureMiddleware(settings: settings))

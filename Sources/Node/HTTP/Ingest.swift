@@ -25,8 +25,8 @@ struct Ingest {
         return encoder.encode([builder.finish()], count: 1).hash(at: 0)
     }
 
-    /// - Parameter charset: the encoding that the request declares.
-    init(_ body: [UInt8], tables: [TableSchema], charset: String? = nil) throws {
+    /// `charset` is the encoding that the request declares. `hold` is told now and then how many records there are.
+    init(_ body: [UInt8], tables: [TableSchema], charset: String? = nil, hold: (Int) throws -> Void = { _ in }) throws {
         // Tables over one topic have the same options. The columns of the first table give the order of the fields.
         let table = tables.first
         let isLenient = table.map { $0.rules >= ReadingRules.lenient } ?? false
@@ -43,7 +43,7 @@ struct Ingest {
             !table.primaryKey.isEmpty || table.format == .json && !table.columns.contains { $0.name == "_deleted" }
         }
         layout = found ?? InputLayout.firstOfRequests(hasMarks: hasMarks)
-        text.withUnsafeBytes { cut($0, from: start) }
+        try text.withUnsafeBytes { try cut($0, from: start, hold) }
     }
 
     /// The body in UTF-8. The declared encoding counts only if the body is not UTF-8 already, because many clients
@@ -58,7 +58,7 @@ struct Ingest {
         }
     }
 
-    private mutating func cut(_ text: UnsafeRawBufferPointer, from start: Int) {
+    private mutating func cut(_ text: UnsafeRawBufferPointer, from start: Int, _ hold: (Int) throws -> Void) throws {
         let cutter = RecordCutter(layout)
         let form = RecordForm(layout)
         var toSkip = layout.skipped
@@ -78,6 +78,7 @@ struct Ingest {
             let length = Int32(bytes.count - before)
             lengths.append(outcome == .value ? .init(key: -1, value: length) : .init(key: length, value: -1))
             starts.append(position)
+            if starts.count.isMultiple(of: Delta.rowsMax) { try hold(starts.count) }
         }
         records = RecordSet(bytes: bytes, lengths: lengths)
     }

@@ -97,6 +97,7 @@ struct OriginCheck: Sendable {
     static func admit(_ page: String, _ headers: inout HTTPFields) {
         headers[.accessControlAllowOrigin] = page
         headers[.vary] = "Origin"
-        headers[.accessControlExposeHeaders] = "Dataprism-Epoch, Dataprism-Frontier, Dataprism-Stale, Retry-After"
+        headers[.accessControlExposeHeaders] =
+            "Dataprism-Columns, Dataprism-Epoch, Dataprism-Frontier, Dataprism-Stale, Retry-After"
     }
 }

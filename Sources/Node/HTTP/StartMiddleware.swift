@@ -1,10 +1,13 @@
 internal import Coordination
 internal import Hummingbird
+internal import Session
 
 /// Answers 503 while a node that has just started does not know the pipeline yet. Otherwise it would say that existing
 /// views do not exist.
 struct StartMiddleware: RouterMiddleware {
     let coordinator: Coordinator
+    /// Whether the pipeline that the node was started with is deployed.
+    let isDeployed = Mutexed(false)
 
     /// Paths that are always answered.
     private static let open: Set<String> = ["/healthz", "/readyz", "/metrics", "/status", "/openapi.json"]
@@ -16,6 +19,14 @@ struct StartMiddleware: RouterMiddleware {
         if !Self.open.contains(request.uri.path), await !coordinator.knowsCatalog {
             throw Failure(await coordinator.catchingUp)
         }
-        return try await next(request, context)
+        if !isDeployed.with({ $0 }), await !coordinator.awaitsPipeline { isDeployed.with { $0 = true } }
+        if isDeployed.with({ $0 }) { return try await next(request, context) }
+        do {
+            return try await next(request, context)
+        } catch {
+            let failure = (error as? SessionError).map { Failure($0) } ?? (error as? Failure)
+            guard let failure, failure.status == 404 else { throw error }
+            throw Failure(.notReady, "the pipeline is being deployed, and so far \(failure.message)")
+        }
     }
 }

@@ -40,7 +40,9 @@ struct RecordRoutes {
             guard case .table(let schema) = relation.kind, schema.topic == topic else { return nil }
             return schema
         }
-        let ingest = try Ingest(body, tables: tables, charset: Self.charset(request))
+        let ingest = try Ingest(body, tables: tables, charset: Self.charset(request)) {
+            try bodies.hold(body.count, records: $0, in: room)
+        }
         let receipt: AppendReceipt
         do throws(CoordinationError) {
             receipt = try await coordinator.append(topic: topic, records: ingest.records, idempotency: key)
