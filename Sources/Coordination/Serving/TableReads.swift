@@ -33,10 +33,10 @@ internal import Logging
     /// node. For an upsert table it returns the newest row of each key. The replay ends at the frontier, so it shows
     /// the same state as views at that epoch.
     ///
-    /// - Throws: `tooLarge` if the rows take more than ``CoordinatorConfiguration/tableReadBytesMax``, `timeout` after
-    ///   `deadline` or if the task is cancelled, `logBusy`, or `sourceFailed`. In each case, all memory is released.
+    /// - Throws: `tooLarge` if the rows take more than ``CoordinatorConfiguration/tableReadBytesMax``, `timeout` if
+    ///   the task is cancelled, `logBusy`, or `sourceFailed`. In each case, all memory is released.
     func replayed(
-        _ tables: [String], to frontier: Frontier, before deadline: ContinuousClock.Instant
+        _ tables: [String], to frontier: Frontier
     ) async throws(CoordinationError) -> [String: [Delta]] {
         guard !tables.isEmpty else { return [:] }
         guard open < context.configuration.tableReadsMax else {
@@ -46,7 +46,7 @@ internal import Logging
         }
         open += 1
         defer { open -= 1 }
-        return try await perform(try tableRead(tables, to: frontier), to: frontier, before: deadline).rows
+        return try await perform(try tableRead(tables, to: frontier), to: frontier).rows
     }
 
     /// The highest event times among the records below these offsets, by table and partition. Only tables that can have
@@ -59,7 +59,7 @@ internal import Logging
         }
         guard !read.setup.sources.isEmpty else { return [:] }
         var times: [String: [Int: Int64]] = [:]
-        for report in try await perform(read, to: below, before: nil).reports.all {
+        for report in try await perform(read, to: below).reports.all {
             times[report.table, default: [:]][report.partition.partition] = report.highestEventTime
         }
         return times
@@ -68,7 +68,7 @@ internal import Logging
     private typealias Found = (rows: [String: [Delta]], reports: SourceReports)
 
     private func perform(
-        _ read: TableRead, to frontier: Frontier, before deadline: ContinuousClock.Instant?
+        _ read: TableRead, to frontier: Frontier
     ) async throws(CoordinationError) -> Found {
         let placement = Placement(
             generation: 1, members: [Placement.Member(name: "", workers: context.configuration.workers)])
@@ -79,7 +79,7 @@ internal import Logging
             group.addTask { await pool.service.run() }
             let result: Result<Found, CoordinationError>
             do throws(CoordinationError) {
-                result = .success(try await run(read, on: pool, to: frontier, before: deadline))
+                result = .success(try await run(read, on: pool, to: frontier))
             } catch {
                 result = .failure(error)
             }
@@ -131,7 +131,7 @@ internal import Logging
     }
 
     private func run(
-        _ read: TableRead, on pool: WorkerPool, to frontier: Frontier, before deadline: ContinuousClock.Instant?
+        _ read: TableRead, on pool: WorkerPool, to frontier: Frontier
     ) async throws(CoordinationError) -> Found {
         var read = read
         read.position = read.setup.starts
@@ -146,7 +146,7 @@ internal import Logging
         let room = context.configuration.memory.share(.queries)
         defer { room.set(0) }
         repeat {
-            if Task.isCancelled || deadline.map({ .now > $0 }) == true {
+            if Task.isCancelled {
                 throw CoordinationError(.timeout, "the tables' records were not replayed in time")
             }
             try await runStep(&read, on: pool, to: frontier)
