@@ -41,7 +41,7 @@ package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible 
         self.init(.node(error.code), Self.state(of: error.code), error.message)
         if let progress = error.progress { message += " (\(progress.done) of \(progress.total) records)" }
         if error.code == .sourceFailed {
-            hint = "Put the files back as they were and start the node again, or drop the source and create it anew."
+            hint = "Put back what is missing and start the node again, or drop the source and create it anew."
         }
     }
 

@@ -197,6 +197,22 @@ struct LogConformanceTests {
         }
     }
 
+    @Test("of appends with one key at once, one is taken", arguments: backends)
+    func sameKeyAtOnce(_ backend: Backend) async throws {
+        try await with(backend) { log, _ in
+            try await log.createTopic("t", TopicConfiguration(partitions: 1))
+            let writer = try await log.openWriter("w")
+            let append = [PartitionAppend(partition: .init("t", 0), records: records(0..<2))]
+            let key = Idempotency(topic: "t", key: "k", bodyHash: 7) { _ in [1] }
+            let taken = await withTaskGroup(of: Int.self) { group in
+                for _ in 0..<8 { group.addTask { (try? await writer.append(append, idempotency: key)) == nil ? 0 : 1 } }
+                return await group.reduce(0, +)
+            }
+            #expect(taken == 1)
+            #expect(values(try await log.last(99, of: .init("t", 0))).count == 2)
+        }
+    }
+
     @Test("append times find their offsets", arguments: backends)
     func timesFindOffsets(_ backend: Backend) async throws {
         try await with(backend) { log, clock in

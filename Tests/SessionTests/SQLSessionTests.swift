@@ -41,6 +41,16 @@ import Testing
         }
     }
 
+    @Test func aColumnThatIsLeftOutHasItsDefault() async throws {
+        try await with { sessions in
+            let session = sessions.open()
+            try await session.execute("CREATE TABLE d (id integer, n integer DEFAULT 6 * 7, k text DEFAULT 'none')")
+            try await session.execute("INSERT INTO d (id) VALUES (1); INSERT INTO d VALUES (2, NULL, DEFAULT)")
+            let found = try await session.execute("SELECT id, n, k FROM d ORDER BY id")
+            #expect(rows(found.last) == ["1|42|none", "2|null|none"])
+        }
+    }
+
     /// A word for what was done, or the rows.
     private func texts(_ results: [StatementResult]) -> [String] {
         results.flatMap { result -> [String] in

@@ -269,6 +269,11 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
             existing = Dictionary(topics.map { ($0.name, $0.configuration.partitions) }) { $1 }
         }
         if let count = existing?[name] { return count }
+        // Epochs would take the new topic's first records for ones that they have covered.
+        guard !node.generations.driver.clock.frontier.offsets.keys.contains(where: { $0.topic == name }) else {
+            throw CoordinationError(
+                .refused, "topic \"\(name)\" was deleted after it was read; choose another name with topic = '…'")
+        }
         let count = partitions ?? context.configuration.partitionsDefault
         try await context.once { () async throws(LogError) in
             try await context.log.createTopic(name, TopicConfiguration(partitions: count))

@@ -79,6 +79,7 @@ internal import Log
             {
                 return answer
             }
+            if error.code == .topicUnknown { throw CoordinationError(.topicUnknown, error.message) }
             throw CoordinationError(error)
         }
         let receipt = AppendReceipt(

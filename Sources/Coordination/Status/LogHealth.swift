@@ -17,7 +17,7 @@ package struct LogTrouble: Sendable, Hashable, Codable {
         package var text: String {
             switch self {
             case .diskFull: "the log's disk is full, so it takes no records"
-            case .busy: "another process holds up the log, so it takes no records"
+            case .busy: "the log is held up or out of reach, so it takes no records"
             case .storage: "the log's storage has a fault"
             }
         }

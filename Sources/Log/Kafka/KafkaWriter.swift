@@ -12,6 +12,8 @@ final class KafkaWriter: LogWriter {
         var isOpening = false
         var waiters: [CheckedContinuation<Result<KafkaProducer, LogError>?, Never>] = []
         var end: LogError?
+        /// The idempotency keys of the appends that are under way.
+        var keys: Set<[String]> = []
     }
 
     /// How often one append is tried. Each earlier try was given up because of another append.
@@ -75,7 +77,27 @@ final class KafkaWriter: LogWriter {
         }
     }
 
+    /// Appends with one key take turns. In one transaction, they would abort each other and all that is beside them.
     func append(_ appends: [PartitionAppend], idempotency: Idempotency?) async throws(LogError) -> AppendResult {
+        guard let idempotency else { return try await write(appends, idempotency: nil) }
+        let key = [idempotency.topic, idempotency.key]
+        let deadline = ContinuousClock.now + .milliseconds(KafkaConsumer.answerMilliseconds)
+        var hasWaited = false
+        while !state.withLock({ $0.keys.insert(key).inserted }) {
+            guard .now < deadline else {
+                throw LogError(.busy, "another append with the same idempotency key is still running")
+            }
+            try await KafkaConsumer.pause(.milliseconds(5))
+            hasWaited = true
+        }
+        defer { state.withLock { _ = $0.keys.remove(key) } }
+        if hasWaited, try await log.storedAnswer(topic: idempotency.topic, key: idempotency.key) != nil {
+            throw LogError(.idempotencyConflict, "idempotency key \"\(idempotency.key)\" is in use")
+        }
+        return try await write(appends, idempotency: idempotency)
+    }
+
+    private func write(_ appends: [PartitionAppend], idempotency: Idempotency?) async throws(LogError) -> AppendResult {
         for append in appends { try await log.check(append.partition) }
         if let idempotency, idempotency.key.utf8.count > KafkaLog.keyBytesMax {
             throw LogError(
