@@ -29,7 +29,8 @@ install: build ## installs the command, completions, a systemd unit and an examp
 demo: build ## boots three nodes with examples/auctions.sql, adds one, kills one, and shows that the views stay right; LOG=kafka: on a broker
 	@exec $(if $(filter kafka,$(LOG)),chaos/kafka.py --data data/demo-kafka) scripts/demo --data data/demo$(if $(LOG),-$(LOG)) --http $(PORT)
 
-check: ## format, tidy and import graph, without a build
+check: setup ## lints Swift and scripts, and checks the import graph, without a build
+	@scripts/lint
 	@Tests/Tidy/tidy
 	@swift format lint --strict --parallel --recursive Package.swift Sources Tests
 
@@ -48,11 +49,12 @@ mutants: setup ## plants each mistake of Mutant.swift in the simulated clusters,
 	@set -o pipefail; swift build -c release --product Simulate $(QUIET)
 	@SWIFT_BACKTRACE=enable=no $(BIN)/Simulate --mutants $(SEEDS)
 
-chaos: build ## kills, stops, loads and restarts clusters of real processes for half an hour, and prints what it took
+chaos: build ## kills, stops, loads and restarts clusters of real processes for about an hour, and prints what it took
 	@chaos/figures.py
-	@chaos/zombie.py --seconds 60 --nodes 3
+	@chaos/run --duration 600
+	@chaos/run --duration 600 --log kafka
+	@chaos/sinks.py --kafka --rounds 30
 	@chaos/strangers.py
-	@chaos/rolling.py --nodes 5 --rounds 2
 	@chaos/rolling.py --mixed --nodes 3
 	@chaos/scaling.py
 	@chaos/snapshots.py --rounds 40 --cluster-rounds 12
