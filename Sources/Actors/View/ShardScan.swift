@@ -25,7 +25,10 @@ extension ViewShard {
             return try await scan(asOf: epoch, fragment, in: room) {
                 (began, turns) = (MonotonicClock.nanoseconds, 0)
             } isOver: { [executor] in
-                if MonotonicClock.nanoseconds - began >= Self.turnLength {
+                let spent = MonotonicClock.nanoseconds - began
+                // Some functions ask so rarely that a few turns would take seconds.
+                if spent >= 50 * Self.turnLength { return true }
+                if spent >= Self.turnLength {
                     executor.giveTurn()
                     (began, turns) = (MonotonicClock.nanoseconds, turns + 1)
                 }

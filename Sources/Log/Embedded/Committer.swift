@@ -204,9 +204,9 @@ private final class GroupCommit {
             startOverAt = 0
             return
         }
-        // Large reads take their time. They are waited for only once, because the reader may be stopped.
+        // Large reads take their time. Small commits wait for them only once, because the reader may be stopped.
         let limit = options.writeAheadBytes / 2 * 3
-        let isUrgent = bytes <= limit && bytes + more > limit
+        let isUrgent = bytes + more > limit && (bytes <= limit || more > Self.groupBytesMax)
         guard bytes >= startOverAt || isUrgent else { return }
         if try Checkpoint(connection: connection, locks: locks, options: options).startOver(
             before: more, isPatient: isUrgent)
