@@ -10,6 +10,8 @@ struct RemoteMember: Member {
 
     /// How long a change between two steps, or a read, may take.
     static let callLimit = Duration.seconds(60)
+    /// A query cancels its scans when its own time is over. This only ends those that nobody cancels.
+    private static let scanLimit = Duration.seconds(3_600)
 
     private func call<Answer: Sendable>(
         within limit: Duration = callLimit, _ body: @Sendable (MemberPort) async throws -> Answer
@@ -55,7 +57,7 @@ struct RemoteMember: Member {
         let request = FragmentRequest(
             generation: generation, shards: kind, name: name, epoch: epoch, fragment: fragment)
         do throws(CoordinationError) {
-            let bytes = try await seat.fetchRows(try request.encoded(), node, Self.callLimit)
+            let bytes = try await seat.fetchRows(try request.encoded(), node, Self.scanLimit)
             return try FragmentAnswer.decode(bytes, from: "\(name) on \(node)")
         } catch {
             guard error.code == .refused else { throw error }

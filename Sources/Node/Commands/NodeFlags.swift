@@ -127,6 +127,9 @@ extension NodeFlags {
         // A start would notice these by itself.
         try DataDirectory.check(settings.data, "data")
         if let directory = settings.log.directory { try DataDirectory.check(directory, "log") }
+        if settings.snapshotBucket == nil, let folder = settings.snapshotFolder("") {
+            try DataDirectory.check(folder, "snapshots")
+        }
         do {
             if serve != nil { _ = try FreePort.find(settings.host) }
         } catch {

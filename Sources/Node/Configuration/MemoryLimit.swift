@@ -42,7 +42,7 @@ enum MemoryLimit {
 
     /// The bytes that a text such as `512MB` or `4GB` stands for.
     static func bytes(_ text: String) throws(ConfigurationFailure) -> Int {
-        let upper = text.uppercased().trimmingCharacters(in: .whitespaces)
+        let upper = text.uppercased().replacing("IB", with: "B").trimmingCharacters(in: .whitespaces)
         let unit = units.first { upper.hasSuffix($0.0) }
         let digits = upper.dropLast(unit?.0.count ?? 0).trimmingCharacters(in: .whitespaces)
         guard let number = Double(digits), number > 0, number < 1e15, let unit else {
