@@ -5,6 +5,8 @@
 
 // The same functions, inlined under other names: a call costs more than hashing a short key.
 #define XXH_INLINE_ALL
+// Swift compiles headers for size, and the library would then leave its own parts as calls.
+#define XXH_NO_INLINE_HINTS 0
 #include <xxhash.h>
 
 /// XXH3, 64 bits, seed 0: XXH3_64bits, inlined.

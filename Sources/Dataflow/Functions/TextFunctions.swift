@@ -357,6 +357,15 @@ enum TextFunctions {
         }
         guard wanted > 0 else { return nil }
         var start = 0
+        if delimiter.count == 1 {
+            // Fields are mostly so short that a call for each would cost more than a look at its bytes.
+            let mark = delimiter[0]
+            for position in 0..<text.count where text[position] == mark {
+                if wanted == 1 { return start..<position }
+                (start, wanted) = (position + 1, wanted - 1)
+            }
+            return wanted == 1 ? start..<text.count : nil
+        }
         for _ in 1..<wanted {
             guard let found = find(delimiter, in: text, from: start) else { return nil }
             start = found + delimiter.count

@@ -247,6 +247,13 @@ extension Decimal {
 
     private static func compareUnequal(_ a: Decimal, _ b: Decimal) -> Int {
         guard a.isNarrow, b.isNarrow else { return otherFormOrder(a, b) }
+        if let first = Int64(exactly: a.mantissa), let second = Int64(exactly: b.mantissa), abs(a.scale - b.scale) <= 18
+        {
+            let factor = Int128(power(Int(abs(a.scale - b.scale))))
+            let left = Int128(first) &* (a.scale < b.scale ? factor : 1)
+            let right = Int128(second) &* (b.scale < a.scale ? factor : 1)
+            return left < right ? -1 : left > right ? 1 : 0
+        }
         let (signA, signB) = (a.mantissa.signum(), b.mantissa.signum())
         if signA != signB || signA == 0 { return signA < signB ? -1 : signA > signB ? 1 : 0 }
         if a.scale > b.scale { return -compareUnequal(b, a) }

@@ -259,8 +259,7 @@ final class Arrangement {
             }
             merge(delta, slots, indices, numbers, partners, shown)
         }
-        for slot in emptied where keys.isLive(slot) && heads[Int(slot)] < 0 { keys.remove(slot) }
-        emptied.removeAll(keepingCapacity: true)
+        removeEmptied()
     }
 
     /// Key slots that lost their last row while the batch was merged.
@@ -351,15 +350,25 @@ final class Arrangement {
     }
 
     private func liveRows() -> [Int32] {
-        keys.liveSlots().flatMap { slot -> [Int32] in
-            var chain: [Int32] = []
+        var numbers: [Int32] = []
+        numbers.reserveCapacity(rows.count)
+        for slot in keys.liveSlots() {
             var current = heads[Int(slot)]
             while current >= 0 {
-                chain.append(current)
+                numbers.append(current)
                 current = links[Int(current)].next
             }
-            return chain
         }
+        return numbers
+    }
+
+    /// Removes the keys that have lost their last row.
+    private func removeEmptied() {
+        for (index, slot) in emptied.enumerated() {
+            if index + 8 < emptied.count { keys.prepareRemoval(of: emptied[index + 8]) }
+            if keys.isLive(slot), heads[Int(slot)] < 0 { keys.remove(slot) }
+        }
+        emptied.removeAll(keepingCapacity: true)
     }
 
     private func link(_ number: Int32, to slot: Int32, weight: Int64) {
@@ -489,7 +498,7 @@ final class Arrangement {
             let time = rows.timestamp(column: expiry.column, row: number)
             if time > limit { pace.keep(time) } else { expired.append(number) }
         }
-        expired.map { links[Int($0)].slot }.withUnsafeBufferPointer { willChange($0) }
+        if keys.isTracked { expired.map { links[Int($0)].slot }.withUnsafeBufferPointer { willChange($0) } }
         for number in expired {
             unlink(number)
             drop(number)
@@ -501,7 +510,6 @@ final class Arrangement {
                 index = current
             }
         }
-        for slot in emptied where keys.isLive(slot) && heads[Int(slot)] < 0 { keys.remove(slot) }
-        emptied.removeAll(keepingCapacity: true)
+        removeEmptied()
     }
 }

@@ -10,6 +10,9 @@ package final class RowStore {
     private var capacity = 0
     private var columns: [Storage]
     private var free: [Int32] = []
+    /// What a removal must look at: the columns with a heap, and whether any column ever had a wide number.
+    private let heapColumns: [Int]
+    private var hasWides = false
 
     /// One column: the values by row number, a byte per row that says whether it is a value, and a heap for types of no
     /// fixed size.
@@ -22,6 +25,7 @@ package final class RowStore {
         var heapCapacity = 0
         var heapUsed = 0
         var heapDead = 0
+        var mayHaveNulls = false
         /// The rows with a wide number, each of which has its own block.
         var wides: Set<Int32> = []
     }
@@ -34,6 +38,7 @@ package final class RowStore {
 
     package init(types: [DataType]) {
         self.types = types
+        heapColumns = types.indices.filter { types[$0].storage == .bytes }
         columns = types.map { type in
             Storage(
                 type: type, stride: type.storage == .bytes ? MemoryLayout<TextPlace>.stride : type.storage.stride,
@@ -77,6 +82,7 @@ package final class RowStore {
         }
         count += rows.count
         for (index, column) in batch.enumerated() {
+            if column.validity != nil { columns[index].mayHaveNulls = true }
             switch columns[index].type.storage {
             case .uint8: store(index, column, rows, numbers, UInt8.self)
             case .int16: store(index, column, rows, numbers, Int16.self)
@@ -121,6 +127,7 @@ package final class RowStore {
             copy.copyMemory(from: block.baseAddress.unsafelyUnwrapped, byteCount: block.count)
             values[Int(number)] = Decimal(wideAt: copy)
             columns[index].wides.insert(number)
+            hasWides = true
         }
     }
 
@@ -166,10 +173,12 @@ package final class RowStore {
     package func remove(_ number: Int32) {
         free.append(number)
         count -= 1
-        for index in columns.indices where !columns[index].wides.isEmpty {
-            if columns[index].wides.remove(number) != nil { Self.freeWide(columns[index], number) }
+        if hasWides {
+            for index in columns.indices where columns[index].wides.remove(number) != nil {
+                Self.freeWide(columns[index], number)
+            }
         }
-        for index in columns.indices where columns[index].type.storage == .bytes {
+        for index in heapColumns {
             let places = columns[index].values.assumingMemoryBound(to: TextPlace.self)
             columns[index].heapDead += places[Int(number)].length
             places[Int(number)] = TextPlace(offset: 0, length: 0)
@@ -204,11 +213,7 @@ package final class RowStore {
 
     package func gather(column index: Int, _ numbers: UnsafeBufferPointer<Int32>) -> Column {
         let storage = columns[index]
-        var allValid = true
-        for number in numbers where storage.valid[Int(number)] == 0 {
-            allValid = false
-            break
-        }
+        let allValid = !storage.mayHaveNulls || numbers.allSatisfy { storage.valid[Int($0)] != 0 }
         let validity = allValid ? nil : Validity(count: numbers.count) { storage.valid[Int(numbers[$0])] != 0 }
         switch storage.type.storage {
         case .uint8: return gather(storage, numbers, validity, UInt8.self)
