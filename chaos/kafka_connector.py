@@ -165,7 +165,7 @@ def main():
                 row["payments"] for row in node.sql("SELECT payments FROM totals")) == count or node.sql("SELECT * FROM totals"))
             kept = [{"records": 100 * (batch + 1), "ids": 100 * (batch + 1), "amount": 4950 * (batch + 1)}]
             until("the virtual table to have all transactions", lambda: [
-                {name: int(value) for name, value in row.items()} for row in node.sql("SELECT * FROM kept_totals")] == kept)
+                {name: int(value or 0) for name, value in row.items()} for row in node.sql("SELECT * FROM kept_totals")] == kept)
             until("the people to be those of the topic", lambda: {
                 row["id"]: row["name"] for row in node.sql("SELECT id, name FROM names")} == people)
             if batch == 2:
