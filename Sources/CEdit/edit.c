@@ -148,6 +148,8 @@ const char *edit_line(const char *text, int *interrupted) {
     is_reading = 1;
     catch_signal(SIGTSTP, on_signal);
     el_resize(editor);
+    // libedit does this only after the prompt. A key that came between would be shown twice, and Ctrl-D would be lost.
+    el_set(editor, EL_PREP_TERM, 1);
     int count = 0;
     const char *line = el_gets(editor, &count);
     catch_signal(SIGTSTP, SIG_DFL);
