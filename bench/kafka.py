@@ -30,7 +30,7 @@ ROUNDS = 3
 
 def timed(command):
     started = time.monotonic()
-    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=300)
     return time.monotonic() - started
 
 
@@ -47,7 +47,8 @@ def main():
             handle.write(PIPELINE)
         broker = kafka.Broker(os.path.join(folder, "broker")).start()
         try:
-            os.environ["DATAPRISM_LOG"] = f"kafka://{broker.address}/bench"
+            # This broker answers a fetch with all that it has.
+            os.environ["DATAPRISM_LOG"] = f"kafka://{broker.address}/bench?receive.message.max.bytes=1000000000"
             Node(os.path.join(folder, "data"), pipeline).start().stop()
             arguments = [broker.address, "bench.events", "2", str(events)]
             written = events / timed([alone, "produce", *arguments])

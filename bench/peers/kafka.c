@@ -26,6 +26,8 @@ int main(int argc, char **argv) {
     set(conf, produces ? "enable.idempotence" : "check.crcs", "true");
     if (produces) set(conf, "queue.buffering.max.messages", "1000000");
     if (!produces) set(conf, "isolation.level", "read_committed");
+    // The broker of the tests answers a fetch with all that it has.
+    set(conf, "receive.message.max.bytes", "1000000000");
     rd_kafka_t *client = rd_kafka_new(produces ? RD_KAFKA_PRODUCER : RD_KAFKA_CONSUMER, conf, error, sizeof error);
     if (!client) fail("no client", error);
     rd_kafka_topic_t *topic = rd_kafka_topic_new(client, argv[3], NULL);
