@@ -61,7 +61,8 @@ let package = Package(
             linkerSettings: [.linkedLibrary("re2"), .linkedLibrary("stdc++")]
         ),
         .target(
-            name: "Log", dependencies: ["CFutex", "CRdkafka", "CSQLite", "CZstd", "CXXHash"], swiftSettings: strict),
+            name: "Log", dependencies: ["CFutex", "CMalloc", "CRdkafka", "CSQLite", "CZstd", "CXXHash"],
+            swiftSettings: strict),
         .target(
             name: "Dataflow", dependencies: ["CCrypto", "CMalloc", "CRE2", "CSimdJSON", "CUTF8Proc", "CXXHash"],
             swiftSettings: strict + unchecked),

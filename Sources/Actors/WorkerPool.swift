@@ -15,7 +15,7 @@ package final class WorkerPool: Sendable {
     /// Starts the threads of the workers of member number `member` in the placement.
     package init(
         _ placement: Placement, member: Int, log: any EventLog, files: FileThread, edgeBytesMax: Int,
-        memory: ViewMemory? = nil
+        memory: ViewMemory? = nil, former: FormerWorkers? = nil
     ) {
         self.placement = placement
         let local = placement.workers(ofMember: member)
@@ -28,7 +28,7 @@ package final class WorkerPool: Sendable {
         processors = zip(local, executors).map { index, executor in
             Processor(
                 index: index, executor: executor, fabric: fabric, collector: collector, service: service,
-                memory: memory)
+                memory: memory, former: former.map { FormerWorkers.Place(all: $0, number: index - local.lowerBound) })
         }
         self.executors = executors
         self.fabric = fabric
@@ -96,6 +96,7 @@ package final class WorkerPool: Sendable {
             for (index, processor) in zip(local, processors) {
                 let owner = SnapshotFile.Owner(run: run, epoch: epoch, worker: index)
                 group.addTask { await store.write(processor.snapshots, owner) }
+                await processor.nameSnapshot(SnapshotFile.Owner(run: run, epoch: epoch, worker: 0).file)
             }
             for await result in group { results.append(result) }
         }
@@ -133,8 +134,16 @@ package final class WorkerPool: Sendable {
     /// Ends all work for good. Waiting steps fail, and the workers release their state. The shards can still answer.
     package func close(_ reason: String) async {
         collector.close(reason)
-        for processor in processors { await processor.close() }
+        let deadline = ContinuousClock.now + Self.haltLimit
+        for processor in processors {
+            // A busy worker answers once in each of its turns.
+            while await !processor.halt(), .now < deadline {}
+            await processor.close()
+        }
     }
+
+    /// How long workers may take to finish their batches. The state of one that is stopped within a batch is lost.
+    private static let haltLimit = Duration.milliseconds(250)
 
     /// The totals of the sinks, summed over the workers.
     package func sinkTotals() async -> [String: SinkTotals] {

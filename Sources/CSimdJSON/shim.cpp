@@ -4,6 +4,7 @@
 
 #include <simdjson.h>
 
+#include <algorithm>
 #include <charconv>
 #include <cmath>
 #include <cstring>
@@ -29,15 +30,22 @@ struct Numeric {
 };
 static_assert(sizeof(Numeric) == 32, "as Swift lays it out");
 
+// Whether a byte in a JSON string is ASCII, and stands for itself.
+bool is_plain(char c) { return static_cast<signed char>(c) >= 0x20 && c != '"' && c != '\\'; }
+
 // A field's name as it stands in a record, up to its closing quote. Up to 15 bytes are compared as two words.
 class FieldName {
     std::string text;
     uint64_t words[2] = {0, 0}, masks[2] = {0, 0};
 
 public:
+    // The bytes with the closing quote, or 0 if the name has anything that a parser must look at.
+    size_t plain_size = 0;
+
     FieldName() = default;
     explicit FieldName(std::string_view name) : text(name) {
         text += '"';
+        if (std::all_of(name.begin(), name.end(), is_plain)) plain_size = text.size();
         if (text.size() > 16) return;
         unsigned char ones[16] = {};
         std::memset(ones, 0xFF, text.size());
@@ -337,6 +345,8 @@ struct dp_decoder {
     std::string unquoted;
     bool has_key = false;
     static constexpr size_t keys_max = 256, unknowns_max = 32;
+    size_t flat_failures = 0;
+    static constexpr size_t flat_bytes_max = 256, flat_failures_max = 4, flat_retry = 64;
 
     const char *fail(const std::string &text) {
         message = text;
@@ -812,6 +822,112 @@ struct dp_decoder {
         return nullptr;
     }
 
+    // Reads the commonest records in one pass: short and flat ones, with known names, plain numbers and plain texts. For
+    // them, preparing simdjson takes longer than reading. After anything else it returns false, and `decode` decides.
+    bool decode_flat(const char *at, size_t length) {
+        // The brace at the end stops every loop but that over a text.
+        const char *last = at + length - 1;
+        if (length < 2 || length > flat_bytes_max || *at != '{' || *last != '}') return false;
+        const size_t count = columns.size();
+        size_t next = 0, found = 0;
+        uint32_t unknown = 0;
+        for (size_t place = 0; at != last; place++) {
+            if (*++at == ' ') at++;
+            if (*at++ != '"') return false;
+            const FieldName *name;
+            if (next < count && columns[next].field.is_at(at)) {
+                name = &columns[found = next].field;
+            } else if (place < keys.size() && keys[place].field.is_at(at) && keys[place].is_exact && !keys[place].is_mark) {
+                name = &keys[place].field;
+                found = keys[place].column;
+                uint32_t bit = keys[place].unknown < 0 ? 0 : 1u << keys[place].unknown;
+                if (unknown & bit) return false;
+                unknown |= bit;
+            } else {
+                return false;
+            }
+            at += name->plain_size;
+            if (name->plain_size == 0 || at >= last || *at++ != ':') return false;
+            if (*at == ' ') at++;
+            Column *column = nullptr;
+            if (found < count) {
+                if (seen[found] != no) return false;
+                seen[found] = by_name;
+                column = &columns[found];
+                next = found + 1;
+            }
+            at = *at == '"' ? take_flat_text(column, at + 1, last) : take_flat_number(column, at);
+            if (!at || (at != last && *at != ',')) return false;
+        }
+        for (size_t i = 0; i < count; i++)
+            if (seen[i] == no) return false;
+        for (; unknown; unknown &= unknown - 1) unknowns[size_t(__builtin_ctz(unknown))].records++;
+        return true;
+    }
+
+    // These two return what follows the value, or NULL. Without a column, the value is only checked.
+    const char *take_flat_text(Column *column, const char *start, const char *last) {
+        const char *at = start;
+        while (at < last && is_plain(*at)) at++;
+        if (*at != '"') return nullptr;
+        if (!column) return at + 1;
+        std::string_view text(start, size_t(at - start));
+        if (column->type == DP_TEXT) return take_bytes(*column, text) ? nullptr : at + 1;
+        int64_t micros = 0;
+        if ((column->type != DP_TIMESTAMP && column->type != DP_TIMESTAMPTZ) || !parse_plain_timestamp(text, micros)) return nullptr;
+        column->put(micros);
+        return at + 1;
+    }
+
+    const char *take_flat_number(Column *column, const char *start) {
+        static constexpr double tens[] = {1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14};
+        const bool is_negative = *start == '-';
+        const char *first = start + is_negative, *at = first;
+        uint64_t digits = 0;
+        for (; is_digit(*at); at++) digits = digits * 10 + uint64_t(*at - '0');
+        const ptrdiff_t whole = at - first;
+        ptrdiff_t scale = 0;
+        if (*at == '.') {
+            for (at++; is_digit(*at); at++, scale++) digits = digits * 10 + uint64_t(*at - '0');
+            if (scale == 0) return nullptr;
+        }
+        if (whole == 0 || (whole > 1 && *first == '0') || whole + scale > 18) return nullptr;
+        if (!column) return at;
+        int64_t number = is_negative ? -int64_t(digits) : int64_t(digits);
+        switch (column->type) {
+        case DP_INT16: case DP_INT32: case DP_INT64: return scale == 0 && put_integer(*column, number) ? at : nullptr;
+        case DP_TIMESTAMP: case DP_TIMESTAMPTZ:
+            if (scale != 0 || !dp_epoch_time(number, time_unit, &number)) return nullptr;
+            column->put(number);
+            return at;
+        case DP_DOUBLE:
+            // Both are exact doubles, so their quotient is rounded once.
+            if (whole + scale > 15) return nullptr;
+            column->put((is_negative ? -double(digits) : double(digits)) / tens[scale]);
+            return at;
+        case DP_NUMERIC: {
+            Numeric value;
+            if (!parse_numeric(std::string_view(start, size_t(at - start)), *column, value)) return nullptr;
+            column->put(value);
+            return at;
+        }
+        default: return nullptr;
+        }
+    }
+
+    // Tries `decode_flat`, unless it has often failed lately. It leaves nothing behind if it fails.
+    bool try_flat(const char *record, size_t length) {
+        if (flat_failures >= flat_failures_max && ++flat_failures % flat_retry != 0) return false;
+        if (decode_flat(record, length)) {
+            flat_failures = 0;
+            return true;
+        }
+        flat_failures++;
+        for (auto &column : columns) take_back(column);
+        std::fill(seen.begin(), seen.end(), no);
+        return false;
+    }
+
     const char *decode(const char *record, size_t length, bool is_tombstone) {
         ondemand::document document;
         if (auto error = parser.iterate(padded_string_view(record, length, length + padding)).get(document)) {
@@ -1036,6 +1152,7 @@ const char *dp_decoder_add(dp_decoder *decoder, const char *record, size_t lengt
         record = decoder->padded(record, length);
     }
     std::memset(decoder->seen.data(), 0, decoder->seen.size());
+    if (decoder->rules == DP_LENIENT && !is_tombstone && decoder->try_flat(record, length)) return decoder->end(nullptr);
     const char *problem = decoder->decode(record, length, is_tombstone != 0);
     if (problem && decoder->rules == DP_LENIENT && decoder->message == not_json) problem = decoder->explain(std::string_view(record, length));
     return decoder->end(problem);

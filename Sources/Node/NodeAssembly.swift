@@ -33,6 +33,7 @@ struct NodeAssembly {
         self.logger = logger
         directory = try DataDirectory(settings.data)
         let memory = MemoryLimit.budget(settings.memory)
+        settings.state?.apply(folder: settings.data, logger)
         let known = KnownLog(directory)
         try known.checkThere(settings)
         if let problem = settings.log.problem { logger.warning("\(problem)") }

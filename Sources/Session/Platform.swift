@@ -31,6 +31,8 @@ struct Platform: Sendable {
         } catch { throw SessionError(error) }
     }
 
+    func find(_ lookUp: LookUp, after: Frontier) async -> FoundRow? { await coordinator.find(lookUp, after: after) }
+
     /// How often a read checks whether its query was cancelled.
     private static let watchInterval = Duration.milliseconds(250)
 

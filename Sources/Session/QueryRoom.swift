@@ -35,7 +35,7 @@ final class QueryRoom: Sendable {
     }
 
     private let state = Mutex(State())
-    private let measured: @Sendable (QueryMeasure) -> Void
+    let measured: @Sendable (QueryMeasure) -> Void
 
     init(
         _ limits: Limits = Limits(), memory: MemoryBudget,

@@ -52,13 +52,17 @@ extension PipelineHarness {
             return StateSnapshot(tables(of: worker, index), worker: index) { file.blocks.append($0) }
         }
         moves?.running = snapshots
+        let undos = workers.enumerated().map { StateUndo(tables(of: $1, $0), of: $1) }
+        // The ways back to a later snapshot, which is never committed.
+        let later = rng.chance(50) ? workers.enumerated().map { StateUndo(tables(of: $1, $0), of: $1) } : []
         try runEpoch(records)
         moves?.running = nil
         for snapshot in snapshots { while snapshot.advance() {} }
         if moves?.files.isEmpty == true { moves?.files = workers.map { _ in [] } }
         for (index, file) in files.enumerated() { moves?.files[index].insert(file.blocks, at: 0) }
+        for undo in undos + later { undo.end() }
         guard rng.chance(60) else { return }
-        try move(to: rng.pick([1, 2, 3, 4, 7]), at: point)
+        try move(to: rng.pick([1, 2, 3, 4, 7]), at: point, undos)
         try runEpoch(records)
     }
 
@@ -74,7 +78,7 @@ extension PipelineHarness {
         }
     }
 
-    private func move(to count: Int, at point: Point) throws {
+    private func move(to count: Int, at point: Point, _ undos: [StateUndo]) throws {
         guard var moves else { return }
         if count != workers.count {
             let move = StateMove(catalog.nodes)
@@ -82,14 +86,27 @@ extension PipelineHarness {
             moves.spread.formUnion(move.spread)
         }
         let former = Self.owners(workers.count)
+        // Any of them may have died. The others leave their tables to new workers.
+        var left = workers.indices.filter { _ in rng.chance(70) }.map { (workers[$0], outlets[$0].views, undos[$0]) }[
+            ...]
         workers = (0..<count).map { Worker(index: $0, workerCount: count) }
         outlets = workers.map { _ in Outlets() }
         (epoch, offsets, refusals, outlets[0].errors) = (point.epoch, point.offsets, point.refusals, point.errors)
         for (index, worker) in workers.enumerated() {
             try worker.install(catalog.nodes, spread: moves.spread, outlets: outlets[index])
+            let heritage = left.popFirst().map { former, views, undo in
+                var names = worker.inherit(former, undo)
+                for (name, place) in worker.outletPlaces {
+                    guard let old = views[name], let new = outlets[index].views[name] else { continue }
+                    if new.inherit(old, name: "view \(name)", place: place, undo, on: worker) {
+                        names.insert("view \(name)")
+                    }
+                }
+                return (names, undo)
+            }
             let views = views(of: worker, index)
             try worker.restore(clock: nil) { tables in
-                try load(moves.files, former, tables + views, index, count)
+                try load(moves.files, former, tables + views, index, count, heritage)
             }
             for view in outlets[index].views.values { view.finish(epoch: epoch) }
         }
@@ -108,9 +125,11 @@ extension PipelineHarness {
     }
 
     private func load(
-        _ files: [[[StateBlock]]], _ former: [Int32], _ tables: [StateTable], _ worker: Int, _ count: Int
+        _ files: [[[StateBlock]]], _ former: [Int32], _ tables: [StateTable], _ worker: Int, _ count: Int,
+        _ heritage: (Set<String>, StateUndo)?
     ) throws {
         let loader = StateLoader(tables, worker: worker, workerCount: count, owners: Self.owners(count))
+        if let (names, undo) = heritage { loader.skip(names, restoredBy: undo) }
         for (number, files) in files.enumerated() {
             loader.begin(former: number, owners: former)
             for (age, blocks) in files.enumerated() {

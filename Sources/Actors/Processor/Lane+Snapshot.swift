@@ -36,6 +36,34 @@ extension Lane {
         if order.isWhole { for table in tables { table.forgetSnapshots() } }
         queue.begin()
         snapshot = (StateSnapshot(tables, worker: index) { queue.put($0) }, queue)
+        guard former != nil else { return }
+        undos = undos.suffix(1)
+        undos.append(StateUndo(tables, of: worker))
+    }
+
+    /// Leaves the state to the next generation. No operator may be at work.
+    func leave() {
+        guard let former, !undos.isEmpty else { return }
+        snapshot?.state.giveUp()
+        snapshot = nil
+        for undo in undos { undo.end() }
+        let views = shards.views.mapValues { $0.assumeIsolated { $0.finalRows } }
+        former.leave(FormerWorkers.State(worker: worker, views: views, undos: undos))
+    }
+
+    /// Takes over the former worker's tables, as far as they can go back to the snapshot.
+    private func inherit(_ source: SnapshotSource) -> (names: Set<String>, undo: StateUndo)? {
+        guard let state = former?.take(), let undo = state.undos.first(where: { $0.name == source.name }) else {
+            return nil
+        }
+        var names = worker.inherit(state.worker, undo)
+        for (view, place) in worker.outletPlaces {
+            let name = "\(ShardSet.Kind.views.rawValue)/\(view)"
+            guard let rows = state.views[view], let shard = shards.views[view] else { continue }
+            if shard.inherit(rows, name: name, place: place, undo, on: worker) { names.insert(name) }
+        }
+        former?.count(tables: names.count)
+        return (names, undo)
     }
 
     /// Writes on, for about a millisecond; whether there is more to do at once.
@@ -54,20 +82,28 @@ extension Lane {
                 try load(tables, source, from: folder)
             }
         }
+        let inherited = inherit(source)
         for shard in shards.all { shard.assumeIsolated { $0.resume(at: source.epoch) } }
         let shardTables = shardTables
         try worker.restore(clock: source.clock) { (operators) throws(SnapshotError) in
-            try load(operators + shardTables, source, from: folder)
+            try load(operators + shardTables, source, from: folder, inherited)
         }
         for (name, epochs) in source.cuts {
             for epoch in epochs.sorted() { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
         }
         resume(at: source.epoch)
+        guard former != nil else { return }
+        undos = [StateUndo(stateTables, of: worker)]
+        undos[0].name = source.name
     }
 
-    private func load(_ tables: [StateTable], _ source: SnapshotSource, from folder: String) throws(SnapshotError) {
+    private func load(
+        _ tables: [StateTable], _ source: SnapshotSource, from folder: String,
+        _ inherited: (names: Set<String>, undo: StateUndo)? = nil
+    ) throws(SnapshotError) {
         let names = tables.map(\.name)
         let loader = StateLoader(tables, worker: index, workerCount: workerCount, owners: owners)
+        if let inherited { loader.skip(inherited.names, restoredBy: inherited.undo) }
         for (former, files) in source.files.enumerated() {
             loader.begin(former: former, owners: source.owners)
             for (age, file) in files.enumerated() {

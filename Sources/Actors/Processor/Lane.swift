@@ -42,6 +42,10 @@ final class Lane {
     private var waitingBytes = 0
     /// What is being written of the state at the end of an earlier step.
     var snapshot: (state: StateSnapshot, queue: SnapshotQueue)?
+    /// Where the state goes when the generation ends. nil on a node that is alone for good.
+    var former: FormerWorkers.Place?
+    /// The ways back to the last two snapshots, the older one first. The newer one may never be committed.
+    var undos: [StateUndo] = []
     /// Messages of a step that has not begun here, in order of arrival.
     private var early: [(from: Int, step: Int64, message: ExchangeMessage, bytes: Int)] = []
 
@@ -115,6 +119,8 @@ final class Lane {
         precondition(running == nil, "lane \(id.rawValue) begins step \(plan.step) within step \(step)")
         precondition(plan.step == step + 1, "lane \(id.rawValue) begins step \(plan.step) after \(step)")
         step = plan.step
+        // Without a snapshot, nothing of it is of use.
+        if step == 1 { _ = former?.take() }
         for part in plan.setAside ?? [] { setAside(part) }
         for shard in shards.all {
             shard.assumeIsolated { $0.begin(epoch: plan.epoch, forgetBefore: plan.forgetBefore) }
@@ -178,6 +184,8 @@ final class Lane {
 
     /// Removes the operators, shards and sinks of relations. Operators that other relations share stay.
     func remove(_ names: Set<String>, nodes: Set<OperatorID>) {
+        // They would keep the memory of what goes.
+        if !nodes.isEmpty { undos = [] }
         worker.remove(nodes)
         worker.reown(names)
         shards.remove(names)
@@ -266,6 +274,7 @@ final class Lane {
     /// Releases what was given up. Committed rows stay.
     private func release() {
         guard !abandoned.isEmpty else { return }
+        undos = []
         worker.releaseGivenUp()
         let epoch = finishedEpoch
         for name in abandoned { shards.views[name]?.assumeIsolated { $0.restore(to: epoch) } }

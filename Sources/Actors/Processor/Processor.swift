@@ -16,6 +16,7 @@ package actor Processor {
     nonisolated let snapshots: SnapshotQueue
     /// How much the views of this node may keep. nil if nobody counts.
     private let memory: ViewMemory?
+    private let former: FormerWorkers.Place?
     /// Sorted by id, so the main lane comes first.
     private var lanes: [Lane] = []
     /// Messages for the main lane and for the others, in order of arrival.
@@ -32,8 +33,9 @@ package actor Processor {
 
     init(
         index: Int, executor: WorkerExecutor, fabric: ExchangeFabric, collector: StepCollector, service: ReadService,
-        memory: ViewMemory?
+        memory: ViewMemory?, former: FormerWorkers.Place?
     ) {
+        self.former = former
         self.memory = memory
         self.index = index
         self.executor = executor
@@ -187,6 +189,7 @@ package actor Processor {
         if isClosed { return }
         precondition(!lanes.contains { $0.id == id }, "lane \(id.rawValue) is open")
         let lane = Lane(id: id, index: index, fabric: fabric)
+        if id == .main { lane.former = former }
         lane.worker.pause = { [unowned self, turn] in
             if turn.isOver { self.assumeIsolated { $0.interrupt(id) } }
         }
@@ -201,10 +204,23 @@ package actor Processor {
         memory?.forget(ViewMemory.Place(worker: index, lane: id))
     }
 
-    /// Ends all work for good and releases the state. The shards can still answer.
+    /// Begins no more work. Returns whether the main lane has come to rest, or need not.
+    func halt() -> Bool {
+        isClosed = true
+        return !isMainWorking || lanes.first?.undos.isEmpty != false
+    }
+
+    /// Names the snapshot that has begun last.
+    func nameSnapshot(_ name: String) {
+        if let undo = lanes.first?.undos.last, undo.name == nil { undo.name = name }
+    }
+
+    /// Ends all work for good, and releases the state or leaves it to the next generation. The shards can still answer.
     func close() {
         isClosed = true
-        for lane in lanes { lane.worker.end() }
+        for lane in lanes {
+            if lane.id == .main, !isMainWorking { lane.leave() } else { lane.worker.end() }
+        }
         lanes = []
         snapshots.cut()
     }

@@ -1,10 +1,11 @@
+internal import Dataflow
 internal import Synchronization
 
 /// How much memory the views of this node may use together, and how much each uses.
 ///
 /// If they exceed the limit, the last rows of views that are no longer kept up to date go first. Then the largest view
 /// is given up, and all others go on. Every worker with a share of that view learns its name, so that each can release
-/// its share.
+/// its share. State on disk does not count.
 package final class ViewMemory: Sendable {
     /// Identifies a worker's share.
     package struct Place: Hashable, Sendable {
@@ -51,7 +52,7 @@ package final class ViewMemory: Sendable {
             state.lastRows[place] = lastRows
             var views = Self.sums(state.used, without: state.overgrown.keys)
             var rows = Self.sums(state.lastRows, without: state.released)
-            var total = views.values.reduce(0, +) + rows.values.reduce(0, +)
+            var total = views.values.reduce(0, +) + rows.values.reduce(0, +) - StateDisk.shared.bytes
             while total > limit, let largest = Self.largest(rows) {
                 state.released.insert(largest)
                 total -= rows.removeValue(forKey: largest) ?? 0

@@ -18,6 +18,8 @@ package final class SnapshotFileWriter {
         var table: String
         var kind: StateBlock.Kind
         var list: Int
+        /// Rows of all vnodes get frames of their own, so that readers can pass over most of the others.
+        var isMixed: Bool
     }
 
     /// Bytes of a frame before it is compressed. Larger ones are smaller together, but a worker that wants a few vnodes
@@ -43,7 +45,8 @@ package final class SnapshotFileWriter {
     private static func hidden(_ path: String) -> String { path + hiddenEnding }
 
     package func add(_ block: StateBlock) throws(SnapshotError) {
-        let key = Key(table: block.table, kind: block.kind, list: block.list)
+        let key = Key(
+            table: block.table, kind: block.kind, list: block.list, isMixed: block.vnodes == StateBlock.allVNodes)
         let place = places[key] ?? open.count
         if place == open.count {
             open.append((key, [], block.vnodes))

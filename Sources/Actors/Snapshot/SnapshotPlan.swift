@@ -40,6 +40,9 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     /// nil if the main lane takes everything.
     package var only: SnapshotRows?
 
+    /// Tells the snapshot from all others: the newest file of its first worker.
+    var name: String { files.first?.first ?? "" }
+
     package init(
         epoch: Int64, clock: Int64?, owners: [Int32], files: [[String]], cuts: [String: [Int64]] = [:]
     ) {

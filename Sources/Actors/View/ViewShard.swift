@@ -85,6 +85,21 @@ package actor ViewShard {
     /// The newest rows, as a table of a snapshot.
     func stateTable(_ name: String, place: StatePlace) -> StateTable { table.stateTable(name: name, place: place) }
 
+    /// A shard's table, for the shard that follows it.
+    // SAFETY: it goes to another thread only when it will never change again.
+    struct Rows: @unchecked Sendable {
+        fileprivate let table: ViewTable
+    }
+
+    var finalRows: Rows { Rows(table: table) }
+
+    /// On the shard's thread: see ``ViewTable/inherit(_:name:place:_:on:)``.
+    nonisolated func inherit(_ former: Rows, name: String, place: StatePlace, _ undo: StateUndo, on worker: Worker)
+        -> Bool
+    {
+        assumeIsolated { $0.finalRows }.table.inherit(former.table, name: name, place: place, undo, on: worker)
+    }
+
     /// Before the first epoch: what a snapshot has are the rows at the end of this one.
     func resume(at epoch: Int64) {
         (self.epoch, forgotten) = (epoch, epoch)
@@ -182,6 +197,14 @@ package actor ViewShard {
 
     func unpin(_ epoch: Int64) {
         if let index = pinned.firstIndex(of: epoch) { pinned.remove(at: index) }
+    }
+
+    /// The rows with a key, and maybe some others. nil if the epoch was forgotten, or if this is not the view's key.
+    package func rows(asOf epoch: Int64, key: [Datum], types: [DataType]) -> [Delta]? {
+        guard keeps(epoch), table.findsByKey, key.count == types.count, types == table.key.map({ table.types[$0] })
+        else { return nil }
+        let values = zip(key, table.key).map { Column.repeating($0, type: table.types[$1], count: 1) }
+        return table.rows(asOf: epoch, key: values)
     }
 
     /// The rows in some slots, or the row whose key the fragment names. nil if the epoch was forgotten. Parts fit

@@ -23,6 +23,7 @@ internal import Synchronization
     /// The newest generation in which an edge has broken, and why.
     private nonisolated let broken = Mutex<(generation: Int64, reason: String)>((0, ""))
     nonisolated let exchangeCounters = ExchangeCounters()
+    nonisolated let formerWorkers = FormerWorkers()
     /// When this node's part in the generation began, and how many microseconds it took to catch up. The latter is
     /// known only on the driver.
     private(set) var began = Instant(microseconds: 0)
@@ -79,6 +80,7 @@ internal import Synchronization
             guard let assignment = node.seat.adopted, let own = node.seat.own, assignment.contains(own) else {
                 // This node has no part any more. Other nodes keep the rows.
                 part = nil
+                formerWorkers.removeAll()
                 driver = EpochDriver(generation: 0, settings: driver.settings)
                 node.changes.abandon()
                 await partBell.wait()
@@ -104,7 +106,7 @@ internal import Synchronization
         let pool = WorkerPool(
             placement, member: index, log: context.log, files: context.files,
             edgeBytesMax: min(context.configuration.edgeBytesMax, max(memory.others / 8 / edges, Self.edgeBytesMin)),
-            memory: ViewMemory(limit: memory.views))
+            memory: ViewMemory(limit: memory.views), former: context.cluster == nil ? nil : formerWorkers)
         return LocalMember(pool, files: context.files, memory: memory, snapshots: node.snapshots.store)
     }
 

@@ -51,6 +51,16 @@ package actor LocalMember: Member {
         return rows
     }
 
+    func rows(of view: String, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
+        guard pool.local.contains(key.worker), let shard = shards[key.worker - pool.local.lowerBound].views[view] else {
+            throw Self.dropped(view)
+        }
+        guard let rows = await shard.rows(asOf: epoch, key: key.values, types: key.types) else {
+            throw await Self.missing(view, epoch, in: [shard])
+        }
+        return rows
+    }
+
     private static func tooLarge(_ name: String, _ error: QueryError) -> CoordinationError {
         CoordinationError(.tooLarge, "the rows of \"\(name)\" cannot be read: \(error.message)")
     }

@@ -16,6 +16,8 @@ protocol Member: Sendable {
     func rows(
         _ kind: ShardSet.Kind, of name: String, asOf epoch: Int64, through fragment: QueryFragment
     ) async throws(CoordinationError) -> FragmentRows
+    /// The rows of a view that have a key, and maybe others.
+    func rows(of view: String, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta]
     func facts() async throws(CoordinationError) -> MemberFacts
 }
 

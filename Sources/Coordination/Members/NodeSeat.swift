@@ -191,7 +191,9 @@ internal import Logging
         seat?.outbox = []
         for write in outbox {
             switch write {
-            case .record(let record): await node.control.append(try ControlCodec.encode(.cluster(record)))
+            case .record(let record):
+                if case .assign(let assign) = record { await node.generations.prepareMove(to: assign.assignment) }
+                await node.control.append(try ControlCodec.encode(.cluster(record)))
             case .fold: await node.control.append(try ControlCodec.encode(.state(node.control.state.folded)))
             case .trim(let offset): await node.control.trim(below: offset)
             case .sign(let term): await sign(ControlCodec.encodeSign(term: term))

@@ -42,6 +42,12 @@ struct RemoteMember: Member {
         try await rows(RowsRequest(generation: generation, kind: .sinks, name: sink, epoch: end, after: epoch))
     }
 
+    func rows(of view: String, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
+        var request = RowsRequest(generation: generation, kind: .views, name: view, epoch: epoch)
+        request.key = key
+        return try await rows(request)
+    }
+
     private func rows(_ request: RowsRequest) async throws(CoordinationError) -> [Delta] {
         let bytes = try await seat.fetchRows(try request.encoded(), node, Self.callLimit)
         do throws(DeltaCodecError) {

@@ -11,6 +11,15 @@ package struct RowsRequest: Sendable, Hashable, Codable {
     package var epoch: Int64
     /// For a sink: send the changes after this epoch.
     package var after: Int64?
+    /// For a look-up. An earlier release ignores it and sends all rows.
+    package var key: Key?
+
+    package struct Key: Sendable, Hashable, Codable {
+        /// The only worker that can have the row.
+        var worker: Int
+        var types: [DataType]
+        var values: [Datum]
+    }
 
     package init(generation: Int64, kind: ShardSet.Kind, name: String, epoch: Int64, after: Int64? = nil) {
         self.after = after

@@ -25,6 +25,8 @@ package struct ViewRead: Sendable {
     unowned let node: Coordinator
     let context: NodeContext
     let tableReads: TableReads
+    /// For look-ups. It is made anew when a view comes that it does not know.
+    var places = ViewPlaces([])
     /// Epochs that reads are using, with their number.
     private var pins: [Int64: Int] = [:]
 

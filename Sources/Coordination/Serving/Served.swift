@@ -139,6 +139,9 @@ internal import Log
         }
         let request = try RowsRequest(body)
         let member = try member(of: request.generation)
+        if let key = request.key {
+            return await Self.encode(try await member.rows(of: request.name, asOf: request.epoch, key: key))
+        }
         guard let after = request.after else {
             return await Self.encode(try await member.rows(request.kind, of: request.name, asOf: request.epoch))
         }

@@ -18,4 +18,6 @@ package struct ClusterFigures: Sendable {
     package var exchange = ExchangeCounts()
     /// How many microseconds the newest generation took to cover the log. nil if another node drives it.
     package var recovery: Int64?
+    /// Tables of state that new generations took over in memory.
+    package var tablesKept = 0
 }

@@ -51,6 +51,7 @@ extension Reports {
             }
         }
         figures.exchange = node.generations.exchangeCounters.current
+        figures.tablesKept = node.generations.formerWorkers.tablesTaken
         figures.recovery = node.generations.recovery
         return figures
     }

@@ -72,18 +72,16 @@ class AggregateState {
 
 /// count(*) and count(x).
 final class CountState: AggregateState {
-    private var counts = ContiguousArray<Int64>()
+    private var counts = StateArray<Int64>()
 
     override func grow(to end: Int) {
-        if counts.count < end {
-            counts.append(contentsOf: repeatElement(0, count: max(end - counts.count, counts.count)))
-        }
+        counts.grow(to: end, with: 0)
     }
 
     override func update(
         _ slots: UnsafeBufferPointer<Int32>, _ argument: Column?, _ weights: UnsafeBufferPointer<Int64>?
     ) {
-        counts.withUnsafeMutableBufferPointer { counts in
+        counts.withElements { counts in
             if let weights {
                 for row in 0..<slots.count { counts[Int(slots[row])] &+= weights[row] }
             } else {
@@ -130,7 +128,7 @@ final class IntegerSumState: AggregateState {
 
         var sum: Int128 { unsafeBitCast((low, high), to: Int128.self) }
     }
-    private var accumulators = ContiguousArray<Accumulator>()
+    private var accumulators = StateArray<Accumulator>()
     private let result: DataType
     private let isAverage: Bool
 
@@ -140,9 +138,7 @@ final class IntegerSumState: AggregateState {
     }
 
     override func grow(to end: Int) {
-        guard accumulators.count < end else { return }
-        let extra = max(end - accumulators.count, accumulators.count)
-        accumulators.append(contentsOf: repeatElement(Accumulator(), count: extra))
+        accumulators.grow(to: end, with: Accumulator())
     }
 
     override func update(
@@ -163,7 +159,7 @@ final class IntegerSumState: AggregateState {
         _ widen: (Value) -> Int64
     ) {
         argument.withValues(as: Value.self) { values in
-            accumulators.withUnsafeMutableBufferPointer { accumulators in
+            accumulators.withElements { accumulators in
                 if let weights {
                     for row in 0..<slots.count {
                         accumulators[Int(slots[row])].add(widen(values[row]), weight: weights[row])
@@ -243,7 +239,7 @@ final class NumericSumState: AggregateState {
         }
     }
 
-    private var parts = ContiguousArray<Part>()
+    private var parts = StateArray<Part>()
     /// Parts with other scales than the slot's first part.
     private var others: [Int32: [Part]] = [:]
     /// For slots that have them, the values that are not narrow.
@@ -253,9 +249,7 @@ final class NumericSumState: AggregateState {
     init(isAverage: Bool) { self.isAverage = isAverage }
 
     override func grow(to end: Int) {
-        if parts.count < end {
-            parts.append(contentsOf: repeatElement(Part(), count: max(end - parts.count, parts.count)))
-        }
+        parts.grow(to: end, with: Part())
     }
 
     override func update(
@@ -355,15 +349,13 @@ final class DoubleSumState: AggregateState {
         var sum = ExactSum()
         var count: Int64 = 0
     }
-    private var accumulators = ContiguousArray<Accumulator>()
+    private var accumulators = StateArray<Accumulator>()
     private let isAverage: Bool
 
     init(isAverage: Bool) { self.isAverage = isAverage }
 
     override func grow(to end: Int) {
-        guard accumulators.count < end else { return }
-        accumulators.append(
-            contentsOf: repeatElement(Accumulator(), count: max(end - accumulators.count, accumulators.count)))
+        accumulators.grow(to: end, with: Accumulator())
     }
 
     override func update(
@@ -371,7 +363,7 @@ final class DoubleSumState: AggregateState {
     ) {
         guard let argument else { return }
         argument.withValues(as: Double.self) { values in
-            accumulators.withUnsafeMutableBufferPointer { accumulators in
+            accumulators.withElements { accumulators in
                 guard let base = accumulators.baseAddress else { return }
                 for row in 0..<slots.count {
                     if row &+ 16 < slots.count { cache_prefetch(base + Int(slots[row &+ 16])) }
@@ -386,7 +378,7 @@ final class DoubleSumState: AggregateState {
 
     override func results(_ slots: UnsafeBufferPointer<Int32>, _ failures: inout [RowError]) -> Column {
         let builder = ColumnBuilder(type: .double, capacity: slots.count)
-        accumulators.withUnsafeBufferPointer { accumulators in
+        accumulators.withElements { accumulators in
             guard let base = accumulators.baseAddress else { return }
             for row in 0..<slots.count {
                 if row &+ 16 < slots.count { cache_prefetch(base + Int(slots[row &+ 16])) }
@@ -425,15 +417,13 @@ final class IntervalSumState: AggregateState {
         var microseconds: Int128 = 0
         var count: Int64 = 0
     }
-    private var accumulators = ContiguousArray<Accumulator>()
+    private var accumulators = StateArray<Accumulator>()
     private let isAverage: Bool
 
     init(isAverage: Bool) { self.isAverage = isAverage }
 
     override func grow(to end: Int) {
-        guard accumulators.count < end else { return }
-        accumulators.append(
-            contentsOf: repeatElement(Accumulator(), count: max(end - accumulators.count, accumulators.count)))
+        accumulators.grow(to: end, with: Accumulator())
     }
 
     override func update(

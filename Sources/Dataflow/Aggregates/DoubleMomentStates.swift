@@ -19,15 +19,13 @@ final class DoubleMomentState: AggregateState {
         var sum = ExactSum()
         var squares = ExactProductSum()
     }
-    private var accumulators = ContiguousArray<Accumulator>()
+    private var accumulators = StateArray<Accumulator>()
     private let function: AggregateCall.Function
 
     init(_ function: AggregateCall.Function) { self.function = function }
 
     override func grow(to end: Int) {
-        guard accumulators.count < end else { return }
-        accumulators.append(
-            contentsOf: repeatElement(Accumulator(), count: max(end - accumulators.count, accumulators.count)))
+        accumulators.grow(to: end, with: Accumulator())
     }
 
     override func update(
@@ -35,7 +33,7 @@ final class DoubleMomentState: AggregateState {
     ) {
         guard let argument else { return }
         argument.withValues(as: Double.self) { values in
-            accumulators.withUnsafeMutableBufferPointer { accumulators in
+            accumulators.withElements { accumulators in
                 for row in 0..<slots.count {
                     let (slot, weight, value) = (Int(slots[row]), weights?[row] ?? 1, values[row])
                     accumulators[slot].count &+= weight
@@ -93,15 +91,13 @@ final class RegressionState: AggregateState {
         var yy = ExactProductSum()
         var xy = ExactProductSum()
     }
-    private var accumulators = ContiguousArray<Accumulator>()
+    private var accumulators = StateArray<Accumulator>()
     private let function: AggregateCall.Function
 
     init(_ function: AggregateCall.Function) { self.function = function }
 
     override func grow(to end: Int) {
-        guard accumulators.count < end else { return }
-        accumulators.append(
-            contentsOf: repeatElement(Accumulator(), count: max(end - accumulators.count, accumulators.count)))
+        accumulators.grow(to: end, with: Accumulator())
     }
 
     override func update(
@@ -109,7 +105,7 @@ final class RegressionState: AggregateState {
     ) {
         columns[0].withValues(as: Double.self) { ys in
             columns[1].withValues(as: Double.self) { xs in
-                accumulators.withUnsafeMutableBufferPointer { accumulators in
+                accumulators.withElements { accumulators in
                     for row in 0..<slots.count {
                         let (slot, weight) = (Int(slots[row]), weights?[row] ?? 1)
                         let (x, y) = (xs[row], ys[row])

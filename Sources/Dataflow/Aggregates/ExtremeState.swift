@@ -34,8 +34,8 @@ enum ExtremeState {
 
 /// The best value of each slot. If SQL considers values equal, the smallest encoding is kept, for both max and min.
 private final class AppendOnlyExtremeState<Value: OrderedValue>: AggregateState {
-    private var best = ContiguousArray<Value>()
-    private var isSet = ContiguousArray<Bool>()
+    private var best = StateArray<Value>()
+    private var isSet = StateArray<Bool>()
     private let isMax: Bool
     private let type: DataType
 
@@ -46,7 +46,6 @@ private final class AppendOnlyExtremeState<Value: OrderedValue>: AggregateState 
 
     override func grow(to end: Int) {
         guard best.count < end else { return }
-        let extra = max(end - best.count, best.count)
         // Slots without a value can hold anything.
         let zero = withUnsafeTemporaryAllocation(
             byteCount: MemoryLayout<Value>.stride, alignment: MemoryLayout<Value>.alignment
@@ -54,8 +53,8 @@ private final class AppendOnlyExtremeState<Value: OrderedValue>: AggregateState 
             $0.initializeMemory(as: UInt8.self, repeating: 0)
             return $0.load(as: Value.self)
         }
-        best.append(contentsOf: repeatElement(zero, count: extra))
-        isSet.append(contentsOf: repeatElement(false, count: extra))
+        best.grow(to: end, with: zero)
+        isSet.grow(to: end, with: false)
     }
 
     // If a method of a generic class is called through its superclass, it is specialised only with this mark.
@@ -69,8 +68,8 @@ private final class AppendOnlyExtremeState<Value: OrderedValue>: AggregateState 
         guard let argument else { return }
         let sign = isMax ? -1 : 1
         argument.withValues(as: Value.self) { values in
-            best.withUnsafeMutableBufferPointer { best in
-                isSet.withUnsafeMutableBufferPointer { isSet in
+            best.withElements { best in
+                isSet.withElements { isSet in
                     for row in 0..<slots.count {
                         let slot = Int(slots[row])
                         if isSet[slot] {

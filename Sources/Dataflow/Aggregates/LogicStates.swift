@@ -4,15 +4,13 @@ final class BooleanState: AggregateState {
         var isTrue: Int64 = 0
         var isFalse: Int64 = 0
     }
-    private var counts = ContiguousArray<Counts>()
+    private var counts = StateArray<Counts>()
     private let isAnd: Bool
 
     init(isAnd: Bool) { self.isAnd = isAnd }
 
     override func grow(to end: Int) {
-        if counts.count < end {
-            counts.append(contentsOf: repeatElement(Counts(), count: max(end - counts.count, counts.count)))
-        }
+        counts.grow(to: end, with: Counts())
     }
 
     override func update(
@@ -20,7 +18,7 @@ final class BooleanState: AggregateState {
     ) {
         guard let argument else { return }
         argument.withValues(as: UInt8.self) { values in
-            counts.withUnsafeMutableBufferPointer { counts in
+            counts.withElements { counts in
                 for row in 0..<slots.count {
                     let weight = weights?[row] ?? 1
                     if values[row] != 0 {
@@ -58,7 +56,7 @@ final class BitState: AggregateState {
     private let type: DataType
     private let bits: Int
     /// For each slot, the number of rows, and then a count for each bit.
-    private var counts = ContiguousArray<Int64>()
+    private var counts = StateArray<Int64>()
 
     /// nil if the type has no bits.
     init?(_ function: AggregateCall.Function, _ type: DataType) {
@@ -74,9 +72,7 @@ final class BitState: AggregateState {
 
     override func grow(to end: Int) {
         let wanted = end * (bits + 1)
-        if counts.count < wanted {
-            counts.append(contentsOf: repeatElement(0, count: max(wanted - counts.count, counts.count)))
-        }
+        counts.grow(to: wanted, with: 0)
     }
 
     override func update(
@@ -96,7 +92,7 @@ final class BitState: AggregateState {
         _ weights: UnsafeBufferPointer<Int64>?
     ) {
         let stride = bits + 1
-        counts.withUnsafeMutableBufferPointer { counts in
+        counts.withElements { counts in
             for row in 0..<slots.count {
                 let weight = weights?[row] ?? 1
                 let start = Int(slots[row]) * stride

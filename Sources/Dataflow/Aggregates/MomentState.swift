@@ -74,7 +74,7 @@ final class MomentState: AggregateState {
         }
     }
 
-    private var parts = ContiguousArray<Part>()
+    private var parts = StateArray<Part>()
     /// Parts with other scales than the slot's first part.
     private var others: [Int32: [Part]] = [:]
     /// For slots that have them, the values that are not narrow.
@@ -84,9 +84,7 @@ final class MomentState: AggregateState {
     init(_ function: AggregateCall.Function) { self.function = function }
 
     override func grow(to end: Int) {
-        if parts.count < end {
-            parts.append(contentsOf: repeatElement(Part(), count: max(end - parts.count, parts.count)))
-        }
+        parts.grow(to: end, with: Part())
     }
 
     override func update(
@@ -108,7 +106,7 @@ final class MomentState: AggregateState {
         _ slots: UnsafeBufferPointer<Int32>, _ argument: Column, _ weights: UnsafeBufferPointer<Int64>?, _: Value.Type
     ) {
         argument.withValues(as: Value.self) { values in
-            parts.withUnsafeMutableBufferPointer { parts in
+            parts.withElements { parts in
                 for row in 0..<slots.count { parts[Int(slots[row])].add(Int128(values[row]), weights?[row] ?? 1) }
             }
         }

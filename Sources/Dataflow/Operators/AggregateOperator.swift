@@ -14,7 +14,7 @@ final class AggregateOperator: Operator {
     private var distincts: [Distinct] = []
     /// Hidden minima of group columns with several encodings: their position among the group columns, and the state.
     private var shown: [(position: Int, state: AggregateState)] = []
-    private var groups = ContiguousArray<Group>()
+    private var groups = StateArray<Group>()
     private var epoch: Int64 = 1
     /// Slots touched in this epoch, in order, and what they showed before it.
     private var touched: [Int32] = []
@@ -116,7 +116,7 @@ final class AggregateOperator: Operator {
         grow()
         capture(slots)
         withWeights(delta) { weights in
-            groups.withUnsafeMutableBufferPointer { groups in
+            groups.withElements { groups in
                 if let weights {
                     for row in 0..<slots.count { groups[Int(slots[row])].count &+= weights[row] }
                 } else {
@@ -144,9 +144,7 @@ final class AggregateOperator: Operator {
 
     private func grow() {
         let end = Int(keys.slotEnd)
-        if groups.count < end {
-            groups.append(contentsOf: repeatElement(Group(), count: max(end - groups.count, groups.count)))
-        }
+        groups.grow(to: end, with: Group())
         for call in calls { call.state?.grow(to: end) }
         for (_, state) in shown { state.grow(to: end) }
     }
@@ -223,7 +221,7 @@ final class AggregateOperator: Operator {
         let start = touched.count
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: slots.count) { first in
             var count = 0
-            groups.withUnsafeMutableBufferPointer { groups in
+            groups.withElements { groups in
                 let epoch = epoch
                 for slot in slots where groups[Int(slot)].touchedInEpoch != epoch {
                     groups[Int(slot)].touchedInEpoch = epoch
@@ -287,6 +285,12 @@ final class AggregateOperator: Operator {
             keys.forgetSnapshots()
             for distinct in distincts { distinct.filter.forgetSnapshots() }
         }
+    }
+
+    /// Groups may have seen retractions before their insertions, so they have no results.
+    override func abandonEpoch() {
+        (touched, before) = ([], [])
+        epoch += 1
     }
 
     /// Drops a group.
@@ -388,10 +392,12 @@ final class AggregateOperator: Operator {
     /// The groups, then the distinct values of each argument.
     override var tables: [StateTable] {
         let types = keys.encoder.types
-        let groups = StateTable(
+        var groups = StateTable(
             keys: keys, key: Array(types.indices), types: types + [.bytea],
             write: { [self] in write($0, $1) }, read: { [self] (rows, list) throws(StateError) in try read(rows, list) }
         )
+        // The row of a total depends on who owns the empty key.
+        if distincts.isEmpty, !spec.groupBy.isEmpty { groups.drop = clear }
         return [groups] + distincts.flatMap { $0.filter.tables(of: keys) }
     }
 
@@ -400,10 +406,11 @@ final class AggregateOperator: Operator {
         let (columns, states) = (keys.decode(slots), states)
         let builder = ColumnBuilder(type: .bytea, capacity: slots.count)
         var bytes = StateBytes()
+        let passed = states.filter { !$0.isKeptAsRows }
         for slot in slots {
             bytes.removeAll()
             bytes.pass(&groups[Int(slot)].count)
-            for state in states where !state.isKeptAsRows { state.pass(slot, &bytes) }
+            for state in passed { state.pass(slot, &bytes) }
             bytes.bytes.withUnsafeBufferPointer { builder.append(utf8: $0) }
         }
         body(0, Delta(columns: columns + [builder.finish()], count: slots.count))
@@ -436,11 +443,12 @@ final class AggregateOperator: Operator {
         }
         globalRowDue = false
         var isForeign = false
+        let (passed, sums) = (states.filter { !$0.isKeptAsRows }, rows.columns[width])
         for (row, slot) in slots.enumerated() {
-            rows.columns[width].withRaw(row) { source in
+            sums.withRaw(row) { source in
                 var bytes = StateBytes(reading: source)
                 bytes.pass(&groups[Int(slot)].count)
-                for state in states where !state.isKeptAsRows { state.pass(slot, &bytes) }
+                for state in passed { state.pass(slot, &bytes) }
                 isForeign = isForeign || bytes.isForeign
             }
         }

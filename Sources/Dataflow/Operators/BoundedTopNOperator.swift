@@ -269,6 +269,8 @@ final class BoundedTopNOperator: Operator {
     // MARK: expiry
 
     private func remove(_ slot: Int32) {
+        let (count, places) = (Int(head(slot).pointee.count), places(slot))
+        for index in 0..<count where index == 0 || places[index] != places[index - 1] { rows.remove(places[index]) }
         clear(Int(slot)..<Int(slot) + 1)
         keys.remove(slot)
     }
@@ -287,14 +289,13 @@ final class BoundedTopNOperator: Operator {
                 pace.keep(time)
                 continue
             }
-            for index in 0..<count where index == 0 || places[index] != places[index - 1] { rows.remove(places[index]) }
             remove(slot)
         }
     }
 
     override var tables: [StateTable] {
         [
-            StateTable(rows, keys: keys, key: spec.partitionBy, of: self) { [self] slot, add in
+            StateTable(rows, keys: keys, key: spec.partitionBy, of: self, drop: remove) { [self] slot, add in
                 let slot = Int32(slot)
                 for place in 0..<Int(head(slot).pointee.count) { add(places(slot)[place], 1) }
             }

@@ -206,7 +206,13 @@ final class JoinOperator: Operator {
         if let limit = Self.expiryLimit(spec.rightExpiry, watermarks) { right.expire(through: limit) }
     }
 
-    override var tables: [StateTable] { [left.table, right.table] }
+    override var tables: [StateTable] {
+        [left, right].map { side in
+            var table = side.table
+            if spec.constant == nil { table.drop = side.drop(key:) }
+            return table
+        }
+    }
 
     override var stateEntries: Int { left.rows.count + right.rows.count }
     override var stateBytes: Int { left.byteCount + right.byteCount }

@@ -40,6 +40,9 @@ package class Operator {
         flush { _ in }
     }
 
+    /// The epoch will never be complete, and every key that it has touched will be dropped: see ``StateUndo``.
+    func abandonEpoch() { flush { _ in } }
+
     /// Reports the failed rows of a batch, as text, with their weights.
     final func report(_ failures: [RowError], of delta: Delta) {
         // What was given up in the midst of a row has not failed.

@@ -182,13 +182,17 @@ final class OverOperator: Operator {
                 pace.keep(time)
                 continue
             }
-            bags[Int(slot)].forEach { row, _ in
-                rows.remove(row)
-                return true
-            }
-            bags[Int(slot)] = SortedBag()
-            keys.remove(slot)
+            drop(slot)
         }
+    }
+
+    private func drop(_ slot: Int32) {
+        bags[Int(slot)].forEach { row, _ in
+            rows.remove(row)
+            return true
+        }
+        bags[Int(slot)] = SortedBag()
+        keys.remove(slot)
     }
 
     /// Without results, which nobody would see.
@@ -200,7 +204,7 @@ final class OverOperator: Operator {
 
     override var tables: [StateTable] {
         [
-            StateTable(rows, keys: keys, key: spec.partitionBy, of: self) { [self] slot, add in
+            StateTable(rows, keys: keys, key: spec.partitionBy, of: self, drop: drop) { [self] slot, add in
                 bags[slot].forEach { row, weight in
                     add(row, weight)
                     return true

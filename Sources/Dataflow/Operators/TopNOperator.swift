@@ -232,19 +232,23 @@ final class TopNOperator: Operator {
                 pace.keep(time)
                 continue
             }
-            bags[Int(slot)].forEach { row, _ in
-                rows.remove(row)
-                return true
-            }
-            bags[Int(slot)] = SortedBag()
-            isFull[Int(slot)] = false
-            keys.remove(slot)
+            drop(slot)
         }
+    }
+
+    private func drop(_ slot: Int32) {
+        bags[Int(slot)].forEach { row, _ in
+            rows.remove(row)
+            return true
+        }
+        bags[Int(slot)] = SortedBag()
+        isFull[Int(slot)] = false
+        keys.remove(slot)
     }
 
     override var tables: [StateTable] {
         [
-            StateTable(rows, keys: keys, key: spec.partitionBy, of: self) { [self] slot, add in
+            StateTable(rows, keys: keys, key: spec.partitionBy, of: self, drop: drop) { [self] slot, add in
                 bags[slot].forEach { row, weight in
                     add(row, weight)
                     return true

@@ -6,10 +6,10 @@ final class UpsertOperator: Operator {
     private let rows: RowStore
     private let encoded = EncodedKeys()
     /// The row number of each slot; −1 for none.
-    private var current = ContiguousArray<Int32>()
+    private var current = StateArray<Int32>()
     /// For each slot, the epoch in which it was last touched and the number of the row that it had before.
-    private var before = ContiguousArray<Int32>()
-    private var touchedInEpoch = ContiguousArray<Int64>()
+    private var before = StateArray<Int32>()
+    private var touchedInEpoch = StateArray<Int64>()
     /// Slots touched in this epoch.
     private var touched: [Int32] = []
     private var epoch: Int64 = 1
@@ -26,12 +26,9 @@ final class UpsertOperator: Operator {
             let base = memory.baseAddress.unsafelyUnwrapped
             let (slots, indices, numbers) = (base, base + delta.count, base + 2 * delta.count)
             keys.findOrInsert(encoded, slots)
-            if current.count < Int(keys.slotEnd) {
-                let extra = max(Int(keys.slotEnd) - current.count, current.count)
-                current.append(contentsOf: repeatElement(-1, count: extra))
-                before.append(contentsOf: repeatElement(-1, count: extra))
-                touchedInEpoch.append(contentsOf: repeatElement(0, count: extra))
-            }
+            current.grow(to: Int(keys.slotEnd), with: -1)
+            before.grow(to: current.count, with: -1)
+            touchedInEpoch.grow(to: current.count, with: 0)
             for row in 0..<delta.count { indices[row] = Int32(row) }
             rows.insert(delta.columns, rows: UnsafeBufferPointer(start: indices, count: delta.count), numbers: numbers)
             for row in 0..<delta.count {
@@ -82,14 +79,20 @@ final class UpsertOperator: Operator {
 
     /// Between two epochs: the next one emits all rows as new ones.
     func announceRows() {
-        for slot in current.indices where current[slot] >= 0 {
+        for slot in 0..<current.count where current[slot] >= 0 {
             (before[slot], touchedInEpoch[slot]) = (-1, epoch)
             touched.append(Int32(slot))
         }
     }
 
     override var tables: [StateTable] {
-        [StateTable(rows, keys: keys, key: key, of: self) { [self] slot, add in add(current[slot], 1) }]
+        [StateTable(rows, keys: keys, key: key, of: self, drop: drop) { [self] slot, add in add(current[slot], 1) }]
+    }
+
+    private func drop(_ slot: Int32) {
+        rows.remove(current[Int(slot)])
+        current[Int(slot)] = -1
+        keys.remove(slot)
     }
 
     override var stateEntries: Int { keys.count }

@@ -193,14 +193,19 @@ final class WindowEvaluator {
                 && (filter.map { !$0.isNull(row) && $0.withValues(as: UInt8.self) { $0[row] != 0 } } ?? true)
         }
         if call.function.isOrdered { inputs.append(Column.bigints((0..<count).map { Int64($0) })) }
+        var (kept, columns) = ([Int32](), inputs)
+        let (slots, retractions) = ([Int32](repeating: 0, count: count), [Int64](repeating: -1, count: count))
         func change(_ range: some Sequence<Int>, _ weight: Int64) {
-            let kept = range.filter { counts[$0] }.map { Int32($0) }
+            kept.removeAll(keepingCapacity: true)
+            for row in range where counts[row] { kept.append(Int32(row)) }
             guard !kept.isEmpty else { return }
-            let slots = [Int32](repeating: 0, count: kept.count)
-            let weights = [Int64](repeating: weight, count: kept.count)
-            let columns = kept.withUnsafeBufferPointer { rows in inputs.map { $0.gather(rows) } }
-            slots.withUnsafeBufferPointer { slots in
-                weights.withUnsafeBufferPointer { state.update(slots, columns, weight == 1 ? nil : $0) }
+            kept.withUnsafeBufferPointer { rows in
+                for index in inputs.indices { columns[index] = inputs[index].gather(rows) }
+            }
+            slots[..<kept.count].withUnsafeBufferPointer { slots in
+                retractions[..<kept.count].withUnsafeBufferPointer {
+                    state.update(slots, columns, weight == 1 ? nil : $0)
+                }
             }
         }
         var results: [Column] = []

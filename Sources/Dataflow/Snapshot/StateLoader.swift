@@ -10,6 +10,7 @@ package final class StateLoader {
     /// The former worker whose files are read, and whether this worker has the same vnodes as it had.
     private var former = 0
     private var isSame = false
+    private var formerOwners: [Int32] = []
 
     /// A table, and what has been read of it.
     private final class Entry {
@@ -23,6 +24,8 @@ package final class StateLoader {
         var isWhole = false
         var isWholeHere = false
         var placed: KeyEncoder?
+        /// The vnodes that the table lacks, if it has the others already.
+        var missing: [Bool]?
         /// All rows of a key go to the same worker.
         let isPlacedByKey: Bool
 
@@ -58,10 +61,16 @@ package final class StateLoader {
         for table in tables { entries[table.name] = Entry(table) }
     }
 
+    /// These tables have come back to the snapshot by `undo`. They need only the vnodes that their worker did not have.
+    package func skip(_ names: Set<String>, restoredBy undo: StateUndo) {
+        let missing = zip(owners, undo.held).map { $0 == Int32(worker) && !$1 }
+        for name in names { entries[name]?.missing = missing }
+    }
+
     /// The files of another former worker follow, which had the vnodes that `owners` gives its number; the newest
     /// first.
     package func begin(former: Int, owners: [Int32]) {
-        self.former = former
+        (self.former, formerOwners) = (former, owners)
         isSame = owners == self.owners
         for entry in entries.values {
             entry.turn()
@@ -75,6 +84,10 @@ package final class StateLoader {
     /// Whether anything of a block may be for this worker.
     package func wants(_ table: String, _ vnodes: ClosedRange<Int>) -> Bool {
         guard let entry = entries[table], !entry.isWhole else { return false }
+        if let missing = entry.missing {
+            return entry.table.place != .everywhere
+                && vnodes.contains { missing[$0] && formerOwners[$0] == Int32(former) }
+        }
         switch entry.table.place {
         case .columns, .vnode: return isSame ? former == worker : vnodes.contains { owners[$0] == Int32(worker) }
         case .anywhere: return former % workerCount == worker
@@ -110,7 +123,7 @@ package final class StateLoader {
 
     /// The rows that are for this worker.
     private func placed(_ entry: Entry, _ rows: Delta) -> Delta {
-        guard !isSame else { return rows }
+        guard !isSame || entry.missing != nil else { return rows }
         switch entry.table.place {
         case .anywhere, .everywhere, .unmovable, .nowhere: return rows
         case .vnode(let column):
@@ -122,15 +135,20 @@ package final class StateLoader {
                 entry.placed ?? KeyEncoder(types: columns.map { rows.columns[$0].type }, equality: .sql)
             entry.placed = encoder
             let keys = encoder.encode(columns.map { rows.columns[$0] }, count: rows.count)
-            return withExtendedLifetime(keys) {
-                rows.kept { owners[VNode.of(hash: keys.hashes[$0])] == Int32(worker) }
-            }
+            let wanted = entry.missing ?? owners.map { $0 == Int32(worker) }
+            return withExtendedLifetime(keys) { rows.kept { wanted[VNode.of(hash: keys.hashes[$0])] } }
         }
     }
 
     /// The rows of keys that no newer file of the same worker speaks of. They count as changed by this file.
     private func older(_ entry: Entry, _ rows: Delta) -> Delta? {
         guard let keys = entry.table.keys, rows.count > 0 else { return rows }
+        // No other worker had these keys, and no newer file has been read.
+        if entry.first == entry.current, entry.isPlacedByKey, isSame || entry.missing != nil,
+            entry.table.placeInKey != nil
+        {
+            return rows
+        }
         let encoded = entry.table.encode(entry.table.key.map { rows.columns[$0] }, rows.count)
         var slots = [Int32](repeating: -1, count: rows.count)
         keys.find(encoded, &slots)
@@ -150,7 +168,7 @@ package final class StateLoader {
 
 extension Delta {
     /// The rows for which `isKept` is true.
-    fileprivate func kept(_ isKept: (Int) -> Bool) -> Delta {
+    func kept(_ isKept: (Int) -> Bool) -> Delta {
         let rows = (0..<Int32(count)).filter { isKept(Int($0)) }
         return rows.count == count ? self : rows.withUnsafeBufferPointer { gather($0) }
     }

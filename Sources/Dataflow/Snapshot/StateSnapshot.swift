@@ -21,20 +21,12 @@ package final class StateSnapshot {
         /// What was found, by vnode; those below `vnode` are written.
         var found: [[Int32]]
         var vnode = 0
-        /// Of the columns that say where a row belongs, if they are columns of the key: these, and their encoder.
-        let place: (columns: [Int], encoder: KeyEncoder)?
+        let isSorted: Bool
 
         init(_ table: StateTable, _ keys: KeyTable) {
             (self.table, self.keys, end) = (table, keys, keys.slotEnd)
-            var place: (columns: [Int], encoder: KeyEncoder)?
-            if case .columns(let columns) = table.place {
-                let places = columns.compactMap { table.key.firstIndex(of: $0) }
-                if places.count == columns.count {
-                    place = (places, KeyEncoder(types: columns.map { table.types[$0] }, equality: .sql))
-                }
-            }
-            self.place = place
-            found = Array(repeating: [], count: place == nil ? 1 : VNode.count)
+            isSorted = table.placeInKey != nil
+            found = Array(repeating: [], count: isSorted ? VNode.count : 1)
         }
     }
 
@@ -106,18 +98,8 @@ package final class StateSnapshot {
     }
 
     private func sort(_ slots: [Int32], _ part: Part) {
-        guard let place = part.place else { return part.found[0] += slots }
-        let isHashed = part.table.isKeyedByColumns && part.keys.encoder.isHashed(by: place.columns)
-        for start in stride(from: 0, to: slots.count, by: Delta.rowsMax) {
-            let batch = slots[start..<min(start + Delta.rowsMax, slots.count)]
-            if isHashed {
-                for slot in batch { part.found[VNode.of(hash: part.keys.hash(of: slot))].append(slot) }
-                continue
-            }
-            let columns = batch.withUnsafeBufferPointer { part.table.decode($0) }
-            let keys = place.encoder.encode(place.columns.map { columns[$0] }, count: batch.count)
-            for (row, slot) in batch.enumerated() { part.found[VNode.of(hash: keys.hash(at: row))].append(slot) }
-        }
+        guard part.isSorted else { return part.found[0] += slots }
+        part.table.forVNodes(of: slots) { part.found[$1].append($0) }
     }
 
     /// Writes keys of one vnode, or of several that have few.
@@ -135,7 +117,7 @@ package final class StateSnapshot {
             part.found[part.vnode] = []
             part.vnode += 1
         }
-        let vnodes = part.place == nil ? StateBlock.allVNodes : first...min(part.vnode, VNode.count - 1)
+        let vnodes = part.isSorted ? first...min(part.vnode, VNode.count - 1) : StateBlock.allVNodes
         let taken = part.keys.take(slots)
         if !taken.isEmpty { taken.withUnsafeBufferPointer { write(part.table, $0, vnodes: vnodes) } }
     }

@@ -25,6 +25,8 @@ package struct StateTable: @unchecked Sendable {
     var encode: ([Column], Int) -> EncodedKeys
     /// Whether those bytes are of the columns of keys as rows have them.
     var isKeyedByColumns = true
+    /// Forgets a key with all that is kept of it, and tells nobody. Without this, the table has no ``StateUndo``.
+    var drop: ((_ slot: Int32) -> Void)?
 
     init(
         keys: KeyTable?, key: [Int], types: [DataType],
@@ -49,7 +51,7 @@ package struct StateTable: @unchecked Sendable {
 
     /// Rows that an operator keeps in a store and makes its state of: `list` names those of a key, with their weights.
     init(
-        _ rows: RowStore, keys: KeyTable, key: [Int], of operation: Operator,
+        _ rows: RowStore, keys: KeyTable, key: [Int], of operation: Operator, drop: ((Int32) -> Void)? = nil,
         list: @escaping (_ slot: Int, _ add: (Int32, Int64) -> Void) -> Void
     ) {
         self.init(
@@ -57,6 +59,31 @@ package struct StateTable: @unchecked Sendable {
             write: { slots, body in
                 rows.batches({ add in for slot in slots { list(Int(slot), add) } }, { body(0, $1) })
             }, read: { rows, _ in operation.takeBack(rows) })
+        self.drop = drop
+    }
+
+    /// Where the columns that place a row are among those of its key. nil if the key does not tell the vnode.
+    var placeInKey: [Int]? {
+        guard case .columns(let columns) = place else { return nil }
+        let places = columns.compactMap { key.firstIndex(of: $0) }
+        return places.count == columns.count ? places : nil
+    }
+
+    /// Passes on each slot with the vnode of its key.
+    @inline(__always)
+    func forVNodes(of slots: [Int32], _ body: (_ slot: Int32, _ vnode: Int) -> Void) {
+        guard let keys, let places = placeInKey else { preconditionFailure("keys of \(name) tell no vnode") }
+        if isKeyedByColumns, keys.encoder.isHashed(by: places) {
+            for slot in slots { body(slot, VNode.of(hash: keys.hash(of: slot))) }
+            return
+        }
+        let encoder = KeyEncoder(types: places.map { types[key[$0]] }, equality: .sql)
+        for start in stride(from: 0, to: slots.count, by: Delta.rowsMax) {
+            let batch = slots[start..<min(start + Delta.rowsMax, slots.count)]
+            let columns = batch.withUnsafeBufferPointer { decode($0) }
+            let encoded = encoder.encode(places.map { columns[$0] }, count: batch.count)
+            for (row, slot) in batch.enumerated() { body(slot, VNode.of(hash: encoded.hash(at: row))) }
+        }
     }
 
     /// Nothing of it counts as written any more.

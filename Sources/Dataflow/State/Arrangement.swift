@@ -499,17 +499,21 @@ final class Arrangement {
             if time > limit { pace.keep(time) } else { expired.append(number) }
         }
         if keys.isTracked { expired.map { links[Int($0)].slot }.withUnsafeBufferPointer { willChange($0) } }
-        for number in expired {
-            unlink(number)
-            drop(number)
-            if var current = index {
-                index = nil
-                let slot = current.slotOfRow[Int(number)]
-                current.rowOfSlot[Int(slot)] = -1
-                current.table.remove(slot)
-                index = current
-            }
-        }
+        for number in expired { remove(number) }
         removeEmptied()
+    }
+
+    /// Drops all rows of a key.
+    func drop(key slot: Int32) {
+        while heads[Int(slot)] >= 0 { remove(heads[Int(slot)]) }
+        removeEmptied()
+    }
+
+    private func remove(_ number: Int32) {
+        unlink(number)
+        drop(number)
+        guard let slot = index?.slotOfRow[Int(number)] else { return }
+        index?.rowOfSlot[Int(slot)] = -1
+        index?.table.remove(slot)
     }
 }

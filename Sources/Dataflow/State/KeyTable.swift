@@ -31,6 +31,8 @@ package final class KeyTable {
         /// The number of ``changeMark`` at the last change; 0 if the snapshots of ``savedIn`` have the key as it is.
         var changed: UInt32
         var isLive: Bool
+        /// The bits of the ``undos`` that know how the key was.
+        var undoBits: UInt8
         /// The ``chain`` of snapshots that have the key, if only as it was.
         var savedIn: UInt16 = 0
     }
@@ -73,6 +75,9 @@ package final class KeyTable {
     private(set) var isUnsaved = true
     /// Called with keys that the snapshot being written does not have yet and that are about to change.
     private var writeNow: ((UnsafeBufferPointer<Int32>) -> Void)?
+    /// The ways back to earlier barriers, the oldest first, and all their bits.
+    private var undos: [KeyUndo] = []
+    private var undoBits: UInt8 = 0
 
     package init(encoder: KeyEncoder) {
         self.encoder = encoder
@@ -87,6 +92,23 @@ package final class KeyTable {
         arena = StateMemory.allocate(max(arenaCapacity, 1))
     }
 
+    /// A table with the same keys in the same slots. It only reads the other one.
+    init(copying other: KeyTable) {
+        precondition(other.snapshotMark == 0 && other.undos.isEmpty, "the table is still in use")
+        (encoder, stride, count, slotEnd) = (other.encoder, other.stride, other.count, other.slotEnd)
+        (mask, occupied, entryCapacity, freeSlots) = (other.mask, other.occupied, other.entryCapacity, other.freeSlots)
+        (arenaCapacity, arenaUsed, arenaDead, wides) = (
+            other.arenaCapacity, other.arenaUsed, other.arenaDead, other.wides
+        )
+        (changeMark, gone, chain, isUnsaved) = (other.changeMark, other.gone, other.chain, other.isUnsaved)
+        let (end, hasSpans) = (Int(other.slotEnd), other.stride == nil)
+        table = StateMemory.copy(other.table, used: mask + 1, count: mask + 1, isHot: true)
+        entries = StateMemory.copy(other.entries, used: end, count: entryCapacity)
+        spans = StateMemory.copy(other.spans, used: hasSpans ? end : 0, count: hasSpans ? entryCapacity : 1)
+        arena = StateMemory.copy(
+            other.arena, used: other.stride.map { $0 * end } ?? other.arenaUsed, count: arenaCapacity)
+    }
+
     deinit {
         StateMemory.free(table, count: mask + 1)
         StateMemory.free(entries, count: entryCapacity)
@@ -94,7 +116,9 @@ package final class KeyTable {
         StateMemory.free(arena, count: arenaCapacity)
     }
 
-    package var byteCount: Int {
+    package var byteCount: Int { undos.reduce(ownByteCount) { $0 + $1.byteCount } }
+
+    private var ownByteCount: Int {
         (mask + 1) * MemoryLayout<Place>.stride + entryCapacity * MemoryLayout<Entry>.stride + arenaCapacity
             + (stride == nil ? entryCapacity * MemoryLayout<Span>.stride : 0)
             + (wides.isEmpty ? 0 : wides.values.reduce(0) { $0 + $1.capacity + 64 })
@@ -125,7 +149,7 @@ package final class KeyTable {
             probe(keys, row..<end, slots, inserts: true)
             row = end
         }
-        if writeNow != nil { willChange(UnsafeBufferPointer(start: slots, count: keys.count)) }
+        if writeNow != nil || undoBits != 0 { willChange(UnsafeBufferPointer(start: slots, count: keys.count)) }
     }
 
     private func keep(_ added: [WideKey: ColumnBuffer]) {
@@ -356,7 +380,7 @@ package final class KeyTable {
 
     /// Some keys may count as written: whoever changes what is kept of a key without looking it up must note it.
     @inline(__always)
-    var isTracked: Bool { !isUnsaved || snapshotMark != 0 }
+    var isTracked: Bool { !isUnsaved || snapshotMark != 0 || undoBits != 0 }
 
     /// It is less to write all keys anew than to name those that have gone.
     var hasMostlyGone: Bool { snapshotMark == 0 && gone.count > max(count, Self.goneMin) }
@@ -397,6 +421,7 @@ package final class KeyTable {
 
     /// What is kept of these keys is about to change; −1 stands for none.
     func willChange(_ slots: UnsafeBufferPointer<Int32>) {
+        if undoBits != 0 { remember(slots) }
         guard let writeNow else { return }
         let taken = take(slots)
         if !taken.isEmpty { taken.withUnsafeBufferPointer { writeNow($0) } }
@@ -435,6 +460,44 @@ package final class KeyTable {
     /// The number at the last change of a slot.
     func mark(of slot: Int32) -> UInt32 { entries[Int(slot)].changed }
 
+    // MARK: undoing
+
+    /// From now on, `undo` learns how each key was before its first change.
+    func begin(_ undo: KeyUndo) {
+        undo.bit = ~undoBits & (undoBits + 1)
+        undoBits |= undo.bit
+        undos.append(undo)
+    }
+
+    /// It learns of no more changes.
+    func end(_ undo: KeyUndo) {
+        guard let index = undos.firstIndex(where: { $0 === undo }) else { return }
+        undos.remove(at: index)
+        undoBits &= ~undo.bit
+        for slot in undo.slots { entries[Int(slot)].undoBits &= undoBits }
+    }
+
+    private func remember(_ slots: UnsafeBufferPointer<Int32>) {
+        let undos = undos
+        // A key that is as it was at an older barrier was so at the later ones, too.
+        for (index, undo) in undos.enumerated() {
+            var first: [Int32] = []
+            for slot in slots where slot >= 0 && entries[Int(slot)].undoBits & undo.bit == 0 {
+                entries[Int(slot)].undoBits = undoBits
+                first.append(slot)
+            }
+            guard !first.isEmpty else { continue }
+            let rows = undo.rows(of: first)
+            for later in undos[index...] { later.add(first, rows) }
+        }
+        for undo in undos where undo.isTooLarge(keys: count) {
+            end(undo)
+            undo.giveUp()
+        }
+    }
+
+    // MARK: memory
+
     private func makeEntry(_ hash: UInt64, _ key: UnsafeMutablePointer<UInt8>, _ length: Int) -> Int32 {
         let slot: Int32
         if let free = freeSlots.popLast() {
@@ -444,7 +507,8 @@ package final class KeyTable {
             slotEnd += 1
             if Int(slotEnd) > entryCapacity { growEntries() }
         }
-        entries[Int(slot)] = Entry(hash: hash, changed: changeMark, isLive: true)
+        entries[Int(slot)] = Entry(hash: hash, changed: changeMark, isLive: true, undoBits: undoBits)
+        if undoBits != 0 { for undo in undos { undo.slots.append(slot) } }
         if let stride {
             (arena + Int(slot) * stride).update(from: key, count: stride)
             return slot
@@ -478,7 +542,7 @@ package final class KeyTable {
         var capacity = count * 2 > mask + 1 ? (mask + 1) * 2 : mask + 1
         while capacity > Self.placesMin, count * Self.sparseShare < capacity { capacity /= 2 }
         StateMemory.free(table, count: mask + 1)
-        table = StateMemory.allocate(capacity)
+        table = StateMemory.allocate(capacity, isHot: true)
         table.initialize(repeating: Place(slot: 0, tag: 0), count: capacity)
         mask = capacity - 1
         // The worker does nothing else meanwhile, so a large table must not wait for memory at each key.

@@ -16,14 +16,21 @@ package enum ProcessMemory {
     }
 
     /// The memory of the process that is in RAM, from `/proc/self/statm`; 0 if that cannot be read.
-    package static var residentBytes: Int {
+    package static var residentBytes: Int { bytes(field: 1) }
+
+    /// The part of it that is pages of files.
+    static var fileBytes: Int { bytes(field: 2) }
+
+    private static func bytes(field: Int) -> Int {
         let descriptor = open("/proc/self/statm", O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return 0 }
         defer { close(descriptor) }
         return withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 128) { buffer in
             let count = read(descriptor, buffer.baseAddress, buffer.count)
             let fields = buffer.prefix(max(count, 0)).split(separator: UInt8(ascii: " "))
-            guard fields.count > 1, let pages = Int(String(decoding: fields[1], as: UTF8.self)) else { return 0 }
+            guard fields.count > field, let pages = Int(String(decoding: fields[field], as: UTF8.self)) else {
+                return 0
+            }
             return pages * Int(sysconf(Int32(_SC_PAGESIZE)))
         }
     }

@@ -4,7 +4,8 @@ import Glibc
 /// The memory of keyed state: blocks that grow over a long time.
 ///
 /// A large block is a separate mapping, so that growing it moves page tables instead of bytes. It uses huge pages if
-/// the kernel has them. Batches use smaller blocks, which the allocator keeps for the next ones.
+/// the kernel has them. Batches use smaller blocks, which the allocator keeps for the next ones. Large blocks that
+/// exceed the budget of a ``StateDisk`` are mappings of files.
 enum StateMemory {
     /// Blocks of at least this size are separate mappings.
     private static let mappedBytesMin = 4 << 20
@@ -18,9 +19,22 @@ enum StateMemory {
     static func tune() { _ = isTuned }
 
     /// Allocates a block for `count` elements, aligned to at least 16 bytes and not initialised.
-    static func allocate<Element: BitwiseCopyable>(_ count: Int, of _: Element.Type = Element.self)
-        -> UnsafeMutablePointer<Element>
-    { grow(nil, from: 0, to: count) }
+    /// `isHot` says that all its parts are needed equally often, so it is the last to go to disk.
+    static func allocate<Element: BitwiseCopyable>(
+        _ count: Int, of _: Element.Type = Element.self, isHot: Bool = false
+    ) -> UnsafeMutablePointer<Element> {
+        growRaw(nil, from: 0, to: count * MemoryLayout<Element>.stride, isHot: isHot)
+            .assumingMemoryBound(to: Element.self)
+    }
+
+    /// A block for `count` elements that begins with the first `used` ones of another.
+    static func copy<Element: BitwiseCopyable>(
+        _ block: UnsafeMutablePointer<Element>, used: Int, count: Int, isHot: Bool = false
+    ) -> UnsafeMutablePointer<Element> {
+        let copy = allocate(count, of: Element.self, isHot: isHot)
+        copy.update(from: block, count: used)
+        return copy
+    }
 
     /// Grows a block from `oldCount` elements to `count`, which must not be less. Its elements stay; the new ones are
     /// not initialised. The block may move.
@@ -33,27 +47,39 @@ enum StateMemory {
     }
 
     /// Like ``grow(_:from:to:)``, in bytes.
-    static func growRaw(_ block: UnsafeMutableRawPointer?, from oldBytes: Int, to bytes: Int) -> UnsafeMutableRawPointer
-    {
+    static func growRaw(
+        _ block: UnsafeMutableRawPointer?, from oldBytes: Int, to bytes: Int, isHot: Bool = false
+    ) -> UnsafeMutableRawPointer {
         tune()
         guard bytes >= mappedBytesMin else {
             guard let grown = realloc(block, max(bytes, 1)) else { preconditionFailure("no memory for \(bytes) bytes") }
             return grown
         }
-        let mapping: UnsafeMutableRawPointer?
-        if let block, oldBytes >= mappedBytesMin {
-            mapping = memory_remap(block, pages(oldBytes), pages(bytes))
-        } else {
-            mapping = mmap(nil, pages(bytes), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
+        let mapped = oldBytes >= mappedBytesMin ? block : nil
+        let disk = StateDisk.shared
+        let isOnDisk = mapped.map(disk.has) == true
+        if isOnDisk, let mapped, let grown = disk.grow(mapped, to: pages(bytes)) { return grown }
+        let own = isOnDisk ? nil : mapped
+        let more = pages(bytes) - (own == nil ? 0 : pages(oldBytes))
+        if !disk.fitsInMemory(more, isHot: isHot),
+            let file = disk.map(pages(bytes), beginningWith: UnsafeRawBufferPointer(start: block, count: oldBytes))
+        {
+            if let block { freeRaw(block, bytes: oldBytes) }
+            return file
         }
+        let mapping =
+            own == nil
+            ? mmap(nil, pages(bytes), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
+            : memory_remap(own, pages(oldBytes), pages(bytes))
         guard let mapping, mapping != MAP_FAILED else { preconditionFailure("no memory for \(bytes) bytes") }
-        if let block, oldBytes < mappedBytesMin {
-            mapping.copyMemory(from: block, byteCount: oldBytes)
-            Glibc.free(block)
-        }
+        disk.countMemory(more)
         // Advises for the whole mapping: otherwise it would become several, which cannot be moved. A kernel without
         // huge pages refuses, which does no harm.
         madvise(mapping, pages(bytes), MADV_HUGEPAGE)
+        if own == nil, let block {
+            mapping.copyMemory(from: block, byteCount: oldBytes)
+            freeRaw(block, bytes: oldBytes)
+        }
         return mapping
     }
 
@@ -63,7 +89,10 @@ enum StateMemory {
     }
 
     static func freeRaw(_ block: UnsafeMutableRawPointer, bytes: Int) {
-        if bytes >= mappedBytesMin { munmap(block, pages(bytes)) } else { Glibc.free(block) }
+        guard bytes >= mappedBytesMin else { return Glibc.free(block) }
+        if StateDisk.shared.free(block) { return }
+        munmap(block, pages(bytes))
+        StateDisk.shared.countMemory(-pages(bytes))
     }
 
     private static func pages(_ bytes: Int) -> Int { (bytes + pageBytes - 1) & ~(pageBytes - 1) }

@@ -15,7 +15,7 @@ package final class ViewTable {
     /// values may have different bytes.
     private let keyEncoder: KeyEncoder?
     private var rows: KeyTable
-    private var weights = ContiguousArray<Int64>()
+    private var weights = StateArray<Int64>()
     private let encoded = EncodedKeys()
     private var history: [Change] = []
     private var historyBytes = 0
@@ -62,10 +62,7 @@ package final class ViewTable {
             let slots = memory.baseAddress.unsafelyUnwrapped
             rows.findOrInsert(encoded, slots)
             if rows.isTracked { rows.noteChanges(UnsafeBufferPointer(memory)) }
-            if weights.count < Int(rows.slotEnd) {
-                weights.append(
-                    contentsOf: repeatElement(0, count: max(Int(rows.slotEnd) - weights.count, weights.count)))
-            }
+            weights.grow(to: Int(rows.slotEnd), with: 0)
             let change = Change(
                 epoch: epoch, delta: delta, slots: Array(memory), slotEnd: rows.slotEnd,
                 hashes: Array(UnsafeBufferPointer(start: encoded.hashes, count: delta.count)))
@@ -80,7 +77,7 @@ package final class ViewTable {
         }
         if rows.count == 0, rows.byteCount > Self.emptyBytesMax {
             rows = KeyTable(encoder: rows.encoder)
-            weights = []
+            weights = StateArray()
         }
     }
 
@@ -88,7 +85,7 @@ package final class ViewTable {
     private func add(_ delta: Delta, at slots: UnsafeBufferPointer<Int32>) -> Bool {
         func add(_ weight: (Int) -> Int64) -> Bool {
             var hasVanished = false
-            weights.withUnsafeMutableBufferPointer { weights in
+            weights.withElements { weights in
                 guard let base = weights.baseAddress else { return }
                 for row in 0..<slots.count {
                     if row &+ 16 < slots.count { cache_prefetch(base + Int(slots[row &+ 16])) }
@@ -186,7 +183,8 @@ package final class ViewTable {
         let epoch = epoch ?? .min
         rows = KeyTable(encoder: rows.encoder)
         layout += 1
-        (weights, rowTotal) = ([], 0)
+        weights = StateArray()
+        rowTotal = 0
         for delta in kept { apply(delta, epoch: epoch) }
         (history, historyBytes) = ([], 0)
         finishedEpoch = epoch
@@ -202,7 +200,28 @@ package final class ViewTable {
                 (history, historyBytes) = ([], 0)
             })
         (table.name, table.place) = (name, place)
+        table.drop = { [self] slot in
+            rowTotal -= weights[Int(slot)]
+            weights[Int(slot)] = 0
+            rows.remove(slot)
+        }
         return table
+    }
+
+    /// Before the first epoch: takes the rows that a former table had at a snapshot, if `undo` leads there. They are
+    /// copied, because queries read the former table until this one has caught up.
+    package func inherit(_ former: ViewTable, name: String, place: StatePlace, _ undo: StateUndo, on worker: Worker)
+        -> Bool
+    {
+        guard undo.restores(former.stateTable(name: name, place: place), as: stateTable(name: name, place: place))
+        else {
+            return false
+        }
+        (rows, rowTotal) = (KeyTable(copying: former.rows), former.rowTotal)
+        weights.grow(to: former.weights.count, with: 0)
+        weights.withElements { own in former.weights.withElements { _ = own.update(fromContentsOf: $0) } }
+        undo.restore(stateTable(name: name, place: place), own: worker.ownVNodes)
+        return true
     }
 
     /// Applies the changes after an epoch that has not been forgotten to another table too.

@@ -3,14 +3,39 @@ extension Worker {
     /// The tables of all operators, between two epochs. An operator that was given up has none.
     package var stateTables: [StateTable] {
         let places = places
-        return installed.flatMap { spec, operation in
-            (operation?.tables ?? []).enumerated().map { number, table in
-                var table = table
-                table.name = "\(spec.id.rawValue).\(number)"
-                table.place = places.place(ofTable: number, spec)
-                return table
-            }
+        return installed.flatMap { Self.tables(of: $0.operation, $0.spec, places) }
+    }
+
+    private static func tables(of operation: Operator?, _ spec: GraphNode, _ places: RowPlaces) -> [StateTable] {
+        (operation?.tables ?? []).enumerated().map { number, table in
+            var table = table
+            table.name = "\(spec.id.rawValue).\(number)"
+            table.place = places.place(ofTable: number, spec)
+            return table
         }
+    }
+
+    /// Before the state is restored: takes over the operators of a former worker that `undo` can take back to the
+    /// snapshot. That worker may have stopped within an epoch, but not within a batch. Returns the names of their tables.
+    package func inherit(_ former: Worker, _ undo: StateUndo) -> Set<String> {
+        let (places, own) = (places, ownVNodes)
+        var operators: [OperatorID: Operator] = [:]
+        for (spec, operation) in former.installed { operators[spec.id] = operation }
+        var names: Set<String> = []
+        for (spec, fresh) in installed {
+            let tables = Self.tables(of: fresh, spec, places)
+            guard !tables.isEmpty, let operation = operators[spec.id] else { continue }
+            func fits() -> Bool { zip(operation.tables, tables).allSatisfy { undo.restores($0, as: $1) } }
+            guard fits() else { continue }
+            (operation.stop, operation.errors) = (nil, nil)
+            DecimalScratch.scoped { operation.abandonEpoch() }
+            // That may have replaced an empty table.
+            guard fits() else { continue }
+            for table in Self.tables(of: operation, spec, places) { undo.restore(table, own: own) }
+            replace(spec.id, by: operation)
+            names.formUnion(tables.map(\.name))
+        }
+        return names
     }
 
     /// Where the rows lie that views and sinks read, by their names.

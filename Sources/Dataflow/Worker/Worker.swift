@@ -82,6 +82,9 @@ package final class Worker {
     /// The default owner of a vnode: workers own equal, contiguous ranges.
     package static func owner(ofVNode vnode: Int, workerCount: Int) -> Int { vnode * workerCount / VNode.count }
 
+    /// For each vnode, whether this worker owns it.
+    var ownVNodes: [Bool] { owners.map { Int($0) == index } }
+
     /// The vnode of the empty key, whose owner has the global aggregates.
     private static let emptyKeyVNode = VNode.of(
         hash: KeyEncoder(types: [], equality: .sql).encode([], count: 1).hash(at: 0))
@@ -156,6 +159,12 @@ package final class Worker {
         } catch {
             preconditionFailure("operator \(node.spec.id.rawValue) could be made once: \(error)")
         }
+        replace(node.spec.id, by: operation)
+    }
+
+    /// Gives a node another operator of the same kind, between two epochs.
+    func replace(_ id: OperatorID, by operation: Operator) {
+        guard let node = nodes[id] else { return }
         operation.stop = node.operation.stop
         operation.errors = node.operation.errors
         if let clock = node.clock { operation.advance(clock: clock) }

@@ -1,3 +1,4 @@
+internal import CMalloc
 import Glibc
 import Synchronization
 
@@ -13,6 +14,9 @@ final class LogThread<Job: Sendable>: Sendable {
         let queue = JobQueue<Job>(jobsMax: jobsMax)
         self.queue = queue
         startThread(name) {
+            // Otherwise the kernel would clear new pages for each large batch.
+            let reserve = memory_reserve(reservedBytes)
+            defer { free(reserve) }
             while let jobs = queue.take() { loop(jobs) }
             end()
             queue.end()
@@ -28,6 +32,9 @@ final class LogThread<Job: Sendable>: Sendable {
     /// The same as ``close()``, but does not wait.
     func end() { queue.finish() }
 }
+
+/// How much free memory the heap of such a thread keeps until the process is quiet.
+private let reservedBytes = 24 << 20
 
 /// Runs `body` on a new thread.
 func startThread(_ name: String, _ body: @escaping @Sendable () -> Void) {

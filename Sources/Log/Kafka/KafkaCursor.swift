@@ -47,6 +47,9 @@ package final class KafkaCursor: @unchecked Sendable {
         }
     }
 
+    /// Whether records have been read ahead. One entry may be just the news of the end.
+    var isBehind: Bool { queue.map { rd_kafka_queue_length($0) > 1 } ?? false }
+
     /// This may wait for librdkafka's threads.
     func stop() {
         consumer.forget(bell)

@@ -33,6 +33,9 @@ final class KafkaReaders: Sendable {
     private static let consumersMax = 4
     /// A cursor that nobody has used for this long stops reading ahead.
     private static let idle = Duration.milliseconds(300)
+    /// The same for one that is not at its partition's end. It asks the brokers for nothing once its queue is full, and
+    /// its reader may only be waiting for another partition.
+    private static let idleBehind = Duration.seconds(10)
     /// How late the end of a partition is reported. Readers read to a known end, and there may be nothing but a
     /// transaction's marker before it.
     private static let wait = Duration.milliseconds(5)
@@ -193,7 +196,9 @@ final class KafkaReaders: Sendable {
     /// Stops unused cursors, on a thread that may block.
     func stopIdle() {
         let idle = state.withLock { state in
-            let idle = state.places.filter { !$0.value.isBusy && .now - $0.value.since >= Self.idle }
+            let idle = state.places.filter { _, place in
+                !place.isBusy && .now - place.since >= (place.cursor?.isBehind == true ? Self.idleBehind : Self.idle)
+            }
             for number in idle.keys { state.places[number]?.isBusy = true }
             return idle
         }

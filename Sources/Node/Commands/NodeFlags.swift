@@ -28,6 +28,15 @@ struct NodeFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
+            "State beyond this size goes to the data directory's disk (default: all stays in memory).",
+            valueName: "size"))
+    var stateMemory: String?
+
+    @Option(help: ArgumentHelp("How much of that disk it may take (default: half of what is free).", valueName: "size"))
+    var stateDisk: String?
+
+    @Option(
+        help: ArgumentHelp(
             "A folder that file sources may read (default: all folders); may be repeated.", valueName: "dir")
     )
     var files: [String] = []
@@ -119,7 +128,8 @@ extension NodeFlags {
     func settings(_ serve: ServeFlags? = nil) async throws -> NodeSettings {
         let settings = try await NodeSettings.load(
             NodeSettings.Flags(
-                data: data, log: log, http: serve?.http, workers: workers, memory: memory,
+                data: data, log: log, http: serve?.http, workers: workers, memory: memory, stateMemory: stateMemory,
+                stateDisk: stateDisk,
                 insecure: serve?.insecure ?? false,
                 allowOrigin: serve?.allowOrigin ?? [], files: files, postTo: postTo,
                 snapshots: snapshots, snapshotInterval: snapshotInterval, configuration: config))

@@ -41,16 +41,16 @@ enum MemoryLimit {
     }
 
     /// The bytes that a text such as `512MB` or `4GB` stands for.
-    static func bytes(_ text: String) throws(ConfigurationFailure) -> Int {
+    static func bytes(_ text: String, for key: String = "memory") throws(ConfigurationFailure) -> Int {
         let upper = text.uppercased().replacing("IB", with: "B").trimmingCharacters(in: .whitespaces)
         let unit = units.first { upper.hasSuffix($0.0) }
         let digits = upper.dropLast(unit?.0.count ?? 0).trimmingCharacters(in: .whitespaces)
         guard let number = Double(digits), number > 0, number < 1e15, let unit else {
-            throw ConfigurationFailure("memory: \"\(text)\" is not a size, such as 512MB or 4GB")
+            throw ConfigurationFailure("\(key): \"\(text)\" is not a size, such as 512MB or 4GB")
         }
         let bytes = number * Double(unit.1)
         guard bytes >= Double(bytesMin), bytes < 1e18 else {
-            throw ConfigurationFailure("memory: \"\(text)\"; a node needs at least 64MB")
+            throw ConfigurationFailure("\(key): \"\(text)\"; a node needs at least 64MB")
         }
         return Int(bytes)
     }

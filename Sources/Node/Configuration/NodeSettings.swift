@@ -15,6 +15,8 @@ struct NodeSettings: Sendable {
     var workers: Int
     /// The most bytes of memory that the node uses.
     var memory = MemoryLimit.standard
+    /// nil if all state stays in memory.
+    var state: StateLimit?
     /// Without this, the node refuses to serve on an address other than loopback, because there is no authentication.
     var isInsecure: Bool
     /// Web pages from these sites may use the node (``OriginCheck``).
@@ -41,6 +43,8 @@ struct NodeSettings: Sendable {
         var http: String?
         var workers: Int?
         var memory: String?
+        var stateMemory: String?
+        var stateDisk: String?
         var insecure = false
         var allowOrigin: [String] = []
         var files: [String] = []
@@ -52,7 +56,7 @@ struct NodeSettings: Sendable {
 
     static let keys = [
         "data", "log", "http", "workers", "memory", "insecure", "allow-origin", "files", "post-to", "snapshots",
-        "snapshot-interval",
+        "snapshot-interval", "state-memory", "state-disk",
     ]
 
     /// Searches the places in their order. An invalid value is refused with its place and key.
@@ -132,13 +136,17 @@ struct NodeSettings: Sendable {
         }
         var settings = NodeSettings(
             data: data, log: try location(log, data, try path.map { try ConfigurationFile.kafka($0) } ?? [:]),
-            host: host, port: port, workers: workers, memory: try memory.map(MemoryLimit.bytes) ?? MemoryLimit.standard,
+            host: host, port: port, workers: workers,
+            memory: try memory.map { try MemoryLimit.bytes($0) } ?? MemoryLimit.standard,
             isInsecure: insecure, allowedOrigins: Set(origins), files: files,
             postTargets: try PostTargets(
                 try await list("post-to", flags.postTo, ","), servesOthers: !loopback.contains(host)),
             hasDefaultAddress: http == nil)
         settings.snapshots = if let given = flags.snapshots { given } else { try await text("snapshots") }
         settings.snapshotInterval = interval
+        let stateMemory = if let given = flags.stateMemory { given } else { try await text("state-memory") }
+        let stateDisk = if let given = flags.stateDisk { given } else { try await text("state-disk") }
+        settings.state = try StateLimit(memory: stateMemory, disk: stateDisk, all: settings.memory)
         guard settings.snapshots != "" else {
             throw ConfigurationFailure("snapshots: the name of the folder is empty; leave it out, or say none")
         }

@@ -22,6 +22,10 @@ enum ClusterMetrics {
                 "How long the newest generation took to catch up with the log, on the node that drives it.",
                 Double(recovery) / 1e6)
         }
+        metrics.family(
+            "coordination_tables_kept_total", "counter",
+            "Tables of state that stayed in memory when work moved, instead of being read from a snapshot.",
+            [("", "\(figures.tablesKept)")])
         metrics.gauge("coordination_vnodes", "Vnodes that this node owns.", figures.vnodes)
         metrics.gauge("coordination_leads", "1 if this node is the coordinator.", figures.isCoordinator ? 1 : 0)
         metrics.family(

@@ -1,5 +1,6 @@
 internal import Actors
 internal import Coordination
+internal import Dataflow
 
 /// The node's status as metrics.
 enum Metrics {
@@ -17,6 +18,8 @@ enum Metrics {
         metrics.gauge(
             "records_per_second", "Records per second that committed epochs covered.", status.recordsPerSecond)
         metrics.gauge("memory_bytes", "Resident memory of the process.", status.memoryBytes)
+        metrics.gauge(
+            "state_disk_bytes", "State that is on disk because it exceeds --state-memory.", StateDisk.shared.bytes)
         if let memory = status.memory {
             metrics.family(
                 "memory_kept_bytes", "gauge",

@@ -8,7 +8,11 @@ struct QueryParameters: Sendable {
     init(_ query: String) {
         all = query.split(separator: "&").map { part in
             let pair = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            let text = (pair.count > 1 ? String(pair[1]) : "").replacingOccurrences(of: "+", with: " ")
+            let value = pair.count > 1 ? String(pair[1]) : ""
+            guard value.utf8.contains(where: { $0 == UInt8(ascii: "+") || $0 == UInt8(ascii: "%") }) else {
+                return (String(pair[0]), value)
+            }
+            let text = value.replacingOccurrences(of: "+", with: " ")
             return (String(pair[0]), text.removingPercentEncoding ?? text)
         }
     }
@@ -70,6 +74,7 @@ extension NodeRequestContext {
     /// A percent-encoded name in the path.
     func name(_ parameter: String) throws -> String {
         let part = try parameters.require(parameter)
+        guard part.utf8.contains(UInt8(ascii: "%")) else { return part }
         guard let name = part.removingPercentEncoding else {
             throw Failure(.badRequest("path"), "\"\(part.prefix(80))\" is not percent-encoded UTF-8")
         }

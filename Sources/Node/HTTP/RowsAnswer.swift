@@ -60,6 +60,12 @@ struct RowsAnswer: Sendable {
         let names = rows.columns.map(\.name)
         let columns = names.map(Self.headerText).joined(separator: ",")
         if columns.utf8.count <= Self.columnsHeaderMax, let name = Self.columnsHeader { headers[name] = columns }
+        // One write instead of three.
+        if rows.count <= 1, deadline == nil {
+            var buffer = ByteBuffer()
+            while let batch = rows.next() { buffer.writeBytes(Self.lines(batch, names)) }
+            return Response(status: .ok, headers: headers, body: ResponseBody(byteBuffer: buffer))
+        }
         let body = ResponseBody { writer in
             // Rows that were sent cannot be taken back. So the connection ends in the middle of the answer, and the
             // client notices.
@@ -67,25 +73,30 @@ struct RowsAnswer: Sendable {
                 channel.eventLoop.scheduleTask(in: TimeAmount(deadline - .now)) { channel.close(promise: nil) }
             }
             defer { end?.cancel() }
-            var bytes: [UInt8] = []
-            while let batch = rows.next() {
-                bytes.removeAll(keepingCapacity: true)
-                for row in 0..<batch.count {
-                    JSONFormat.appendRow(names, batch.columns, row: row, to: &bytes)
-                    bytes.append(0x0A)
-                }
-                try await writer.write(ByteBuffer(bytes: bytes))
-            }
+            while let batch = rows.next() { try await writer.write(ByteBuffer(bytes: Self.lines(batch, names))) }
             try await writer.finish(nil)
         }
         return Response(status: .ok, headers: headers, body: body)
     }
 
+    private static func lines(_ batch: Delta, _ names: [String]) -> [UInt8] {
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(batch.count * names.count * 24)
+        for row in 0..<batch.count {
+            JSONFormat.appendRow(names, batch.columns, row: row, to: &bytes)
+            bytes.append(0x0A)
+        }
+        return bytes
+    }
+
     /// A name in a form that a header may hold: commas and everything but printable ASCII are percent-encoded.
     private static func headerText(_ name: String) -> String {
-        name.utf8.map { byte in
-            let isPlain = (0x21...0x7E).contains(byte) && byte != UInt8(ascii: ",") && byte != UInt8(ascii: "%")
-            return isPlain
+        func isPlain(_ byte: UInt8) -> Bool {
+            (0x21...0x7E).contains(byte) && byte != UInt8(ascii: ",") && byte != UInt8(ascii: "%")
+        }
+        if name.utf8.allSatisfy(isPlain) { return name }
+        return name.utf8.map { byte in
+            isPlain(byte)
                 ? String(UnicodeScalar(byte)) : "%" + (byte < 16 ? "0" : "") + String(byte, radix: 16).uppercased()
         }.joined()
     }

@@ -16,6 +16,12 @@ extension Cluster {
         /// Rows that the files have in all.
         var rowsWritten = 0
         var isFirst = true
+        /// The ways back to the last two snapshots, per worker.
+        var undos: [[StateUndo]] = []
+        /// The epoch ends unfinished after so many more steps.
+        var stepsLeft: Int?
+        /// Tables that new workers have taken over from former ones.
+        var inherited = 0
     }
 
     /// What one snapshot has got so far.
@@ -36,15 +42,20 @@ extension Cluster {
         }
         let before = outlets.map { (views: $0.views, errors: $0.errors) }
         moves?.running = snapshots
+        let undos = (moves?.undos.suffix(1) ?? []) + [workers.map { StateUndo($0.stateTables, of: $0) }]
+        moves?.undos = Array(undos)
+        let isMoving = rng.chance(60)
+        if isMoving, rng.chance(50) { moves?.stepsLeft = rng.below(60) }
         runEpoch(input, watermarks: watermarks, clock: clock)
         moves?.running = nil
+        moves?.stepsLeft = nil
         for snapshot in snapshots { while snapshot.advance() {} }
         if moves?.files.isEmpty == true { moves?.files = workers.map { _ in [] } }
         for (index, file) in files.enumerated() {
             moves?.files[index].insert(file.blocks, at: 0)
             moves?.rowsWritten += file.blocks.reduce(0) { $0 + ($1.kind == .rows ? $1.rows.count : 0) }
         }
-        if rng.chance(60) {
+        if isMoving {
             move(to: rng.pick([1, 2, 3, 4, 7]), before)
             runEpoch(input, watermarks: watermarks, clock: clock)
         }
@@ -71,6 +82,10 @@ extension Cluster {
             moves.spread.formUnion(move.spread)
         }
         let (former, owners) = (Self.owners(workers.count), Self.owners(count))
+        for undo in moves.undos.joined() { undo.end() }
+        // Any of them may have died, and the others may get other numbers.
+        var left = zip(workers, moves.undos.last ?? []).filter { _ in rng.chance(70) }[...]
+        moves.undos = []
         workers = (0..<count).map { Worker(index: $0, workerCount: count) }
         outlets = workers.map { _ in Outlets() }
         // What had come out by then.
@@ -81,8 +96,11 @@ extension Cluster {
         do {
             for (index, worker) in workers.enumerated() {
                 try worker.install(nodes, spread: moves.spread, outlets: outlets[index])
+                let heritage = left.popFirst().map { (names: worker.inherit($0, $1), undo: $1) }
+                moves.inherited += heritage?.names.count ?? 0
                 try worker.restore(clock: moves.clock) { tables in
                     let loader = StateLoader(tables, worker: index, workerCount: count, owners: owners)
+                    if let heritage { loader.skip(heritage.names, restoredBy: heritage.undo) }
                     for (number, files) in moves.files.enumerated() {
                         loader.begin(former: number, owners: former)
                         for (age, blocks) in files.enumerated() {

@@ -97,6 +97,8 @@ final class Cluster {
         var queues = [[ExchangeMessage]](repeating: [], count: count * count)
         var finished = [Bool](repeating: false, count: count)
         while !workers.allSatisfy(\.isEpochComplete) {
+            if moves?.stepsLeft == 0 { return }
+            moves?.stepsLeft? -= 1
             let index = rng.below(count)
             if let snapshots = moves?.running, rng.chance(20) { _ = snapshots[index].advance() }
             let senders = (0..<count).filter { !queues[$0 * count + index].isEmpty }

@@ -29,7 +29,12 @@ package struct FileMark: Hashable, Sendable, Codable {
         }
         if position < record.count {
             var word: UInt64 = 0
-            for index in position..<record.count { word |= UInt64(record[index]) << UInt64(8 * (index - position)) }
+            if position > 0 {
+                word = record.loadUnaligned(fromByteOffset: record.count - 8, as: UInt64.self)
+                word &>>= UInt64(8 * (position + 8 - record.count))
+            } else {
+                for index in 0..<record.count { word |= UInt64(record[index]) << UInt64(8 * index) }
+            }
             state = Self.fold(state ^ word)
         }
         hash = state

@@ -28,6 +28,11 @@ struct QueryRoutes {
         guard let text = String(validating: body, as: UTF8.self) else {
             throw Failure(.badRequest("22021"), "the body is not valid UTF-8")
         }
+        if let lookUp = LookUpText.read(Array(text.utf8), arguments: parameters.getAll("arg")),
+            let response = try await answer(lookUp, parameters, context)
+        {
+            return response
+        }
         return try await answer(parameters, context) { session, answer in
             var results = try await session.statements(text, parameters.getAll("arg"))
             guard !results.isEmpty else { throw Failure(.statement("42601", 400), "the text has no statement") }
@@ -42,15 +47,22 @@ struct QueryRoutes {
 
     private func view(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         let name = try context.name("view")
+        let parameters = request.parameters
+        let keys = parameters.getAll("key")
+        if !keys.isEmpty, parameters.all.allSatisfy({ $0.name == "key" || $0.name == "after" }),
+            let response = try await answer(
+                LookUp(view: name, values: keys.map { LookUp.Value($0) }), parameters, context)
+        {
+            return response
+        }
         let (catalog, _) = await coordinator.catalog()
         guard catalog[name].map({ $0.isQueryable }) ?? name.hasSuffix(".dead") else {
             throw Failure(.notFound, "there is no materialized view \"\(name)\"", hint: "GET /views lists them.")
         }
-        let parameters = request.parameters
         try parameters.check(
             single: ["where", "order", "limit", "timeout", "query_timeout"], repeated: ["after", "key"])
         var query = RowQuery(relation: name)
-        query.values = try Self.key(parameters.getAll("key"), of: name, catalog[name])
+        query.values = try Self.key(keys, of: name, catalog[name])
         query.condition = parameters.get("where")
         if let order = parameters.get("order") { query.order = try Self.order(order) }
         query.limit = try parameters.count("limit")
@@ -96,6 +108,19 @@ struct QueryRoutes {
             order.append((String(column), direction == "desc"))
         }
         return order
+    }
+
+    /// nil if the row must be found by a query.
+    private func answer(_ lookUp: LookUp, _ parameters: QueryParameters, _ context: NodeRequestContext) async throws
+        -> Response?
+    {
+        let settings = try Self.settings(parameters)
+        guard settings.deadline == nil, let result = await sessions.find(lookUp, after: settings.after) else {
+            return nil
+        }
+        var answer = RowsAnswer()
+        answer.add(result)
+        return answer.response(until: nil, context.channel)
     }
 
     /// Runs `body` in a new session. It ends if the client goes away.

@@ -1,0 +1,37 @@
+internal import Dataflow
+internal import Synchronization
+
+/// What a node's workers leave to those of its next generation.
+package final class FormerWorkers: Sendable {
+    // SAFETY: the former worker has stopped, and one new worker takes all of it. Queries still read the views' tables,
+    // so these are only read.
+    struct State: @unchecked Sendable {
+        let worker: Worker
+        let views: [String: ViewShard.Rows]
+        let undos: [StateUndo]
+    }
+
+    /// By the worker's number on its node.
+    private let states = Mutex<[Int: State]>([:])
+    /// How many tables were taken over since the process began.
+    private let taken = Atomic(0)
+
+    package init() {}
+
+    package var tablesTaken: Int { taken.load(ordering: .relaxed) }
+
+    /// The node has no part in the next generation.
+    package func removeAll() { states.withLock { $0 = [:] } }
+
+    /// One worker's place.
+    struct Place: Sendable {
+        let all: FormerWorkers
+        let number: Int
+
+        func leave(_ state: State) { all.states.withLock { $0[number] = state } }
+
+        func take() -> State? { all.states.withLock { $0.removeValue(forKey: number) } }
+
+        func count(tables: Int) { all.taken.add(tables, ordering: .relaxed) }
+    }
+}

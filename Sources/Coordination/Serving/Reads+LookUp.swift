@@ -1,0 +1,54 @@
+internal import Actors
+package import Dataflow
+package import Log
+
+/// The answer to a ``LookUp``: one row or none.
+package struct FoundRow: Sendable {
+    package var result: QueryResult
+    package var epoch: Int64
+    package var frontier: Frontier
+}
+
+extension Coordinator {
+    /// Asks only the worker that owns the key, so it works while other nodes are down.
+    ///
+    /// Returns nil if there is anything to wait for or to explain. Then ask the same as a query.
+    package func find(_ lookUp: LookUp, after: Frontier) async -> FoundRow? { await reads.find(lookUp, after: after) }
+}
+
+extension Reads {
+    fileprivate func find(_ lookUp: LookUp, after: Frontier) async -> FoundRow? {
+        let name = lookUp.view
+        guard node.phase != .stopped, let serving = node.served.serving, serving.isActive(name),
+            serving.stale[name] == nil,
+            serving.frontier.covers(after), node.connectors.staleTables(under: name).isEmpty,
+            let relation = node.control.state.catalog[name], let output = relation.node,
+            let (key, shown) = lookUp.resolve(relation)
+        else { return nil }
+        if !places.knows(output) { places = ViewPlaces(node.control.state.nodes) }
+        let values = zip(key, relation.key).map { Column.repeating($0, type: relation.columns[$1].type, count: 1) }
+        guard let vnode = places.vnode(of: output, key: relation.key, values) else { return nil }
+        let worker = Int(serving.group.placement.owners[vnode])
+        let member = serving.group.members[serving.group.placement.member(ofWorker: worker)]
+        pin(serving.epoch)
+        defer { release(serving.epoch) }
+        let found: [Delta]
+        do throws(CoordinationError) {
+            found = try await member.rows(
+                of: name, asOf: serving.epoch,
+                key: RowsRequest.Key(worker: worker, types: values.map(\.type), values: key))
+        } catch {
+            return nil
+        }
+        // As for queries, the lease is checked after the read.
+        guard node.seat.holdsLease, !node.served.isOutlived,
+            found.allSatisfy({ $0.columns.elementsEqual(relation.columns) { $0.type == $1.type } })
+        else { return nil }
+        let rows = LookUp.rows(found, where: relation.key, are: values)
+        guard rows.count <= 1, rows.allSatisfy({ $0.count == 1 && $0.weight(at: 0) == 1 }) else { return nil }
+        let batches = rows.map { row in Delta(columns: shown.map { row.columns[$0] }, count: 1) }
+        return FoundRow(
+            result: QueryResult(columns: shown.map { relation.columns[$0] }, batches: batches), epoch: serving.epoch,
+            frontier: serving.frontier)
+    }
+}

@@ -1,0 +1,79 @@
+/// A request for the row of a view that has a key. It needs no plan, and only the worker that owns the key.
+package struct LookUp: Sendable {
+    package struct Value: Sendable {
+        /// nil for the key's column at the same place.
+        var column: String?
+        var text: String
+        /// It was written as a number, which only a column of numbers can be compared with.
+        var isNumber: Bool
+
+        package init(column: String? = nil, _ text: String, isNumber: Bool = false) {
+            (self.column, self.text, self.isNumber) = (column, text, isNumber)
+        }
+    }
+
+    package let view: String
+    private let columns: [String]?
+    private let values: [Value]
+
+    /// - Parameter columns: nil for all.
+    package init(view: String, columns: [String]? = nil, values: [Value]) {
+        (self.view, self.columns, self.values) = (view, columns, values)
+    }
+
+    /// The values of the key in its order, and the columns to show. nil if anything is unusual or wrong: then a query
+    /// gives the answer, or the error.
+    package func resolve(_ relation: Relation) -> (key: [Datum], shown: [Int])? {
+        guard case .materializedView = relation.kind, !values.isEmpty, values.count == relation.key.count else {
+            return nil
+        }
+        var key: [Datum] = []
+        for (place, index) in relation.key.enumerated() {
+            let column = relation.columns[index]
+            guard
+                let value = values[place].column == nil
+                    ? values[place] : values.first(where: { $0.column?.utf8.elementsEqual(column.name.utf8) == true }),
+                !value.text.utf8.contains(0)
+            else { return nil }
+            switch column.type {
+            case .smallint, .integer, .bigint: break
+            case .text, .uuid, .boolean: if value.isNumber { return nil }
+            // Words such as "today" need a clock.
+            case .date, .timestamp, .timestamptz: if value.isNumber || value.text.first?.isNumber != true { return nil }
+            default: return nil
+            }
+            do throws(RowError) { key.append(try TextFormat.parse(value.text, as: column.type)) } catch { return nil }
+        }
+        guard let columns else { return (key, Array(relation.columns.indices)) }
+        let shown = columns.compactMap { name in relation.columns.firstIndex { $0.name.utf8.elementsEqual(name.utf8) } }
+        return Set(shown).count == columns.count ? (key, shown) : nil
+    }
+
+    /// Those of the rows whose columns have these values.
+    package static func rows(_ rows: [Delta], where columns: [Int], are values: [Column]) -> [Delta] {
+        rows.compactMap { delta in
+            let kept = delta.kept { row in
+                zip(columns, values).allSatisfy { RowOrder.isIdentical(delta.columns[$0], row, $1, 0) }
+            }
+            return kept.count > 0 ? kept : nil
+        }
+    }
+}
+
+/// Tells the vnodes in which the rows of views lie, as far as their keys say.
+package struct ViewPlaces {
+    private var places = RowPlaces()
+
+    /// Of all nodes in topological order.
+    package init(_ nodes: [GraphNode]) { for node in nodes { places.add(node) } }
+
+    package func knows(_ node: OperatorID) -> Bool { places.types[node] != nil }
+
+    /// The vnode of the row whose columns `key` have these values. nil if it may lie anywhere.
+    package func vnode(of node: OperatorID, key: [Int], _ values: [Column]) -> Int? {
+        guard case .columns(let list) = places.place(of: node, column: key.firstIndex) else { return nil }
+        let columns = list.map { values[$0] }
+        return VNode.of(
+            hash: KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: 1).hash(at: 0))
+    }
+}

@@ -1,0 +1,109 @@
+/// The way back from a worker's present state to that of a snapshot.
+///
+/// With it, a worker of the next generation goes on with the same tables. It reads only its new vnodes from the
+/// snapshot's files. A table that has no way back is read whole.
+package final class StateUndo {
+    /// Tells the snapshot from all others. nil until that is known.
+    package var name: String?
+    /// For each vnode, whether the worker has it.
+    let held: [Bool]
+    private var undos: [String: KeyUndo] = [:]
+    private var isOver = false
+
+    /// Between two epochs, while the tables are as the snapshot has them.
+    package init(_ tables: [StateTable], of worker: Worker) {
+        held = worker.ownVNodes
+        for table in tables where table.drop != nil && (table.place == .everywhere || table.placeInKey != nil) {
+            let undo = KeyUndo(table)
+            table.keys?.begin(undo)
+            undos[table.name] = undo
+        }
+    }
+
+    deinit { end() }
+
+    /// The worker has stopped for good. Call this on its thread; everything after it may happen on another one.
+    package func end() {
+        guard !isOver else { return }
+        isOver = true
+        for undo in undos.values { undo.table.keys?.end(undo) }
+    }
+
+    /// Whether a table of the former worker can go back, and then take the place of a new one.
+    func restores(_ former: StateTable, as new: StateTable) -> Bool {
+        guard let undo = undos[new.name] else { return false }
+        return !undo.isGivenUp && undo.table.keys === former.keys && undo.table.place == new.place
+    }
+
+    /// Takes that table or its copy back to the snapshot, and drops the vnodes that are not `own`.
+    func restore(_ table: StateTable, own: [Bool]) {
+        guard isOver, let undo = undos[table.name], let keys = table.keys, let drop = table.drop else {
+            preconditionFailure("\(table.name) cannot go back")
+        }
+        func dropAll(_ slots: [Int32]) {
+            for (index, slot) in slots.enumerated() where keys.isLive(slot) {
+                if index + 8 < slots.count { keys.prepareRemoval(of: slots[index + 8]) }
+                drop(slot)
+            }
+        }
+        keys.forgetSnapshots()
+        dropAll(undo.slots)
+        for (list, rows) in undo.before {
+            let scratch = DecimalScratch.count
+            defer { DecimalScratch.release(to: scratch) }
+            do throws(StateError) {
+                try table.read(rows, list)
+            } catch {
+                preconditionFailure("\(table.name) refuses its own rows: \(error)")
+            }
+        }
+        guard table.place != .everywhere, zip(held, own).contains(where: { $0 && !$1 }) else { return }
+        var leaving: [Int32] = []
+        table.forVNodes(of: keys.liveSlots()) { slot, vnode in if !own[vnode] { leaving.append(slot) } }
+        dropAll(leaving)
+    }
+}
+
+/// What has changed in one table since a barrier.
+final class KeyUndo {
+    typealias Rows = [(list: Int, rows: Delta)]
+
+    let table: StateTable
+    /// Marks the table's keys that it knows.
+    var bit: UInt8 = 0
+    /// The slots of changed and new keys.
+    var slots: [Int32] = []
+    /// What was kept of the changed ones.
+    private(set) var before: Rows = []
+    private(set) var isGivenUp = false
+    private var rowBytes = 0
+
+    /// It is given up when more than one key in `share` has changed, or when its rows take more than `bytesPerKey` for
+    /// each key of the table. Then reading the snapshot costs little more. Small tables count as `keysMin` keys.
+    private static let (share, bytesPerKey, keysMin) = (4, 32, 8192)
+    /// About what a column takes besides its values.
+    private static let columnBytes = 160
+
+    init(_ table: StateTable) { self.table = table }
+
+    var byteCount: Int { rowBytes + slots.capacity * 4 }
+
+    func rows(of slots: [Int32]) -> Rows {
+        var rows: Rows = []
+        DecimalScratch.scoped { slots.withUnsafeBufferPointer { table.write($0) { rows.append(($0, $1)) } } }
+        return rows
+    }
+
+    func add(_ changed: [Int32], _ rows: Rows) {
+        slots += changed
+        before += rows
+        for (_, delta) in rows { rowBytes += delta.byteCount + delta.columns.count * Self.columnBytes }
+    }
+
+    func isTooLarge(keys: Int) -> Bool {
+        let keys = max(keys, Self.keysMin)
+        return slots.count > keys / Self.share || rowBytes > keys * Self.bytesPerKey
+    }
+
+    func giveUp() { (isGivenUp, slots, before, rowBytes) = (true, [], [], 0) }
+}

@@ -1,0 +1,150 @@
+internal import CMalloc
+internal import Glibc
+internal import Synchronization
+
+/// The large blocks of ``StateMemory`` that do not fit into its budget: mappings of files without names.
+///
+/// Operators use them like any other memory. ``giveBack()`` takes their pages out of the process, and the kernel writes
+/// them to the disk when it needs the room. Nothing here outlives the process; that is what snapshots are for.
+package final class StateDisk: Sendable {
+    package static let shared = StateDisk()
+
+    package struct Limits: Sendable {
+        var folder: String
+        /// The bytes of large blocks that may be in memory, and in files.
+        var memory: Int
+        var disk: Int
+
+        package init(folder: String, memory: Int, disk: Int) {
+            (self.folder, self.memory, self.disk) = (folder, memory, disk)
+        }
+    }
+
+    private struct State {
+        var limits: Limits?
+        /// The bytes of large blocks that have no file, and of those that have one.
+        var (inMemory, onDisk) = (0, 0)
+        /// By address.
+        var files: [Int: (descriptor: Int32, bytes: Int)] = [:]
+        /// The pages of files that the process had before the first block got one: those of its code, mostly.
+        var otherFileBytes = 0
+        var problem: String?
+    }
+
+    private let state = Mutex(State())
+
+    /// From now on, blocks may go to disk.
+    package func open(_ limits: Limits) { state.withLock { $0.limits = limits } }
+
+    package var bytes: Int { state.withLock { $0.onDisk } }
+
+    /// Why the last block had to stay in memory. nil if it did not.
+    package var problem: String? { state.withLock { $0.problem } }
+
+    func countMemory(_ bytes: Int) { state.withLock { $0.inMemory += bytes } }
+
+    /// Once not everything fits, only hot blocks grow in memory. They leave a quarter for the pages of the others.
+    func fitsInMemory(_ more: Int, isHot: Bool) -> Bool {
+        state.withLock { state in
+            guard let budget = state.limits?.memory else { return true }
+            return state.inMemory + state.onDisk + more <= budget || isHot && state.inMemory + more <= budget / 4 * 3
+        }
+    }
+
+    func has(_ block: UnsafeMutableRawPointer) -> Bool {
+        let address = Int(bitPattern: block)
+        return state.withLock { $0.files[address] != nil }
+    }
+
+    /// A new block on disk. nil if there is no room.
+    func map(_ bytes: Int, beginningWith content: UnsafeRawBufferPointer) -> UnsafeMutableRawPointer? {
+        guard let folder = state.withLock({ $0.limits?.folder }) else { return nil }
+        var path = Array("\(folder)/state-XXXXXX".utf8CString)
+        let descriptor = mkstemp(&path)
+        guard descriptor >= 0 else { return fail(errno) }
+        unlink(path)
+        guard reserve(0..<bytes, of: descriptor) else {
+            close(descriptor)
+            return nil
+        }
+        // A copy through the mapping would have both blocks in the process at once.
+        var done = 0
+        while done < content.count {
+            let count = write(descriptor, content.baseAddress.map { $0 + done }, content.count - done)
+            guard count > 0 else { break }
+            done += count
+        }
+        guard done == content.count, let block = mmap(nil, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, descriptor, 0),
+            block != MAP_FAILED
+        else {
+            let number = errno
+            close(descriptor)
+            state.withLock { $0.onDisk -= bytes }
+            return fail(number)
+        }
+        madvise(block, bytes, MADV_RANDOM)
+        let address = Int(bitPattern: block)
+        state.withLock { state in
+            if state.files.isEmpty { state.otherFileBytes = ProcessMemory.fileBytes }
+            state.files[address] = (descriptor, bytes)
+        }
+        return block
+    }
+
+    /// Grows a block that is on disk. nil if there is no room; then it stays as it is.
+    func grow(_ block: UnsafeMutableRawPointer, to bytes: Int) -> UnsafeMutableRawPointer? {
+        let address = Int(bitPattern: block)
+        guard let file = state.withLock({ $0.files[address] }), reserve(file.bytes..<bytes, of: file.descriptor)
+        else { return nil }
+        // Its address may be another's soon, whose pages must not be given back.
+        state.withLock { $0.files[address] = nil }
+        let grown = memory_remap(block, file.bytes, bytes)
+        precondition(grown != MAP_FAILED, "no addresses for \(bytes) bytes")
+        let moved = Int(bitPattern: grown)
+        state.withLock { $0.files[moved] = (file.descriptor, bytes) }
+        return grown
+    }
+
+    /// Frees a block if it is on disk, and returns whether it was.
+    func free(_ block: UnsafeMutableRawPointer) -> Bool {
+        let address = Int(bitPattern: block)
+        guard let file = state.withLock({ $0.files.removeValue(forKey: address) }) else { return false }
+        munmap(block, file.bytes)
+        close(file.descriptor)
+        state.withLock { $0.onDisk -= file.bytes }
+        return true
+    }
+
+    /// Takes the room now. A page that finds none later would end the process.
+    private func reserve(_ range: Range<Int>, of descriptor: Int32) -> Bool {
+        state.withLock { state in
+            guard let limit = state.limits?.disk, state.onDisk + range.count <= limit else {
+                state.problem = "it would exceed the \((state.limits?.disk ?? 0) >> 20) MB of --state-disk"
+                return false
+            }
+            let number = range.isEmpty ? 0 : posix_fallocate(descriptor, range.lowerBound, range.count)
+            state.problem = number == 0 ? nil : String(cString: strerror(number))
+            // A call that fails may have taken the rest of the disk.
+            if number == 0 { state.onDisk += range.count } else { ftruncate(descriptor, range.lowerBound) }
+            return number == 0
+        }
+    }
+
+    private func fail(_ number: Int32) -> UnsafeMutableRawPointer? {
+        state.withLock { $0.problem = String(cString: strerror(number)) }
+        return nil
+    }
+
+    /// Gives the files' pages back to the kernel if they exceed the budget. Those that are in use come back from the
+    /// kernel's cache. Call it every few milliseconds, from any thread.
+    package func giveBack() {
+        state.withLock { state in
+            guard !state.files.isEmpty, let budget = state.limits?.memory,
+                ProcessMemory.fileBytes - state.otherFileBytes > max(budget / 8 * 7 - state.inMemory, budget / 8)
+            else { return }
+            for (address, file) in state.files {
+                madvise(UnsafeMutableRawPointer(bitPattern: address), file.bytes, MADV_DONTNEED)
+            }
+        }
+    }
+}
