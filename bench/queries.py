@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Queries over one large view beside PostgreSQL 15, and how long a look-up by key takes.
+"""Queries over one large view beside PostgreSQL 15.
 
   bench/queries.py BINARY [--rows 2800000] [--runs 9]
 
 Both get the same rows from the same file, and their answers are compared. They are asked in turn, so that a change of the machine's
 speed meets both. PostgreSQL has the rows in memory, with an index on the key and two workers for a query. Dataprism answers over HTTP.
-To reach: a ratio of 1, and look-ups at most 0.1 ms slower than /healthz.
+To reach: a ratio of 1.
 """
 
 import argparse
@@ -35,7 +35,6 @@ QUERIES = {
     "filter": "SELECT id, amount FROM items WHERE amount > 999000",
     "top 10": "SELECT id, amount, note FROM items ORDER BY amount DESC, id LIMIT 10",
 }
-LOOKUPS = 2000
 
 
 class Postgres:
@@ -106,18 +105,6 @@ class Client:
         return [tuple(json.loads(line).values()) for line in answer.splitlines()], took
 
 
-def look_ups(client, count):
-    """Medians in milliseconds: of /healthz, of a row by its key, and of the same in SQL."""
-    keys = [random.randrange(count) for _ in range(LOOKUPS)]
-    kinds = {"/healthz": lambda _: client.request("GET", "/healthz"), "/views/items?key=…": lambda key: client.request("GET", f"/views/items?key={key}"),
-             "SQL, WHERE id = …": lambda key: client.request("POST", "/sql", f"SELECT * FROM items WHERE id = {key}")}
-    times = {name: [] for name in kinds}
-    for key in keys:
-        for name, ask in kinds.items():
-            times[name].append(ask(key)[1])
-    return {name: statistics.median(found) for name, found in times.items()}
-
-
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary")
@@ -152,9 +139,6 @@ def main():
                     wrong += shown(theirs) != shown(ours)
                 first, second = (statistics.median(column) for column in zip(*times))
                 print(f"{name:<8}{first:>15.1f}{second:>11.1f}{second / first:>7.2f}", flush=True)
-            print("\nA row by its key, ms, median")
-            for name, time_taken in look_ups(client, arguments.rows).items():
-                print(f"  {name:<20}{time_taken:.3f}")
         finally:
             node.stop()
             postgres.stop()

@@ -1,86 +1,206 @@
 #!/usr/bin/env python3
-"""What snapshots save and cost: a start after kill -9 beside a replay, and the pause when a node dies or joins.
+"""What snapshots save and cost: starts after kill -9 beside a replay, and the pauses when a node joins, leaves or dies.
 
-  bench/recovery.py [--records 100000000] [--keys 8000000]
+  bench/recovery.py [--records 100000000] [--keys 10000000] [--kills 5] [cost] [replay] [start] [failure] [move]
 
 A generator's bids are counted and summed by key. They are virtual, so a replay computes them again instead of reading them.
+Pauses are measured under a load of 2 000 pushed events a second, for keys chosen at random. `move` has half of the keys.
 """
 
 import argparse
+import contextlib
 import json
 import os
+import random
+import statistics
 import sys
 import tempfile
+import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "chaos"))
-from cluster import Member, until
-from node import free_port
+from cluster import Pusher, until
+from moves import members, shared
 from snapshots import order
 
 PIPELINE = """
+CREATE TABLE events (k bigint, price bigint) WITH (connector = 'http');
 CREATE SOURCE bid WITH (connector = 'generator', kind = 'bid', count = '{records}', rate = '0', partitions = '2');
-CREATE MATERIALIZED VIEW sums AS SELECT (_offset * 2 + _partition) % {keys} AS k, count(*) AS n, sum(price) AS total FROM bid GROUP BY 1;
+CREATE MATERIALIZED VIEW sums AS SELECT k, count(*) AS n, sum(price) AS total
+FROM (SELECT {key} AS k, price FROM bid UNION ALL SELECT k, price FROM events) t GROUP BY k;
 """
-SECONDS_MAX = 900
+SECONDS_MAX = 300
 
 
-def status(node):
-    return json.loads(node.request("GET", "/status")[2])
+def get(node, path):
+    return json.loads(node.request("GET", path)[2])
 
 
-def timed(what, test):
+def show(what, figure):
+    print(f"{what:<64}{figure}", flush=True)
+
+
+def timed(test):
     began = time.monotonic()
-    until(what, SECONDS_MAX, test)
-    print(f"{what:<58}{time.monotonic() - began:6.1f} s", flush=True)
+    until("the next step", SECONDS_MAX, test)
+    return time.monotonic() - began
 
 
-def shared(members):
-    """Whether exactly these nodes share the work, and have caught up."""
-    cluster = members[0].cluster()
-    names = {m["name"] for m in cluster["members"] if m["vnodes"] > 0}
-    return names == {m.name for m in members} and all(m.cluster()["isReady"] for m in members)
+def in_turn(keys):
+    return f"(_offset * 2 + _partition) % {keys}"
 
 
-def load(what, node, extra, arguments):
-    node.workers, node.extra = 2, extra
+def fill(node, records, key, *extra):
+    """Returns the seconds until a view has all records."""
+    node.workers, node.extra = 2, list(extra)
     node.start().wait_ready()
-    node.sql(PIPELINE.format(records=arguments.records, keys=arguments.keys))
-    timed(what, lambda: status(node)["sources"]["bid"]["counters"]["read"] >= arguments.records or time.sleep(0.2))
+    began = time.monotonic()
+    node.sql(PIPELINE.format(records=records, key=key))
+    timed(lambda: get(node, "/status")["sources"]["bid"]["counters"]["read"] >= records or time.sleep(0.1))
+    return time.monotonic() - began
 
 
-def measure(plain, a, b, c, arguments):
-    load("all records, without snapshots", plain, ["--snapshots", "none"], arguments)
-    print(f"the state takes {status(plain)['memory']['views'] >> 20} MB")
-    plain.kill()
-    plain.start()
-    timed("ready after kill -9, by a replay", lambda: shared([plain]))
-    plain.kill()
-    load("all records, with a snapshot every second", a, ["--snapshot-interval", "1"], arguments)
-    order(a, "snapshots/create")
-    a.kill()
-    a.start()
-    timed("ready after kill -9, from a snapshot", lambda: shared([a]))
-    for members in ([a, b], [a, b, c]):
-        members[-1].start(join=a.listen)
-        timed(f"{len(members)} nodes work after one was started", lambda members=members: shared(members))
-    c.kill()
-    timed("2 nodes work after kill -9 of the third", lambda: shared([a, b]))
+def restart(nodes):
+    """Kills those that run. Returns the seconds until all work again."""
+    for node in nodes:
+        if node.process:
+            node.kill()
+    for node in nodes:
+        node.start()
+    return timed(lambda: shared(nodes))
+
+
+class Load(Pusher):
+    """Pushes at a steady rate. A second thread notes how long the newest push takes to show in the view."""
+
+    def __init__(self, node, keys):
+        super().__init__(0, lambda: [node], 1)
+        self.node, self.keys, self.waits = node, keys, []
+        self.watcher = threading.Thread(target=self.watch, daemon=True)
+
+    def run(self):
+        due = time.monotonic()
+        while not self.stop.wait(max(0, (due := due + 0.05) - time.monotonic())):
+            self.push(f"push-{due}", [{"k": random.randrange(self.keys), "price": 1} for _ in range(100)])
+
+    def watch(self):
+        while not self.stop.wait(0.02):
+            if self.acknowledged:
+                path = f"/views/sums?key=0&after={self.acknowledged[-1][1]}"
+                self.waits.append(timed(lambda path=path: self.node.request("GET", path)[0] == 200))
+
+    def pause(self):
+        """The longest wait since the last call."""
+        time.sleep(0.5)
+        waits, self.waits = self.waits, []
+        return f"{max(waits) * 1000:.0f} ms"
+
+
+@contextlib.contextmanager
+def loaded(node, keys):
+    before = int(node.sql("SELECT sum(n) AS n FROM sums")[0]["n"])
+    load = Load(node, keys)
+    load.start()
+    load.watcher.start()
+    yield load
+    load.stop.set()
+    load.join()
+    load.watcher.join()
+    found = int(node.sql("SELECT sum(n) AS n FROM sums", [token for _, token in load.acknowledged[-20:]])[0]["n"]) - before
+    if found != 100 * len(load.acknowledged):
+        sys.exit(f"recovery: {found} events are counted, not {100 * len(load.acknowledged)}")
+
+
+def steps(node):
+    return {step["step"]: step["microseconds"] / 1e6 for step in get(node, "/admin/v1/recovery")["steps"]}
+
+
+def text(times):
+    return ", ".join(f"{name} {seconds:.2f}" for name, seconds in times.items())
+
+
+def cost(_, arguments):
+    for name, key in (("bids by auction", "auction"), ("each record changes another key", in_turn(arguments.keys))):
+        ratios = []
+        for _ in range(3):
+            seconds = []
+            for extra in (["--snapshots", "none"], ["--snapshot-interval", "1"]):
+                with tempfile.TemporaryDirectory() as folder, members(folder, "a") as (node,):
+                    seconds.append(fill(node, arguments.records // (2 if key == "auction" else 5), key, *extra))
+            ratios.append(seconds[0] / seconds[1])
+        show(f"speed with a snapshot each second, {name}", " ".join(f"{ratio:.2f}" for ratio in sorted(ratios)))
+
+
+def replay(nodes, arguments):
+    fill(nodes[0], arguments.records, in_turn(arguments.keys), "--snapshots", "none")
+    show("one node is ready after kill -9, by a replay", f"{restart(nodes[:1]):.1f} s")
+
+
+def start(nodes, arguments):
+    node = nodes[0]
+    fill(node, arguments.records, in_turn(arguments.keys))
+    order(node, "snapshots/create")
+    show("one node is ready after kill -9, from a snapshot", f"{restart([node]):.1f} s ({text(steps(node))})")
+    show("its state", f"{get(node, '/status')['memory']['views'] >> 20} MB")
+    with loaded(node, arguments.keys) as load:
+        for kind in ("whole snapshot", "snapshot of changes"):
+            load.pause()
+            order(node, "snapshots/create")
+            written = get(node, "/admin/v1/snapshots")["snapshots"][-1]["bytes"]
+            show(f"the longest wait for a new row during a {kind}", f"{load.pause()} ({written >> 10} KB)")
+
+
+def three(nodes, keys):
+    """Three nodes with one worker each, and a snapshot of their own."""
+    fill(nodes[0], keys, in_turn(keys))
+    order(nodes[0], "snapshots/create")
+    nodes[0].workers = 1
+    restart(nodes[:3])
+    order(nodes[0], "snapshots/create")
+    return nodes[:3]
+
+
+def failure(nodes, arguments):
+    a, b, c = three(nodes, arguments.keys)
+    show("three nodes are ready after kill -9 of all", f"{restart([a, b, c]):.1f} s ({text(steps(a))})")
+    times = []
+    with loaded(a, arguments.keys):
+        for number in range(arguments.kills):
+            victim, other = (b, c) if number % 2 else (c, b)
+            order(a, "snapshots/create")
+            time.sleep(3)
+            victim.kill()
+            timed(lambda other=other: shared([a, other]))
+            times.append(sum(steps(a).values()))
+            show("  one of three is killed", text(steps(a)))
+            victim.start()
+            timed(lambda: shared([a, b, c]))
+    show("work goes on after the record that removes it", f"median {statistics.median(times):.2f} s, slowest {max(times):.2f} s")
+
+
+def move(nodes, arguments):
+    a = three(nodes, arguments.keys // 2)[0]
+    with loaded(a, arguments.keys // 2) as load:
+        for name, change, after in (("joins", nodes[3].start, nodes), ("leaves", nodes[3].stop, nodes[:3])) * 2:
+            order(a, "snapshots/create")
+            time.sleep(3)
+            load.pause()
+            change()
+            timed(lambda after=after: shared(after))
+            show(f"the pause when a fourth node {name}", f"{load.pause()} ({text(steps(a))})")
 
 
 def main():
+    parts = {part.__name__: part for part in (cost, replay, start, failure, move)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("parts", nargs="*")
     parser.add_argument("--records", type=int, default=100_000_000)
-    parser.add_argument("--keys", type=int, default=8_000_000)
+    parser.add_argument("--keys", type=int, default=10_000_000)
+    parser.add_argument("--kills", type=int, default=5)
     arguments = parser.parse_args()
-    with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as second:
-        members = [Member(second if name in "abc" else first, name, free_port(), f"127.0.0.1:{free_port()}") for name in "pabc"]
-        try:
-            measure(*members, arguments)
-        finally:
-            for member in members:
-                if member.process and member.process.poll() is None:
-                    member.kill()
+    for name in arguments.parts or parts:
+        with tempfile.TemporaryDirectory() as folder, members(folder, "abcd") as nodes:
+            parts[name](nodes, arguments)
 
 
 if __name__ == "__main__":

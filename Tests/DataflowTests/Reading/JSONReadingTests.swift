@@ -19,6 +19,30 @@ import Dataflow
         }
     }
 
+    /// Short flat records have a reader of their own. A tab behind the brace sends a record to simdjson instead.
+    @Test func bothReadersAgree() throws {
+        let types: [DataType] = [.smallint, .bigint, .double, .numeric, .text, .timestamp]
+        let table = TextTable(types.enumerated().map { ColumnSchema(name: "c\($0)", type: $1) }, .json)
+        var rng = EngineRandom(seed: 7)
+        func digits(_ most: Int) -> String { (0...rng.below(most)).map { _ in String(rng.below(10)) }.joined() }
+        func number(_ most: Int) -> String { rng.pick(["", "", "-"]) + digits(most) }
+        let plain = #""x":1,"c0":1,"c1":1,"c2":1,"c3":1,"c4":"a","c5":1700000000000}"#
+        var lines: [String] = []
+        for _ in 0..<3000 {
+            let time = rng.pick([number(16), #""2026-02-2\#(digits(1))T10:00:00.5Z""#])
+            var line = Array(
+                #""x":\#(number(3)),"c0": \#(number(5)),"c1":\#(number(20)),"c2":\#(number(9)).\#(digits(9)), "c3":\#(number(4)).\#(digits(3)),"c4":"a}b","c5":\#(time)}"#
+            )
+            if rng.chance(50) { line[rng.below(line.count)] = rng.pick(Array(#""\,:.-e0 {}Cxé"#)) }
+            lines += [plain, String(line)]
+        }
+        let flat = try table.read(lines.map { "{" + $0 + "\n" }.joined())
+        let general = try table.read(lines.map { "{\t" + $0 + "\n" }.joined())
+        #expect(zip(flat.rows, general.rows).first { $0 != $1 } == nil)
+        #expect(flat.rows.count == general.rows.count && flat.refused.count == general.refused.count)
+        #expect(flat.rows.count > 3500 && flat.refused.count > 500)
+    }
+
     @Test func aFieldMatchesWhateverItsCaseIfOnlyOneDoes() throws {
         #expect(try read(#"{"ID":7,"Customer":"A","extra":1}"#).rows == ["7|A|-|-|-"])
         #expect(try read(#"{"Customer":"A","id":7,"customer":"B"}"#).rows == ["7|B|-|-|-"])

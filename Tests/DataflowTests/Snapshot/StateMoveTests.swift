@@ -8,6 +8,17 @@ import Testing
     func movedStateGivesTheSameRows(_ item: StateCases.Case) throws {
         for seed in UInt64(1)...6 { #expect(try StateCases.difference(item, seed: seed) == nil) }
     }
+
+    /// The test above would also pass if every table were read from the files.
+    @Test func mostKindsOfStateStayInMemory() throws {
+        let staying = try StateCases.all.filter { item in
+            let cluster = Cluster(workers: 2, seed: 1, moves: true)
+            try cluster.install(item.nodes, orderedBy: item.orderedBy)
+            for _ in 1...8 { cluster.run([:], clock: item.hasClock ? 1 : nil) }
+            return cluster.moves?.inherited != 0
+        }
+        #expect(staying.count * 2 > StateCases.all.count)
+    }
 }
 
 @Suite struct StateSnapshotTests {
@@ -65,6 +76,27 @@ import Testing
         var expected = Bag()
         expected.add(table.rows(asOf: 1))
         #expect(found == expected)
+    }
+
+    /// The older of two ways back must not bring back what came between the two, and too many changes end both.
+    @Test(arguments: [0, 1], [100, 3000]) func aViewGoesBackToEitherSnapshot(_ which: Int, _ removed: Int64) {
+        let (table, worker) = (ViewTable(types: Self.types, key: [0]), Worker(index: 0, workerCount: 1))
+        Self.put(0..<5000, 1, into: table)
+        var points: [(undo: StateUndo, rows: Bag)] = []
+        for first: Int64 in [5000, 5050] {
+            var rows = Bag()
+            rows.add(table.rows(asOf: 1))
+            points.append((StateUndo([table.stateTable(name: "v", place: .columns([0]))], of: worker), rows))
+            Self.put(first - 70..<first + 50, 1, into: table)
+        }
+        Self.put(5100 - removed..<5100, -1, into: table)
+        for (undo, _) in points { undo.end() }
+        let (copy, count) = (ViewTable(types: Self.types, key: [0]), table.rowCount)
+        let isBack = copy.inherit(table, name: "v", place: .columns([0]), points[which].undo, on: worker)
+        var found = Bag()
+        found.add(copy.rows(asOf: 1))
+        #expect(isBack == (removed == 100) && found == (isBack ? points[which].rows : Bag()))
+        #expect(table.rowCount == count)
     }
 
     /// The bug: a key's new row belongs to another worker, and its old row comes back from an older file.

@@ -1,0 +1,71 @@
+#!/usr/bin/env python3
+"""Nodes that stay keep their state in memory when another one joins, leaves or dies, and the views stay right."""
+
+import contextlib
+import os
+import re
+import sys
+import tempfile
+
+sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+from cluster import PIPELINE, Member, Pusher, check, until
+from node import free_port
+from snapshots import order
+
+
+@contextlib.contextmanager
+def members(folder, names):
+    """Nodes that are not started yet. None of them runs afterwards."""
+    nodes = [Member(folder, name, free_port(), f"127.0.0.1:{free_port()}") for name in names]
+    try:
+        yield nodes
+    finally:
+        for node in nodes:
+            if node.process and node.process.poll() is None:
+                node.kill()
+
+
+def shared(nodes):
+    """Whether exactly these nodes share the work, and have caught up."""
+    seen = [node.cluster() for node in nodes]
+    owners = {member["name"]: member["vnodes"] for member in seen[0]["members"] if member["vnodes"] > 0}
+    return (set(owners) == {node.name for node in nodes} and sum(owners.values()) == 256
+            and all(cluster["isReady"] and cluster["generation"] == seen[0]["generation"] for cluster in seen))
+
+
+def metric(node, name):
+    return float(re.search(rf"^dataprism_{name} (\S+)$", node.request("GET", "/metrics")[2].decode(), re.MULTILINE)[1])
+
+
+def main():
+    with tempfile.TemporaryDirectory() as folder, members(folder, "abc") as (a, b, c):
+        a.start().wait_ready()
+        a.sql(PIPELINE)
+        pusher = Pusher(0, lambda: [a], 1)
+
+        def push():
+            first = 100 * len(pusher.acknowledged)
+            pusher.push(str(first), [{"id": n, "grp": n % 17, "amount": n * 7919 % 201 - 100} for n in range(first, first + 100)])
+            until("the rows", 60, lambda: a.sql("SELECT 1 AS n FROM totals", after=pusher.acknowledged[-1][1]))
+
+        for name, change, after in (("b joins", b.start, [a, b]), ("c joins", c.start, [a, b, c]), ("b dies", b.kill, [a, c]),
+                                    ("c leaves", c.stop, [a])):
+            push()
+            until("a snapshot", 60, lambda: order(a, "snapshots/create"))
+            push()
+            kept = metric(a, "coordination_tables_kept_total")
+            change()
+            until(name, 120, lambda after=after: shared(after))
+            push()
+            check(after, pusher.acknowledged, name)
+            if metric(a, "coordination_tables_kept_total") <= kept:
+                sys.exit(f"moves: {name}: a has read all its state from the snapshot")
+            for node in after:
+                for key in range(0, 300, 7):
+                    rows = until("a row", 60, lambda node=node, key=key: [node.sql(f"SELECT times FROM seen WHERE id = {key}")])
+                    if rows != [[{"times": 1}]]:
+                        sys.exit(f"moves: {name}: {node.name} finds {rows} for the key {key}")
+
+
+if __name__ == "__main__":
+    main()
