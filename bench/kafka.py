@@ -7,6 +7,8 @@ From topic to view: a node starts with EVENTS records in a table's topic (defaul
 of them. librdkafka alone reads the same records and drops them. Both count from the start of the process, and take turns three times.
 LogStress, which lies beside the binary, appends as many records in transactions of 1 000 and more. Then the time from a push to an answer
 that covers it, at 5 000 events a second.
+
+The broker runs with bench/peers/calm_broker.c, unless PLAIN_BROKER is set.
 """
 
 import json
@@ -45,7 +47,10 @@ def main():
         pipeline = os.path.join(folder, "pipeline.sql")
         with open(pipeline, "w", encoding="utf-8") as handle:
             handle.write(PIPELINE)
-        broker = kafka.Broker(os.path.join(folder, "broker")).start()
+        calm = os.path.join(folder, "calm.so")
+        subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", calm, os.path.join(ROOT, "bench", "peers", "calm_broker.c")], check=True)
+        prefix = [] if os.environ.get("PLAIN_BROKER") else ["env", f"LD_PRELOAD={calm}"]
+        broker = kafka.Broker(os.path.join(folder, "broker"), inside=lambda command: prefix + command).start()
         try:
             # This broker answers a fetch with all that it has.
             os.environ["DATAPRISM_LOG"] = f"kafka://{broker.address}/bench?receive.message.max.bytes=1000000000"
@@ -74,7 +79,8 @@ def main():
             subprocess.run([os.path.join(ROOT, "bench", "latency.py"), sys.argv[1]], check=True, env=dict(
                 os.environ, DATAPRISM_LOG=f"kafka://{broker.address}/latency", LATENCY_RATE="5000"))
         finally:
-            broker.stop()
+            broker.process.kill()
+            broker.process.wait()
 
 
 if __name__ == "__main__":

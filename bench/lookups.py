@@ -16,13 +16,14 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "chaos"))
+from bids import NUMBER, events_with
 from cluster import until
 from moves import members, shared
 from snapshots import order
 
 PIPELINE = """
 CREATE SOURCE bid WITH (connector = 'generator', kind = 'bid', count = '{rows}', rate = '0', partitions = '1');
-CREATE MATERIALIZED VIEW items AS SELECT _offset AS id, count(*) AS n, max(price) AS price FROM bid GROUP BY 1;
+CREATE MATERIALIZED VIEW items AS SELECT {number} AS id, count(*) AS n, max(price) AS price FROM bid GROUP BY 1;
 """
 ROUNDS = 3000
 
@@ -57,7 +58,7 @@ def main():
             other.start().wait_ready()
             order(owner, "nodes/b/drain")
             until("the drain", 60, lambda: shared([owner]))
-            owner.sql(PIPELINE.format(rows=rows))
+            owner.sql(PIPELINE.format(number=NUMBER, rows=events_with(rows)))
             until("all rows", 300, lambda rows=rows: other.sql(f"SELECT n FROM items WHERE id = {rows - 1}"))
             order(owner, "snapshots/create")
             for name, node in (("the owner", owner), ("another node", other)):

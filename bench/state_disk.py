@@ -20,6 +20,7 @@ from pathlib import Path
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, os.path.join(ROOT, "chaos"))
+from bids import NUMBER, events_with
 from cluster import until
 from node import Node
 
@@ -27,7 +28,7 @@ PIPELINE = """
 CREATE TABLE events (k bigint, price bigint) WITH (connector = 'http');
 CREATE SOURCE bid WITH (connector = 'generator', kind = 'bid', count = '{keys}', rate = '0', partitions = '1');
 CREATE MATERIALIZED VIEW sums AS SELECT k, count(*) AS n, sum(price) AS total
-FROM (SELECT _offset AS k, price FROM bid UNION ALL SELECT k, price FROM events) t GROUP BY k;
+FROM (SELECT {number} AS k, price FROM bid UNION ALL SELECT k, price FROM events) t GROUP BY k;
 """
 SECONDS, BATCH = 8, 20_000
 
@@ -45,7 +46,7 @@ def rate(node, first, end):
 
 
 def ours(folder, keys, environment, cgroup):
-    Path(folder, "p.sql").write_text(PIPELINE.format(keys=keys))
+    Path(folder, "p.sql").write_text(PIPELINE.format(number=NUMBER, keys=events_with(keys)))
     node = Node(f"{folder}/data", f"{folder}/p.sql", workers=1, environment={"DATAPRISM_SNAPSHOTS": "none", **environment}).start(0)
     try:
         began = time.monotonic()

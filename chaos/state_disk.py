@@ -12,10 +12,12 @@ from moves import metric
 from node import Node
 from snapshots import order
 
-KEYS = 3_000_000
+# Of 50 generated events, 46 are bids.
+KEYS = 2_300_000
 PIPELINE = f"""
-CREATE SOURCE bid WITH (connector = 'generator', kind = 'bid', count = '{2 * KEYS}', rate = '0', partitions = '1');
-CREATE MATERIALIZED VIEW sums AS SELECT _offset % {KEYS} AS k, count(*) AS n, sum(_offset) AS total FROM bid GROUP BY 1;
+CREATE SOURCE bid WITH (connector = 'generator', kind = 'bid', count = '{2 * KEYS * 50 // 46}', rate = '0', partitions = '1');
+CREATE MATERIALIZED VIEW sums AS SELECT id % {KEYS} AS k, count(*) AS n, sum(id) AS total
+FROM (SELECT _offset - 4 * (_offset / 50 + 1) AS id FROM bid) t GROUP BY 1;
 CREATE MATERIALIZED VIEW small AS SELECT count(*) AS n FROM bid;
 """
 
@@ -38,7 +40,7 @@ def main():
     with tempfile.TemporaryDirectory() as folder:
         with open(f"{folder}/p.sql", "w", encoding="utf-8") as file:
             file.write(PIPELINE)
-        limits = {"DATAPRISM_MEMORY": "512MB", "DATAPRISM_STATE_MEMORY": "128MB"}
+        limits = {"DATAPRISM_MEMORY": "512MB", "DATAPRISM_STATE_MEMORY": "160MB"}
         roomy = Node(f"{folder}/roomy", file.name, environment=limits)
         tight = Node(f"{folder}/tight", file.name, environment=limits | {"DATAPRISM_STATE_DISK": "64MB"})
         try:

@@ -14,18 +14,24 @@ import Testing
                 SELECT count(*) FROM pairs, all_docs
                 """)
             #expect(made.status == 200, "\(made.body)")
-            var texts = ["'a'", "7", "'7'", "'it''s'", "''", "'gone'", "'none'", "'a", "E'a'", "'a' OR true", "key", "$1"].map {
+            var texts = [
+                "'a'", "7", "'7'", "'it''s'", "''", "'gone'", "'none'", "'a", "E'a'", "'a' OR true", "key", "$1",
+            ].map {
                 "SELECT * FROM all_docs WHERE key = \($0)"
             }
             texts += [
                 "select V, KEY from ALL_DOCS where \"key\"='a';", "SELECT v, v FROM all_docs WHERE key = 'a'",
                 "SELECT nothing FROM all_docs WHERE key = 'a'", "SELECT * FROM all_docs WHERE v = 1",
                 "SELECT * FROM docs WHERE key = 'a'", "SELECT * FROM times WHERE at = '2026-01-01'",
-                "SELECT user FROM pairs WHERE id = 1 AND name = 'b'", "SELECT \"user\" FROM pairs WHERE name = 'a' AND id = 2",
+                "SELECT user FROM pairs WHERE id = 1 AND name = 'b'",
+                "SELECT \"user\" FROM pairs WHERE name = 'a' AND id = 2",
                 "SELECT * FROM pairs WHERE id = 1 AND id = 2", "SELECT * FROM pairs WHERE id = 'x' AND name = 'a'",
                 "SELECT * FROM pairs WHERE id = 99999999999999999999 AND name = 'a'",
             ]
-            let paths = ["all_docs?key=a", "all_docs?key=", "all_docs?key=%00", "pairs?key=1&key=a", "pairs?key=a&key=1", "pairs?key=1"]
+            let paths = [
+                "all_docs?key=a", "all_docs?key=", "all_docs?key=%00", "pairs?key=1&key=a", "pairs?key=a&key=1",
+                "pairs?key=1",
+            ]
             let requests =
                 texts.map { ("POST", "/sql?", $0) } + paths.map { ("GET", "/views/" + $0, "") }
                 + [("POST", "/sql?arg=a", "SELECT v FROM all_docs WHERE key = $1")]

@@ -122,6 +122,7 @@ struct InputText {
     }
 
     private static func whole(_ value: Decimal) -> Int64? {
+        guard value.isNarrow else { return nil }
         var mantissa = value.mantissa
         for _ in 0..<value.scale {
             guard mantissa % 10 == 0 else { return nil }

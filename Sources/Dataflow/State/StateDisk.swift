@@ -43,12 +43,9 @@ package final class StateDisk: Sendable {
 
     func countMemory(_ bytes: Int) { state.withLock { $0.inMemory += bytes } }
 
-    /// Once not everything fits, only hot blocks grow in memory. They leave a quarter for the pages of the others.
-    func fitsInMemory(_ more: Int, isHot: Bool) -> Bool {
-        state.withLock { state in
-            guard let budget = state.limits?.memory else { return true }
-            return state.inMemory + state.onDisk + more <= budget || isHot && state.inMemory + more <= budget / 4 * 3
-        }
+    /// Once not everything fits, each block moves to disk when it grows. That makes room for the pages in use.
+    func fitsInMemory(_ more: Int) -> Bool {
+        state.withLock { $0.inMemory + $0.onDisk + more <= $0.limits?.memory ?? .max }
     }
 
     func has(_ block: UnsafeMutableRawPointer) -> Bool {

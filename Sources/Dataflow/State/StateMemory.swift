@@ -19,7 +19,7 @@ enum StateMemory {
     static func tune() { _ = isTuned }
 
     /// Allocates a block for `count` elements, aligned to at least 16 bytes and not initialised.
-    /// `isHot` says that all its parts are needed equally often, so it is the last to go to disk.
+    /// `isHot` says that all its parts are needed equally often, so it never goes to disk.
     static func allocate<Element: BitwiseCopyable>(
         _ count: Int, of _: Element.Type = Element.self, isHot: Bool = false
     ) -> UnsafeMutablePointer<Element> {
@@ -61,7 +61,7 @@ enum StateMemory {
         if isOnDisk, let mapped, let grown = disk.grow(mapped, to: pages(bytes)) { return grown }
         let own = isOnDisk ? nil : mapped
         let more = pages(bytes) - (own == nil ? 0 : pages(oldBytes))
-        if !disk.fitsInMemory(more, isHot: isHot),
+        if !isHot, !disk.fitsInMemory(more),
             let file = disk.map(pages(bytes), beginningWith: UnsafeRawBufferPointer(start: block, count: oldBytes))
         {
             if let block { freeRaw(block, bytes: oldBytes) }

@@ -35,16 +35,20 @@ enum StateCases {
 
     private static func aggregate(
         _ name: String, _ types: [DataType], _ groupBy: [Int], _ calls: [AggregateCall], isAppendOnly: Bool
-    ) -> Case {
-        one(
-            name, .aggregate(.init(groupBy: groupBy, calls: calls, inputIsAppendOnly: isAppendOnly)), types,
-            groupBy.map { types[$0] } + calls.map(\.type), by: groupBy, isAppendOnly: isAppendOnly)
+    ) -> [Case] {
+        // Groups stay in memory only if they have no distinct values.
+        ([calls] + (groupBy.isEmpty ? [] : [calls.filter { !$0.isDistinct }])).map { calls in
+            one(
+                "\(calls.count) " + name,
+                .aggregate(.init(groupBy: groupBy, calls: calls, inputIsAppendOnly: isAppendOnly)), types,
+                groupBy.map { types[$0] } + calls.map(\.type), by: groupBy, isAppendOnly: isAppendOnly)
+        }
     }
 
     private static let aggregates: [Case] = Values.types.flatMap { type -> [Case] in
         let types: [DataType] = [type, type, .boolean]
         return [true, false].flatMap { isAppendOnly in
-            [[0], []].map { groupBy in
+            [[0], []].flatMap { groupBy in
                 aggregate(
                     "aggregates of \(type.name) by \(groupBy)", types, groupBy,
                     AggregateReference.calls(of: type, argument: 1, filter: 2), isAppendOnly: isAppendOnly)
@@ -69,7 +73,7 @@ enum StateCases {
         var joined = call(.stringAgg, 2, others: [2], .text)
         joined.orderBy = [SortKey(column: 1, descending: true, nullsFirst: false)]
         calls.append(joined)
-        return [true, false].map {
+        return [true, false].flatMap {
             aggregate("aggregates of other kinds", types, [0], calls, isAppendOnly: $0)
         }
     }()

@@ -10,14 +10,13 @@ import Testing
     }
 
     /// The test above would also pass if every table were read from the files.
-    @Test func mostKindsOfStateStayInMemory() throws {
-        let staying = try StateCases.all.filter { item in
-            let cluster = Cluster(workers: 2, seed: 1, moves: true)
-            try cluster.install(item.nodes, orderedBy: item.orderedBy)
-            for _ in 1...8 { cluster.run([:], clock: item.hasClock ? 1 : nil) }
-            return cluster.moves?.inherited != 0
-        }
-        #expect(staying.count * 2 > StateCases.all.count)
+    @Test(arguments: ["aggregates of other", "top 2 ", "top 20", "window functions", "latest rows", "full join"])
+    func stateStaysInMemory(_ kind: String) throws {
+        let item = try #require(StateCases.all.last { $0.description.contains(kind) })
+        let cluster = Cluster(workers: 2, seed: 1, moves: true)
+        try cluster.install(item.nodes, orderedBy: item.orderedBy)
+        for _ in 1...8 { cluster.run([:]) }
+        #expect(cluster.moves?.inherited != 0)
     }
 }
 
