@@ -69,7 +69,9 @@ struct Regex {
         compiled = Compiled(pointer)
         groupCount = Int(dp_regex_groups(pointer))
         isGlobal = found.isGlobal
-        groups = isNonGreedy ? nil : RegexGroups(text, pointer, options: bits, groupCount: groupCount)
+        groups =
+            isNonGreedy && !options.isSimilar
+            ? nil : RegexGroups(text, pointer, options: bits | Int32(DP_REGEX_LONGEST), groupCount: groupCount)
     }
 
     /// PostgreSQL's message for an RE2 error code.

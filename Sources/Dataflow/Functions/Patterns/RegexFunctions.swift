@@ -259,7 +259,9 @@ enum RegexFunctions {
             "What the part of a SIMILAR TO pattern between two escaped double quotes matches.", state: { RegexCache() }
         ) { (row, cache, out) throws(RowFailure) in
             let pattern = try SimilarPattern.regex(row.text(1), escape: try SimilarPattern.escape(row.text(2)))
-            let regex = try pattern.withUnsafeBufferPointer { (bytes) throws(RowFailure) in try cache.regex(bytes) }
+            let regex = try pattern.withUnsafeBufferPointer { (bytes) throws(RowFailure) in
+                try cache.regex(bytes, options: .init(isSimilar: true))
+            }
             try substring(row.text(0), regex, &out)
         },
     ]

@@ -12,6 +12,8 @@ struct RegexGroups {
         case group(Int, Int)
         /// Two parts, one after the other.
         case sequence(Int, Int)
+        /// The same, but the first has no groups and takes as little as the rest allows.
+        case shortest(Int, Int)
         case choice([Int])
         /// Repeated any number of times up to `most`, including none.
         case repeated(Int, most: Int?)
@@ -115,6 +117,12 @@ struct RegexGroups {
                 middle = place > start ? reach(first, start, place - 1, text, &search) : nil
             }
             fits = middle != nil
+        case .shortest(let first, let rest):
+            let last = reach(first, start, end, text, &search) ?? start
+            fits = (start...last).contains {
+                reach(rest, $0, end, text, &search) == end && reach(first, start, $0, text, &search) == $0
+                    && fit(rest, $0, end, text, &spans, &search)
+            }
         case .repeated(let inner, let most):
             if start == end {
                 // Once, if it matches nothing, or not at all.
@@ -182,6 +190,7 @@ extension RegexGroups {
         private struct Item {
             var pattern: String
             var part: Int?
+            var isShortest = false
             var least = 1
             var most: Int? = 1
 
@@ -227,7 +236,8 @@ extension RegexGroups {
             while let symbol = at(), symbol != UInt8(ascii: "|"), symbol != UInt8(ascii: ")") {
                 var item = atom()
                 (item.least, item.most) = quantifier()
-                if item.part != nil, item.least != 1 || item.most != 1 { hasChoice = true }
+                if isNext("?") { position += 1 }
+                if item.pattern.hasPrefix("(?:"), item.least != 1 || item.most != 1 { hasChoice = true }
                 items.append(item)
             }
             return joined(items[...])
@@ -240,6 +250,9 @@ extension RegexGroups {
             guard place < items.endIndex, let part = items[place].part else { return add(plain, .plain) }
             var result = repeated(items[place], part)
             if place + 1 < items.endIndex { result = followed(result, by: joined(items[(place + 1)...])) }
+            if items[..<place].contains(where: \.isShortest) {
+                return add(plain + parts[result].pattern, .shortest(add(plain, .plain), result))
+            }
             return plain.isEmpty ? result : followed(add(plain, .plain), by: result)
         }
 
@@ -266,19 +279,20 @@ extension RegexGroups {
                 if "xpP".utf8.contains(letter), isNext("{") { skip(to: "}") }
             case UInt8(ascii: "["): skip(to: "]")
             case UInt8(ascii: "("):
-                if isNext("?"), at(1) != UInt8(ascii: ":") {
+                let isShortest = isNext("?") && at(1) == UInt8(ascii: "U")
+                if isNext("?"), !isShortest, at(1) != UInt8(ascii: ":") {
                     // `(?s:.)` and similar groups.
                     skip(to: ")")
                     break
                 }
                 let isGroup = !isNext("?")
-                if isGroup { groups += 1 } else { position += 2 }
+                if isGroup { groups += 1 } else { position += isShortest ? 3 : 2 }
                 let number = groups
                 let inner = choice()
                 position += 1
                 let pattern = "(?:\(parts[inner].pattern))"
                 if isGroup { return Item(pattern: pattern, part: add(pattern, .group(number, inner))) }
-                return Item(pattern: pattern, part: isPlain(inner) ? nil : inner)
+                return Item(pattern: pattern, part: isPlain(inner) ? nil : inner, isShortest: isShortest)
             default:
                 // Skips the other bytes of a character.
                 while let next = at(), next & 0xC0 == 0x80 { position += 1 }

@@ -15,6 +15,8 @@ struct RegexTranslator {
         var isExpanded = false
         var isLiteral = false
         var isGlobal = false
+        /// The pattern comes from SIMILAR: it matches the whole text, and the part before its group is the shortest.
+        var isSimilar = false
 
         /// Applies the letters of a flags argument (`isArgument`) or of `(?…)`.
         mutating func apply(_ letters: some Sequence<Unicode.Scalar>, isArgument: Bool) throws(RowFailure) {
