@@ -12,4 +12,13 @@ struct RangeJoinTests {
         let plan = try pipeline.explain("CREATE MATERIALIZED VIEW v AS SELECT a.x FROM t a JOIN t b ON \(condition)")
         #expect(plan.contains("Join by range"))
     }
+
+    @Test("a nested loop is called so, also if one side is constant", arguments: ["t", "(VALUES (2), (3))"])
+    func nestedLoops(_ side: String) throws {
+        var pipeline = Pipeline()
+        try pipeline.run("CREATE TABLE t (x integer)")
+        let plan = try pipeline.explain(
+            "CREATE MATERIALIZED VIEW v AS SELECT a.x FROM t a JOIN \(side) b(x) ON a.x % b.x = 0")
+        #expect(plan.contains("Nested loop over all pairs"))
+    }
 }

@@ -148,7 +148,7 @@ extension Lowering {
         var title = "\(kind)join on \(on.joined(separator: " AND "))"
         if on.isEmpty {
             // If the work grows with the product of both sides, EXPLAIN says so, unless that was requested.
-            let isLoop = join.condition != nil && !isOneRow && join.constant == nil
+            let isLoop = join.condition != nil && !isOneRow
             title = kind + (join.range != nil ? "join by range" : isLoop ? "nested loop over all pairs" : "product")
         }
         title = title.prefix(1).uppercased() + title.dropFirst()
