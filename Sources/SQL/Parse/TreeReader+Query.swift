@@ -195,9 +195,7 @@ extension TreeReader {
             node.pointee.node_case != PG_QUERY__NODE__NODE_FUNC_CALL
         else { return nil }
         let expression = try expression(node)
-        var name = "value"
-        if case .call(let call) = expression.kind { name = call.name }
-        let alias = alias(range.alias) ?? AliasSyntax(name: name, columns: [])
+        let alias = alias(range.alias) ?? AliasSyntax(name: expression.columnName().name, columns: [])
         let select = SelectSyntax(
             isDistinct: false, distinctOn: nil, items: [(expression, alias.name)], from: [], condition: nil,
             groupBy: [],

@@ -135,3 +135,33 @@ struct SortSyntax: Sendable {
     /// nil means the default of the direction: last for ascending order.
     var nullsFirst: Bool?
 }
+
+extension ExpressionSyntax {
+    /// The name that PostgreSQL gives a column without an alias. Names from a type or CASE are weak, and CASE itself
+    /// uses only strong ones. The names of sub-queries are given by their locations.
+    func columnName(_ subqueryNames: [Int: String] = [:]) -> (name: String, isStrong: Bool) {
+        switch kind {
+        case .column(_, let name), .field(_, let name): return (name, true)
+        case .call(let call): return (String(call.name.split(separator: ".").last ?? "?column?"), true)
+        case .coalesce: return ("coalesce", true)
+        case .nullIf: return ("nullif", true)
+        case .extreme(let isGreatest, _): return (isGreatest ? "greatest" : "least", true)
+        case .branches(_, _, let otherwise):
+            let inner = otherwise.map { $0.columnName(subqueryNames) }
+            return inner.flatMap { $0.isStrong ? $0 : nil } ?? ("case", false)
+        case .cast(let operand, let type):
+            let inner = operand.columnName(subqueryNames)
+            return inner.isStrong ? inner : (type.name, false)
+        case .element(let base, _): return base.columnName(subqueryNames)
+        case .array, .arrayOf: return ("array", true)
+        case .collated(let operand): return operand.columnName(subqueryNames)
+        case .row: return ("row", true)
+        case .exists: return ("exists", true)
+        case .grouping: return ("grouping", true)
+        case .subquery:
+            let name = subqueryNames[location]
+            return (name ?? "?column?", name != nil)
+        default: return ("?column?", false)
+        }
+    }
+}

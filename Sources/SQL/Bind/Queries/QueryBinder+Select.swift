@@ -170,40 +170,12 @@ extension QueryBinder {
             items.append(bound.expression)
             columns.append(
                 BoundQuery.Column(
-                    name: alias ?? Self.name(of: syntax, binder).name, type: bound.expression.type, isNullable: true,
+                    name: alias ?? syntax.columnName(binder.subqueryNames).name, type: bound.expression.type,
+                    isNullable: true,
                     location: location,
                     isOpen: bound.isUnknown))
         }
         return (columns, items)
-    }
-
-    /// The name that PostgreSQL gives a column without an alias. Names from a type or CASE are weak, and CASE itself
-    /// uses only strong ones.
-    private static func name(of syntax: ExpressionSyntax, _ binder: ExpressionBinder) -> (name: String, isStrong: Bool)
-    {
-        switch syntax.kind {
-        case .column(_, let name), .field(_, let name): return (name, true)
-        case .call(let call): return (String(call.name.split(separator: ".").last ?? "?column?"), true)
-        case .coalesce: return ("coalesce", true)
-        case .nullIf: return ("nullif", true)
-        case .extreme(let isGreatest, _): return (isGreatest ? "greatest" : "least", true)
-        case .branches(_, _, let otherwise):
-            let inner = otherwise.map { name(of: $0, binder) }
-            return inner.flatMap { $0.isStrong ? $0 : nil } ?? ("case", false)
-        case .cast(let operand, let type):
-            let inner = name(of: operand, binder)
-            return inner.isStrong ? inner : (type.name, false)
-        case .element(let base, _): return name(of: base, binder)
-        case .array, .arrayOf: return ("array", true)
-        case .collated(let operand): return name(of: operand, binder)
-        case .row: return ("row", true)
-        case .exists: return ("exists", true)
-        case .grouping: return ("grouping", true)
-        case .subquery:
-            let name = binder.subqueryNames[syntax.location]
-            return (name ?? "?column?", name != nil)
-        default: return ("?column?", false)
-        }
     }
 
     // MARK: Grouping
