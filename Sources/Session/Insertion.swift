@@ -20,6 +20,14 @@ enum Insertion {
                     plan.columns.firstIndex(of: index).map { columns[$0] }
                 }
                 RecordForm.append(fields, row: row, to: &text)
+            } else if plan.rows[row].contains(where: \.hasShape) {
+                // A JSON array has no first index, and in a `jsonb[]` no further dimension. The array's text has both.
+                let fields = zip(plan.rows[row], columns).map { value, column in
+                    value.hasShape
+                        ? Column.repeating(.text(TextFormat.string(value)), type: .text, count: 1)
+                        : Column.repeating(value, type: column.type, count: 1)
+                }
+                JSONFormat.appendRow(names, fields, row: 0, to: &text)
             } else {
                 JSONFormat.appendRow(names, columns, row: row, to: &text)
             }

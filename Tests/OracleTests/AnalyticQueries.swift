@@ -23,7 +23,7 @@ enum AnalyticQueries {
             "m": String(1 + rng.below(3)), "u": rng.pick(["ROWS", "RANGE", "GROUPS"]),
             "x": rng.pick(["", "", " EXCLUDE CURRENT ROW", " EXCLUDE GROUP", " EXCLUDE TIES", " EXCLUDE NO OTHERS"]),
             "o": rng.pick(["v", "v DESC", "v NULLS FIRST", "v DESC NULLS LAST"]),
-            // Which of 17 and 17.00 is the greatest is left open (docs/sql.md, difference 8).
+            // Which of 17 and 17.00 is the greatest is left open (docs/sql.md, difference 7).
             "a": rng.pick([
                 "sum(v)", "count(*)", "count(n)", "min(v)", "max(trim_scale(n))", "avg(v)", "sum(n)", "max(g)",
                 "sum(d)",

@@ -32,7 +32,7 @@ enum Canonical {
         case .time(let value), .timestamp(let value), .timestamptz(let value): number(Double(value))
         case .character(let value), .jsonb(let value), .json(let value), .range(let value, _): text(value)
         case .bytea, .uuid: text(TextFormat.string(datum))
-        case .array(let values, _): "{\(values.map { cell($0) }.joined(separator: ","))}"
+        case .array(let values, _, _): "{\(values.map { cell($0) }.joined(separator: ","))}"
         case .interval(let value): "\(value.months)m\(value.days)d\(value.microseconds)"
         }
     }

@@ -44,6 +44,8 @@ extension Statements {
         "SELECT * FROM t JOIN lower(t.s) l ON l = t.s",
         "SELECT * FROM current_date AS today WHERE today < '2000-01-01' -- query",
         "SELECT * FROM nonsense(1)",
+        "SELECT *, int4.int4 + 1 AS n FROM CAST('3' AS int), coalesce(1, 2), nullif(1, 2), least(1, 2), CAST(abs(1) AS text)",
+        "SELECT array_fill(1.0, '{2}', ARRAY[a]) AS k, max('[0:0]={9}' || arr) AS m, min((ARRAY[[a, b], [1, 2]])[:][2:]) AS s FROM t WHERE a > 0 GROUP BY 1",
         "SELECT id, int4range(a, b) AS r, int4range(a, b, '[]') AS c, numrange(NULL, n, '(]') AS n, tsrange(ts, ts + interval '1 hour') AS t FROM t WHERE a <= b",
         "SELECT int4range(b, a) FROM t",
         "SELECT int4range(a, b, '[[') FROM t",

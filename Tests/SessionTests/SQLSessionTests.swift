@@ -51,6 +51,17 @@ import Testing
         }
     }
 
+    @Test(arguments: ["json", "csv"]) func anInsertedArrayKeepsItsShape(format: String) async throws {
+        try await with { sessions in
+            let session = sessions.open()
+            try await session.execute(
+                "CREATE TABLE s (a integer[], j jsonb[], d text[] DEFAULT '[3:3]={x}') WITH (format = '\(format)')")
+            try await session.execute("INSERT INTO s VALUES ('[0:1]={7,8}', '{{1},{2}}'), ('{{9}}', '{[1],[2]}')")
+            let found = try await session.execute("SELECT a::text, j::text, d[3] FROM s ORDER BY s.a")
+            #expect(rows(found.last) == ["[0:1]={7,8}|{{1},{2}}|x", "{{9}}|{[1],[2]}|x"])
+        }
+    }
+
     /// A word for what was done, or the rows.
     private func texts(_ results: [StatementResult]) -> [String] {
         results.flatMap { result -> [String] in

@@ -2,21 +2,27 @@
 ///
 /// The column knows the element type. The bytes are little-endian, unaligned and without padding:
 /// - `UInt32`: the count, plus 1 << 31 if an element is NULL.
-/// - With several dimensions, a `UInt32` with their number and one for the length of each, the outermost first. The
-///   count then also has 1 << 29.
+/// - With several dimensions or a first index other than 1, a `UInt32` with the number of dimensions and one for the
+///   length of each, the outermost first. The count then also has 1 << 29.
+/// - If a first index is not 1, an `Int32` with the first index of each dimension. The count then also has 1 << 28.
 /// - If an element is NULL, one bit for each element, the least significant first, where 1 means a value. These are
 ///   `(count + 7) / 8` bytes, filled with zeros.
 /// - For elements of a fixed size, the values, each with ``DataType/Storage/size`` bytes (zeros for NULL).
 /// - For others, a `UInt32` for each element with its end in the following bytes, and then these bytes. This form is
 ///   also used for numerics if one of them is wide. The count then also has 1 << 30.
 package struct ArrayBytes {
+    /// The indices of each dimension, the outermost first.
+    package typealias Shape = [Range<Int>]
+
     package let element: DataType
     /// Elements, in all dimensions together.
     package let count: Int
     /// 0 of an empty array.
     package let dimensionCount: Int
-    /// nil of one dimension.
+    /// nil of one dimension that begins at 1.
     private let lengths: UnsafeRawPointer?
+    /// Whether a dimension's first index is not 1.
+    let hasStarts: Bool
     private let validity: UnsafeRawPointer?
     private let values: UnsafeRawPointer
     /// 0 for elements without a fixed size.
@@ -25,6 +31,7 @@ package struct ArrayBytes {
     private static let nullFlag: UInt32 = 1 << 31
     private static let wideFlag: UInt32 = 1 << 30
     private static let shapeFlag: UInt32 = 1 << 29
+    private static let startsFlag: UInt32 = 1 << 28
 
     /// PostgreSQL's bound.
     package static let dimensionsMax = 6
@@ -33,11 +40,12 @@ package struct ArrayBytes {
         guard var base = bytes.baseAddress else { preconditionFailure("an array has at least its count") }
         self.element = element
         let header = base.loadUnaligned(as: UInt32.self)
-        count = Int(header & ~(Self.nullFlag | Self.wideFlag | Self.shapeFlag))
+        count = Int(header & ~(Self.nullFlag | Self.wideFlag | Self.shapeFlag | Self.startsFlag))
+        hasStarts = header & Self.startsFlag != 0
         if header & Self.shapeFlag != 0 {
             dimensionCount = Int(base.loadUnaligned(fromByteOffset: 4, as: UInt32.self))
             lengths = base + 8
-            base += 4 + dimensionCount * 4
+            base += 4 + dimensionCount * (hasStarts ? 8 : 4)
         } else {
             dimensionCount = count > 0 ? 1 : 0
             lengths = nil
@@ -50,7 +58,10 @@ package struct ArrayBytes {
 
     package var hasNulls: Bool { validity != nil }
 
-    package var hasSeveralDimensions: Bool { lengths != nil }
+    package var hasSeveralDimensions: Bool { dimensionCount > 1 }
+
+    /// Whether the count alone does not tell the ``shape``.
+    var hasShape: Bool { lengths != nil }
 
     /// The length of a dimension. They are counted from 1. nil if there is no such dimension.
     package func length(of dimension: Int) -> Int? {
@@ -58,13 +69,23 @@ package struct ArrayBytes {
         return lengths.map { Int($0.loadUnaligned(fromByteOffset: (dimension - 1) * 4, as: UInt32.self)) } ?? count
     }
 
-    /// The lengths of all dimensions, the outermost first.
-    package var shape: [Int] { (0..<dimensionCount).compactMap { length(of: $0 + 1) } }
+    /// The indices of a dimension. nil if there is no such dimension.
+    func indices(of dimension: Int) -> Range<Int>? {
+        guard let length = length(of: dimension) else { return nil }
+        guard hasStarts, let lengths else { return 1..<1 + length }
+        let start = Int(lengths.loadUnaligned(fromByteOffset: (dimensionCount + dimension - 1) * 4, as: Int32.self))
+        return start..<start + length
+    }
+
+    /// The first index of the outermost dimension.
+    var start: Int { indices(of: 1)?.lowerBound ?? 1 }
+
+    package var shape: Shape { (0..<dimensionCount).compactMap { indices(of: $0 + 1) } }
 
     /// How many elements the parts of each dimension have, except for the outermost. Empty for one dimension.
     var partSizes: [Int] {
         guard hasSeveralDimensions else { return [] }
-        let shape = shape
+        let shape = shape.map(\.count)
         return (1..<shape.count).map { shape[$0...].reduce(1, *) }
     }
 
@@ -72,7 +93,7 @@ package struct ArrayBytes {
     var parts: [Datum] {
         var parts = (0..<count).map { datum($0) }
         guard hasSeveralDimensions else { return parts }
-        for length in shape.dropFirst().reversed() {
+        for length in shape.map(\.count).dropFirst().reversed() {
             parts = stride(from: 0, to: parts.count, by: length).map { .array(Array(parts[$0..<$0 + length]), element) }
         }
         return parts
@@ -96,7 +117,8 @@ package struct ArrayBytes {
     package func datum(_ index: Int) -> Datum { raw(index).map { ValueBytes.datum(element, $0) } ?? .null }
 
     /// Returns −1, 0 or 1 by SQL's order. Arrays are compared element by element, and NULL comes after all values. If
-    /// one array is the beginning of the other, it comes first. Of equal elements, fewer dimensions come first.
+    /// one array is the beginning of the other, it comes first. Of equal elements, fewer dimensions come first, then
+    /// shorter ones, then those that begin earlier.
     package static func compare(_ a: ArrayBytes, _ b: ArrayBytes) -> Int {
         for index in 0..<min(a.count, b.count) {
             switch (a.raw(index), b.raw(index)) {
@@ -108,10 +130,11 @@ package struct ArrayBytes {
                 if order != 0 { return order }
             }
         }
-        if a.count != b.count || !a.hasSeveralDimensions && !b.hasSeveralDimensions {
+        if a.count != b.count || !a.hasShape && !b.hasShape {
             return (a.count - b.count).signum()
         }
-        let (x, y) = (a.shape, b.shape)
+        func numbers(_ shape: Shape) -> [Int] { shape.map(\.count) + shape.map(\.lowerBound) }
+        let (x, y) = (numbers(a.shape), numbers(b.shape))
         if x.count != y.count { return (x.count - y.count).signum() }
         return x == y ? 0 : x.lexicographicallyPrecedes(y) ? -1 : 1
     }
@@ -122,8 +145,8 @@ package struct ArrayBytes {
     /// Writes arrays one after another, and reuses its memory.
     package struct Writer {
         package let element: DataType
-        /// The dimensions' lengths of the present array, the outermost first. Empty for one dimension.
-        package var shape: [Int] = []
+        /// The shape of the present array. It may stay empty for one dimension that begins at 1.
+        package var shape: Shape = []
         private var values: [UInt8] = []
         private var ends: [UInt32] = []
         private var valid: [Bool] = []
@@ -170,14 +193,16 @@ package struct ArrayBytes {
 
         /// Appends the array's bytes and starts the next array.
         package mutating func finish(into bytes: inout [UInt8]) {
-            let hasShape = shape.count > 1 && !valid.isEmpty
+            let hasStarts = !valid.isEmpty && shape.contains { $0.lowerBound != 1 }
+            let hasShape = hasStarts || shape.count > 1 && !valid.isEmpty
             let header =
                 UInt32(valid.count) | (hasNulls ? ArrayBytes.nullFlag : 0) | (hasWides ? ArrayBytes.wideFlag : 0)
-                | (hasShape ? ArrayBytes.shapeFlag : 0)
+                | (hasShape ? ArrayBytes.shapeFlag : 0) | (hasStarts ? ArrayBytes.startsFlag : 0)
             withUnsafeBytes(of: header.littleEndian) { bytes.append(contentsOf: $0) }
             if hasShape {
-                for number in [shape.count] + shape {
-                    withUnsafeBytes(of: UInt32(number).littleEndian) { bytes.append(contentsOf: $0) }
+                let starts = hasStarts ? shape.map(\.lowerBound) : []
+                for number in [shape.count] + shape.map(\.count) + starts {
+                    withUnsafeBytes(of: Int32(number).littleEndian) { bytes.append(contentsOf: $0) }
                 }
             }
             if !shape.isEmpty { shape = [] }

@@ -57,7 +57,7 @@ package enum ValueBytes {
             return .range(String(decoding: text, as: UTF8.self), bound.type)
         case .array(let element):
             let array = ArrayBytes(raw, element: element.type)
-            return .array(array.parts, element.type)
+            return .array(array.parts, element.type, starts: array.hasStarts ? array.shape.map(\.lowerBound) : nil)
         }
     }
 
@@ -97,15 +97,15 @@ package enum ValueBytes {
             }
             precondition(!bytes.isEmpty, "a range datum that is none: \(value)")
             return bytes.withUnsafeBytes { body($0) }
-        case .array(let values, let element):
+        case .array(let values, let element, let starts):
             var writer = ArrayBytes.Writer(element: element)
             var (parts, shape) = (values, [values.count])
-            while case .array(let part, _)? = parts.first {
+            while case .array(let part, _, _)? = parts.first {
                 shape.append(part.count)
-                parts = parts.flatMap { if case .array(let part, _) = $0 { part } else { [Datum]() } }
+                parts = parts.flatMap { if case .array(let part, _, _) = $0 { part } else { [Datum]() } }
             }
             for value in parts { writer.append(value) }
-            if shape.count > 1 { writer.shape = shape }
+            if datum.hasShape { writer.shape = zip(starts ?? shape.map { _ in 1 }, shape).map { $0..<$0 + $1 } }
             return writer.finish().withUnsafeBytes { body($0) }
         }
     }
@@ -200,7 +200,7 @@ package enum ValueBytes {
                 appendNormalized(element.type, raw, to: &scratch)
                 scratch.withUnsafeBytes { writer.append($0) }
             }
-            if array.hasSeveralDimensions { writer.shape = array.shape }
+            if array.hasShape { writer.shape = array.shape }
             writer.finish(into: &bytes)
         case .range(let bound) where bound.type.hasSeveralEncodings && raw.count > 1:
             bytes.append(raw[0])

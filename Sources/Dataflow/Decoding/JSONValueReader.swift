@@ -94,11 +94,21 @@ final class JSONValueReader {
             }
             return try Self.parse(text, as: type, modifier)
         }
-        if isString { return try Self.parse(text, as: type) }
+        if isString {
+            do throws(RowError) {
+                return try ArrayText.parse(text, element: element, isRecord: true, isFlat: lenient == nil)
+            } catch {
+                throw RowFailure(error.code, error.message)
+            }
+        }
         let bytes = try JSONBParser.parse(text)
         return try bytes.withUnsafeBufferPointer { bytes throws(RowFailure) -> Datum in
             let json = JSONB(bytes)
             guard json.kind == .array else { throw RowFailure("22P02", "not an array") }
+            if lenient != nil, element != .jsonb, element != .json, json.count > 0, json.element(0).kind == .array {
+                let array = try json.array(of: element) { (part) throws(RowFailure) in try self.element(part, element) }
+                return array.withUnsafeBytes { ValueBytes.datum(type, $0) }
+            }
             var values: [Datum] = []
             values.reserveCapacity(json.count)
             for index in 0..<json.count { values.append(try self.element(json.element(index), element)) }
@@ -142,7 +152,7 @@ extension Datum {
     package var hasWideNumeric: Bool {
         switch self {
         case .wideNumeric: true
-        case .array(let values, .numeric): values.contains(where: \.hasWideNumeric)
+        case .array(let values, .numeric, _): values.contains(where: \.hasWideNumeric)
         default: false
         }
     }

@@ -1,6 +1,12 @@
-/// The text of arrays: `{1,NULL,"a b"}`, `{{1,2},{3,4}}`.
+/// The text of arrays: `{1,NULL,"a b"}`, `{{1,2},{3,4}}`, `[0:1]={a,b}`.
 enum ArrayText {
+    /// `[0:1][1:3]`.
+    static func bounds(of array: ArrayBytes) -> [UInt8] {
+        array.shape.flatMap { "[\($0.lowerBound):\($0.upperBound - 1)]".utf8 }
+    }
+
     static func append(_ array: ArrayBytes, to text: inout [UInt8]) {
+        if array.hasStarts { text += bounds(of: array) + [UInt8(ascii: "=")] }
         text.append(UInt8(ascii: "{"))
         var cell: [UInt8] = []
         let sizes = array.partSizes
@@ -41,25 +47,21 @@ enum ArrayText {
 
     private static func isBlank(_ byte: UInt8) -> Bool { byte == 0x20 || byte >= 9 && byte <= 13 }
 
-    /// Reads the input text of an array. Errors have the row 0.
-    static func parse(_ text: UnsafeBufferPointer<UInt8>, element: DataType, isRecord: Bool = false)
+    /// Reads the input text of an array. Errors have the row 0. `isFlat` is for the first reading rules: the array has
+    /// one dimension that begins at 1, and its upper bound is not checked.
+    static func parse(_ text: UnsafeBufferPointer<UInt8>, element: DataType, isRecord: Bool, isFlat: Bool)
         throws(RowError) -> Datum
     {
-        var parser = Parser(text: text, element: element, isRecord: isRecord)
-        return .array(try parser.parse(), element)
+        var parser = Parser(text: text, element: element, isRecord: isRecord, isFlat: isFlat)
+        return try parser.parse()
     }
 
     private struct Parser {
         let text: UnsafeBufferPointer<UInt8>
         let element: DataType
         let isRecord: Bool
+        let isFlat: Bool
         var position = 0
-
-        init(text: UnsafeBufferPointer<UInt8>, element: DataType, isRecord: Bool) {
-            self.text = text
-            self.element = element
-            self.isRecord = isRecord
-        }
 
         private var malformed: RowError {
             let shown = String(decoding: text.prefix(200), as: UTF8.self)
@@ -76,18 +78,21 @@ enum ArrayText {
             while let byte = peek, ArrayText.isBlank(byte) { position += 1 }
         }
 
-        mutating func parse() throws(RowError) -> [Datum] {
+        mutating func parse() throws(RowError) -> Datum {
             skipBlanks()
-            if peek == UInt8(ascii: "[") { try bounds() }
+            let shape = peek == UInt8(ascii: "[") ? try bounds() : []
             guard peek == UInt8(ascii: "{") else { throw malformed }
             let values = try list(dimension: 1)
             skipBlanks()
             guard position == text.count else { throw malformed }
-            return values
+            let starts = shape.contains { $0.lowerBound != 1 } ? shape.map(\.lowerBound) : nil
+            let array = Datum.array(values, element, starts: starts)
+            guard shape.isEmpty || shape.map(\.count) == Self.shape(array) else { throw malformed }
+            return array
         }
 
         /// Reads what is between brackets: elements, or the parts of a further dimension, which must have the same
-        /// shape. Arrays in records have one dimension.
+        /// shape.
         private mutating func list(dimension: Int) throws(RowError) -> [Datum] {
             position += 1
             var values: [Datum] = []
@@ -100,13 +105,9 @@ enum ArrayText {
             while true {
                 skipBlanks()
                 if peek == UInt8(ascii: "{") {
-                    if isRecord { throw refused("arrays of several dimensions are") }
+                    if isFlat { throw refused("arrays of several dimensions are") }
                     guard dimension < ArrayBytes.dimensionsMax else {
-                        throw RowError(
-                            row: 0, code: "54000",
-                            message:
-                                "number of array dimensions (\(dimension + 1)) exceeds the maximum allowed (\(ArrayBytes.dimensionsMax))"
-                        )
+                        throw RowError(row: 0, .tooManyDimensions(dimension + 1))
                     }
                     hasParts = true
                     values.append(.array(try list(dimension: dimension + 1), element))
@@ -129,20 +130,39 @@ enum ArrayText {
         }
 
         private static func shape(_ value: Datum) -> [Int] {
-            guard case .array(let parts, _) = value else { return [] }
+            guard case .array(let parts, _, _) = value else { return [] }
             return [parts.count] + (parts.first.map(shape) ?? [])
         }
 
-        /// Reads `[1:n]=`, with one range for each dimension. The elements themselves show the counts.
-        private mutating func bounds() throws(RowError) {
-            while peek == UInt8(ascii: "[") { try bound() }
+        /// Reads `[1:n]=`, with one range for each dimension. Returns the shape that the elements must have, if any.
+        private mutating func bounds() throws(RowError) -> ArrayBytes.Shape {
+            var bounds = [try bound()]
+            if isFlat, peek == UInt8(ascii: "[") { throw refused("arrays of several dimensions are") }
             skipBlanks()
+            while !isFlat, peek == UInt8(ascii: "[") {
+                bounds.append(try bound())
+                skipBlanks()
+            }
             guard peek == UInt8(ascii: "=") else { throw malformed }
             position += 1
             skipBlanks()
+            if isFlat {
+                if bounds[0].lower == 1 { return [] }
+                throw refused("an array whose indices begin with \(bounds[0].lower) is")
+            }
+            do throws(RowFailure) {
+                if bounds.count > ArrayBytes.dimensionsMax { throw .tooManyDimensions(bounds.count) }
+                return try bounds.map { (lower, upper) throws(RowFailure) in
+                    if upper < lower { throw RowFailure("2202E", "upper bound cannot be less than lower bound") }
+                    let count = Int(Int32(clamping: upper)) - Int(Int32(clamping: lower)) + 1
+                    return try ArrayBytes.indices(from: lower, count: count)
+                }
+            } catch {
+                throw RowError(row: 0, error)
+            }
         }
 
-        private mutating func bound() throws(RowError) {
+        private mutating func bound() throws(RowError) -> (lower: Int, upper: Int) {
             position += 1
             func number() -> Int? {
                 let start = position
@@ -150,16 +170,16 @@ enum ArrayText {
                 while let byte = peek, byte >= 0x30, byte <= 0x39 { position += 1 }
                 return Int(String(decoding: text[start..<position], as: UTF8.self))
             }
-            guard var lower = number() else { throw malformed }
+            guard let first = number() else { throw malformed }
+            var bound = (lower: 1, upper: first)
             if peek == UInt8(ascii: ":") {
                 position += 1
-                guard number() != nil else { throw malformed }
-            } else {
-                lower = 1
+                guard let second = number() else { throw malformed }
+                bound = (first, second)
             }
             guard peek == UInt8(ascii: "]") else { throw malformed }
             position += 1
-            guard lower == 1 else { throw refused("an array whose indices begin with \(lower) is") }
+            return bound
         }
 
         private mutating func value() throws(RowError) -> Datum {

@@ -55,7 +55,7 @@ package enum TextFormat {
         case .timestamp(let value): TimeText.append(timestamp: value, to: &text)
         case .timestamptz(let value): TimeText.append(timestamptz: value, to: &text)
         case .interval(let value): TimeText.append(interval: value, to: &text)
-        case .array(_, let element):
+        case .array(_, let element, _):
             ValueBytes.withRaw(of: datum) { ArrayText.append(ArrayBytes($0, element: element), to: &text) }
         }
         return String(decoding: text, as: UTF8.self)
@@ -128,7 +128,8 @@ package enum TextFormat {
         case .range(let bound):
             let bytes = try RangeText.parse(text, of: bound.type, isRecord: isRecord)
             return bytes.withUnsafeBytes { ValueBytes.datum(type, $0) }
-        case .array(let element): return try ArrayText.parse(text, element: element.type, isRecord: isRecord)
+        case .array(let element):
+            return try ArrayText.parse(text, element: element.type, isRecord: isRecord, isFlat: isRecord)
         case .date:
             do throws(TimeTextError) {
                 return .date(try TimestampText.parseDate(text, isRecord: isRecord))

@@ -98,12 +98,12 @@ enum ArrayKernels {
         let builder = ColumnBuilder(type: from)
         var rows: [Int32] = []
         var lengths = [Int](repeating: -1, count: count)
-        var shapes: [Int: [Int]] = [:]
+        var shapes: [Int: ArrayBytes.Shape] = [:]
         Kernels.forEachValid(count, validity) { row in
             arrays.withRaw(row) { raw in
                 let array = ArrayBytes(raw, element: from)
                 lengths[row] = array.count
-                if array.hasSeveralDimensions { shapes[row] = array.shape }
+                if array.hasShape { shapes[row] = array.shape }
                 for index in 0..<array.count {
                     builder.append(raw: array.raw(index))
                     rows.append(Int32(row))

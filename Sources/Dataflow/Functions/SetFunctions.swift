@@ -98,10 +98,10 @@ enum SetFunctions {
             signature: "generate_subscripts(anyarray\(rest)) → setof integer",
             "The indices along a dimension, the last first if the third is true.", state: {}
         ) { (row, _, output) throws(RowFailure) in
-            let count = row.array(0, of: element).length(of: row.integer(1)) ?? 0
+            let indices = row.array(0, of: element).indices(of: row.integer(1)) ?? 0..<0
             let isReverse = row.count > 2 && row.boolean(2)
-            for index in 0..<count {
-                let value = Int32(isReverse ? count - index : index + 1)
+            for step in 0..<indices.count {
+                let value = Int32(isReverse ? indices.upperBound - 1 - step : indices.lowerBound + step)
                 try output.add { $0[0].append(value) }
             }
         }

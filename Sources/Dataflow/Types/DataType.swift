@@ -27,7 +27,7 @@ package enum DataType: Hashable, Sendable {
     case json
     /// What lies between two values; see ``range(of:)`` and ``RangeBytes``.
     case range(Element)
-    /// A one-dimensional array with indices from 1; see ``array(of:)`` and ``ArrayBytes``.
+    /// An array with any number of dimensions; see ``array(of:)`` and ``ArrayBytes``.
     case array(Element)
 
     /// The type of an array's elements or of a range's bounds: never an array itself.

@@ -31,11 +31,19 @@ package indirect enum Datum: Hashable, Sendable, Codable {
     case json(String)
     /// The text as PostgreSQL prints it, and the type of the bounds.
     case range(String, DataType)
-    /// The elements and their type; of several dimensions arrays of arrays, each of that type.
-    case array([Datum], DataType)
+    /// The elements and their type; of several dimensions arrays of arrays, each of that type. The outermost has the
+    /// first index of each dimension, unless all are 1.
+    case array([Datum], DataType, starts: [Int]? = nil)
 
     // Uses a pattern, not `==`: Swift 6.3.1 without optimisation copies the 128-bit payload to an unaligned address.
     package var isNull: Bool { if case .null = self { true } else { false } }
+
+    /// Whether it is an array with several dimensions, or with a first index other than 1.
+    package var hasShape: Bool {
+        guard case .array(let parts, _, let starts) = self else { return false }
+        if case .array? = parts.first { return true }
+        return starts != nil
+    }
 
     /// The JSON value `null`, which is a value.
     package var isJSONNull: Bool { if case .jsonb("null") = self { true } else { false } }

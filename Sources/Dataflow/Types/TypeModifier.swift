@@ -29,10 +29,10 @@ package enum TypeModifier: Hashable, Sendable, Codable {
     /// Applies the modifier to a value, whose type is the modifier's or an array of it. An explicit cast cuts a text to
     /// its length; an assignment may only cut blanks.
     package func applied(to datum: Datum, isExplicit: Bool) throws(RowFailure) -> Datum {
-        if case .array(let values, let element) = datum {
+        if case .array(let values, let element, let starts) = datum {
             var results: [Datum] = []
             for value in values { results.append(try applied(to: value, isExplicit: isExplicit)) }
-            return .array(results, element)
+            return .array(results, element, starts: starts)
         }
         switch (self, datum) {
         case (.numeric(let modifier), .numeric(let value)):

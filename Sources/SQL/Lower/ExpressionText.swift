@@ -24,7 +24,8 @@ enum ExpressionText {
                 return inner(operands[0]) + indices.joined()
             case "[:]":
                 let bounds = operands.dropFirst().map { text($0, names, isNested: false) }
-                return "\(inner(operands[0]))[\(bounds.joined(separator: ":"))]"
+                let slices = stride(from: 0, to: bounds.count, by: 2).map { "[\(bounds[$0]):\(bounds[$0 + 1])]" }
+                return inner(operands[0]) + slices.joined()
             case _ where name.hasSuffix(" any") || name.hasSuffix(" all"):
                 let quantifier = "\(name.dropLast(3))\(name.suffix(3).uppercased())"
                 return bracketed("\(inner(operands[0])) \(quantifier) (\(text(operands[1], names, isNested: false)))")

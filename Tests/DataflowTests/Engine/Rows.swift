@@ -113,7 +113,7 @@ enum Values {
         case .jsonb(let value): "j\(value)"
         case .json(let value): "J\(value)"
         case .range(let value, _): "r\(value)"
-        case .array(let values, let type): "\(type.name){\(values.map { printed($0) }.joined(separator: ","))}"
+        case .array(let values, let type, _): "\(type.name){\(values.map { printed($0) }.joined(separator: ","))}"
         case .interval(let value): "\(value.months)mon \(value.days)d \(value.microseconds)us"
         }
     }
@@ -133,7 +133,7 @@ enum Values {
         case .character(let value): return printed(.character(unpadded(value)))
         case .jsonb(let value): return "j\(rank(value))"
         case .range(let value, let bound): return "r\(rank(value, bound))"
-        case .array(let values, _): return "{\(values.map { key($0) }.joined(separator: ","))}"
+        case .array(let values, _, _): return "{\(values.map { key($0) }.joined(separator: ","))}"
         default: return printed(datum)
         }
     }
@@ -166,7 +166,7 @@ enum Values {
         case (.real(let x), .real(let y)): return compare(.double(Double(x)), .double(Double(y)))
         case (.jsonb(let x), .jsonb(let y)): return order(rank(x), rank(y))
         case (.range(let x, let bound), .range(let y, _)): return order(rank(x, bound), rank(y, bound))
-        case (.array(let x, _), .array(let y, _)):
+        case (.array(let x, _, _), .array(let y, _, _)):
             for (p, q) in zip(x, y) {
                 let result = compare(p, q)
                 if result != 0 { return result }
@@ -209,7 +209,7 @@ enum Values {
         case (.character(let x), .character(let y)): return (x.utf8.count - y.utf8.count).signum()
         case (.jsonb(let x), .jsonb(let y)), (.range(let x, _), .range(let y, _)):
             return (x.utf8.count - y.utf8.count).signum()
-        case (.array(let x, _), .array(let y, _)):
+        case (.array(let x, _, _), .array(let y, _, _)):
             return zip(x, y).map { compareEncoding($0, $1) }.first { $0 != 0 } ?? 0
         default: return 0
         }

@@ -174,14 +174,12 @@ def sql(key, types, row):
 
 
 def difference(key, types, row, expected):
-    """Deliberate differences: the indices of arrays begin with 1; times end in 294247."""
+    """Deliberate differences: times end in 294247."""
     if expected is None:
         return expected
     target = key[: key.index("(")]
     if target == "timezone" and row[0] in ("596523:14:08", "-2501999792:00:00") and "infinity" not in row[1]:
         return "!22009"  # PostgreSQL's seconds wrap around
-    if "[]" in target and row[0] == "[0:1]={1,2}":
-        return "!0A000"
     if target.startswith("cast_timestamp") and re.match('[{"]*29427', expected):
         return "!22008"
     return expected

@@ -24,7 +24,7 @@ enum ArgumentWords {
         case ("[]", 1...), ("array_length", 1), ("array_lower", 1), ("array_upper", 1):
             return ["1", "1", "1", "2", "0", "-1"]
         case ("[:]", 1), ("[:]", 2), ("trim_array", 1): return ["0", "1", "2", "3", "-1"]
-        case ("array_fill", 1): return ["{3}", "{0}", "{1}"]
+        case ("array_fill", 1...): return ["{3}", "{0}", "{1}"]
         case ("array_position", 2): return ["1", "2"]
         case ("jsonb_extract_path", 1), ("jsonb_extract_path_text", 1):
             return types.count > 2 ? ["a", "b", "b", "0"] : ["a", "b", "0", "1"]

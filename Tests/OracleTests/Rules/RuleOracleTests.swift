@@ -23,50 +23,49 @@ struct RuleOracleTests {
         Rule(
             number: 1, sql: "width_bucket(12345678901234567890, 0.5, 12345678901234567897.25, 3)", ours: "3",
             postgres: "4"),
-        Rule(number: 2, sql: "'[0:1]={1,2}'::integer[]", ours: "0A000", postgres: "[0:1]={1,2}"),
-        Rule(number: 3, sql: "'294276-12-31'::timestamp", ours: "22008", postgres: "294276-12-31 00:00:00"),
-        Rule(number: 4, sql: "'January 8, 1999'::date", ours: "22007", postgres: "1999-01-08"),
-        Rule(number: 5, sql: "'aa' ~ '(a)\\1'", ours: "0A000", postgres: "t"),
+        Rule(number: 2, sql: "'294276-12-31'::timestamp", ours: "22008", postgres: "294276-12-31 00:00:00"),
+        Rule(number: 3, sql: "'January 8, 1999'::date", ours: "22007", postgres: "1999-01-08"),
+        Rule(number: 4, sql: "'aa' ~ '(a)\\1'", ours: "0A000", postgres: "t"),
         Rule(
-            number: 6, sql: "age(timestamp 'infinity', timestamp '2000-01-01') > interval '1 year'", ours: "22008",
+            number: 5, sql: "age(timestamp 'infinity', timestamp '2000-01-01') > interval '1 year'", ours: "22008",
             postgres: "t"),
-        Rule(number: 6, sql: "to_char(2147483647, '99V9')", ours: "22003", postgres: " -10"),
+        Rule(number: 5, sql: "to_char(2147483647, '99V9')", ours: "22003", postgres: " -10"),
         Rule(
-            number: 6, sql: "timezone(interval '-596523:14:09', timestamptz '2000-01-01 00:00:00+00')", ours: "22009",
+            number: 5, sql: "timezone(interval '-596523:14:09', timestamptz '2000-01-01 00:00:00+00')", ours: "22009",
             postgres: "2068-01-19 03:14:07"),
-        Rule(number: 6, sql: "right('abc', -2147483648)", ours: "", postgres: "abc"),
+        Rule(number: 5, sql: "right('abc', -2147483648)", ours: "", postgres: "abc"),
         Rule(
-            number: 6, sql: "width_bucket('1e300'::float8, '1e100', '5e301', 2147483647)", ours: "42949673",
+            number: 5, sql: "width_bucket('1e300'::float8, '1e100', '5e301', 2147483647)", ours: "42949673",
             postgres: "-2147483648"),
         Rule(
-            number: 6,
+            number: 5,
             sql:
                 "(SELECT count(*) OVER (ORDER BY x RANGE interval '2147483647 months -2147483648 days' PRECEDING) FROM (VALUES (timestamp '2024-01-01')) v(x))",
             ours: "1", postgres: "22008"),
-        Rule(number: 7, sql: "jsonb_path_exists('{\"a\": 1}', '$.**')", ours: "0A000", postgres: "t"),
+        Rule(number: 6, sql: "jsonb_path_exists('{\"a\": 1}', '$.**')", ours: "0A000", postgres: "t"),
         Rule(
-            number: 8, sql: "(SELECT sum(x) FROM (VALUES (1e20::float8), (1), (-1e20)) AS t (x))", ours: "1",
+            number: 7, sql: "(SELECT sum(x) FROM (VALUES (1e20::float8), (1), (-1e20)) AS t (x))", ours: "1",
             postgres: "0"),
         Rule(
-            number: 8, sql: "(SELECT min(x) FROM (VALUES (interval '30 days'), (interval '1 month')) AS t (x))",
+            number: 7, sql: "(SELECT min(x) FROM (VALUES (interval '30 days'), (interval '1 month')) AS t (x))",
             ours: "30 days", postgres: "1 mon"),
         Rule(
-            number: 9, sql: "pg_typeof(current_time)", ours: "time without time zone", postgres: "time with time zone"),
+            number: 8, sql: "pg_typeof(current_time)", ours: "time without time zone", postgres: "time with time zone"),
         Rule(
-            number: 10, sql: "(SELECT \(longName) FROM (SELECT 1 AS \(longName)) AS t)", ours: "42622", postgres: "1"),
+            number: 9, sql: "(SELECT \(longName) FROM (SELECT 1 AS \(longName)) AS t)", ours: "42622", postgres: "1"),
         Rule(
-            number: 11, sql: "length((repeat('[', 600) || repeat(']', 600))::jsonb::text)", ours: "54001",
+            number: 10, sql: "length((repeat('[', 600) || repeat(']', 600))::jsonb::text)", ours: "54001",
             postgres: "1200"
         ),
-        Rule(number: 14, sql: "'a '::varchar = 'a'::char(3)", ours: "f", postgres: "t"),
-        Rule(number: 14, sql: "pg_typeof('a'::varchar)", ours: "text", postgres: "character varying"),
-        Rule(number: 13, sql: "length(repeat('a', 2000000))", ours: "54000", postgres: "2000000"),
-        Rule(number: 13, sql: "(SELECT count(*) FROM generate_series(1, 1000001))", ours: "54000", postgres: "1000001"),
+        Rule(number: 13, sql: "'a '::varchar = 'a'::char(3)", ours: "f", postgres: "t"),
+        Rule(number: 13, sql: "pg_typeof('a'::varchar)", ours: "text", postgres: "character varying"),
+        Rule(number: 12, sql: "length(repeat('a', 2000000))", ours: "54000", postgres: "2000000"),
+        Rule(number: 12, sql: "(SELECT count(*) FROM generate_series(1, 1000001))", ours: "54000", postgres: "1000001"),
     ]
 
     private static let longName = String(repeating: "a", count: 64)
     /// The rule about the value `null` of jsonb, which has a test of its own.
-    private static let nullRule = 12
+    private static let nullRule = 11
 
     @Test("in an INSERT, as in a record, the jsonb value null is NULL")
     func jsonNull() throws {
@@ -79,14 +78,6 @@ struct RuleOracleTests {
         #expect(throws: SQLError.self) {
             _ = try Self.inserted("CREATE TABLE t (a jsonb NOT NULL)", "INSERT INTO t VALUES ('null')")
         }
-    }
-
-    @Test("the arrays of records have one dimension")
-    func arraysOfRecords() throws {
-        let table = "CREATE TABLE t (a integer[])"
-        let rows = try Self.inserted(table, "INSERT INTO t VALUES ('{1,2}')")
-        #expect(rows == [[.array([.integer(1), .integer(2)], .integer)]])
-        #expect(throws: SQLError.self) { _ = try Self.inserted(table, "INSERT INTO t VALUES ('{{1,2}}')") }
     }
 
     /// The rows that an INSERT appends.

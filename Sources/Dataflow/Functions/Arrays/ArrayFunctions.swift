@@ -1,4 +1,4 @@
-/// Functions and operators of arrays. Their indices begin at 1.
+/// Functions and operators of arrays.
 enum ArrayFunctions {
     static let templates: [FunctionTemplate] =
         measures + building + searching + conditions + subscripts + ArrayQuantifiers.templates
@@ -40,19 +40,26 @@ enum ArrayFunctions {
         _ row: @escaping @Sendable ([Column], Int, inout ArrayBytes.Writer) throws(RowFailure) -> Bool
     ) -> FunctionTemplate {
         template(name, parameters, result: "anyarray", documentation) { types, element in
-            let type = DataType.array(of: element)
-            return ScalarFunction(name, types, type, isStrict: isStrict, documentation) {
-                columns, count, validity, errors in
-                var writer = ArrayBytes.Writer(element: element)
-                var scratch: [UInt8] = []
-                return TextKernels.rows(count, validity, count * 32, type: type, &errors) {
-                    (i, out) throws(RowFailure) in
-                    if writer.count > 0 { _ = writer.finish() }
-                    guard try row(columns, i, &writer) else { return out.setNull() }
-                    scratch.removeAll(keepingCapacity: true)
-                    writer.finish(into: &scratch)
-                    out.append(scratch)
-                }
+            array(name, types, of: element, isStrict: isStrict, documentation, row)
+        }
+    }
+
+    private static func array(
+        _ name: String, _ types: [DataType], of element: DataType, isStrict: Bool, _ documentation: String,
+        _ row: @escaping @Sendable ([Column], Int, inout ArrayBytes.Writer) throws(RowFailure) -> Bool
+    ) -> ScalarFunction {
+        let type = DataType.array(of: element)
+        return ScalarFunction(name, types, type, isStrict: isStrict, documentation) {
+            columns, count, validity, errors in
+            var writer = ArrayBytes.Writer(element: element)
+            var scratch: [UInt8] = []
+            return TextKernels.rows(count, validity, count * 32, type: type, &errors) {
+                (i, out) throws(RowFailure) in
+                if writer.count > 0 { _ = writer.finish() }
+                guard try row(columns, i, &writer) else { return out.setNull() }
+                scratch.removeAll(keepingCapacity: true)
+                writer.finish(into: &scratch)
+                out.append(scratch)
             }
         }
     }
@@ -96,23 +103,23 @@ enum ArrayFunctions {
             array.count > 0 ? Int32(array.dimensionCount) : nil
         },
         measure(
-            "array_lower", [.array, .type(.integer)], "The least index of a dimension: 1, or NULL of an empty array."
+            "array_lower", [.array, .type(.integer)], "The least index of a dimension, or NULL of an empty array."
         ) {
             row, array in
-            array.length(of: row.integer(1)).map { _ in 1 }
+            array.indices(of: row.integer(1)).map { Int32($0.lowerBound) }
         },
         measure(
             "array_upper", [.array, .type(.integer)], "The largest index of a dimension, or NULL of an empty array."
         ) {
             row, array in
-            array.length(of: row.integer(1)).map { Int32($0) }
+            array.indices(of: row.integer(1)).map { Int32($0.upperBound - 1) }
         },
         template("array_dims", [.array], result: "text", "The range of indices, such as [1:3], of each dimension.") {
             types, element in
             RowKernels.bytes("array_dims", types, "The range of indices.") { row, out in
                 let array = row.array(0, of: element)
                 if array.count == 0 { return out.setNull() }
-                for length in array.shape { out.append(Array("[1:\(length)]".utf8)) }
+                out.append(ArrayText.bounds(of: array))
             }
         },
         toString(withNulls: false), toString(withNulls: true),
@@ -201,6 +208,7 @@ enum ArrayFunctions {
                 try checkFlat(columns[0], row)
                 appendElements(columns[0], row, &writer)
                 appendValue(columns[1], row, &writer)
+                try keepStart(columns[0], row, &writer)
                 return true
             }
         }
@@ -210,13 +218,14 @@ enum ArrayFunctions {
                 try checkFlat(columns[1], row)
                 appendValue(columns[0], row, &writer)
                 appendElements(columns[1], row, &writer)
+                try keepStart(columns[1], row, &writer)
                 return true
             }
         }
         + ["array_cat", "||"].map { name in
             array(name, [.array, .array], "Both arrays' elements.") { (columns, row, writer) throws(RowFailure) in
                 if columns[0].isNull(row), columns[1].isNull(row) { return false }
-                if isDeep(columns[0], row) || isDeep(columns[1], row) {
+                if hasShape(columns[0], row) || hasShape(columns[1], row) {
                     writer.shape = try joined(shape(columns[0], row), shape(columns[1], row))
                 }
                 appendElements(columns[0], row, &writer)
@@ -236,6 +245,7 @@ enum ArrayFunctions {
                         writer.append(array.raw(index))
                     }
                 }
+                try keepStart(columns[0], row, &writer)
                 return true
             },
             array(
@@ -244,7 +254,7 @@ enum ArrayFunctions {
             ) { (columns, row, writer) throws(RowFailure) in
                 if columns[0].isNull(row) { return false }
                 try elements(columns[0], row) { array in
-                    if array.hasSeveralDimensions { writer.shape = array.shape }
+                    if array.hasShape { writer.shape = array.shape }
                     for index in 0..<array.count {
                         if isSame(array, index, columns[1], row) {
                             appendValue(columns[2], row, &writer)
@@ -263,47 +273,71 @@ enum ArrayFunctions {
                     guard number >= 0, number <= length else {
                         throw RowFailure("2202E", "number of elements to trim must be between 0 and \(length)")
                     }
-                    slice(array, 0..<length - number, &writer)
+                    slice(array, [array.start..<array.start + length - number], &writer)
                 }
                 return true
             },
             array(
                 "array_fill", [.element, .type(.array(of: .integer))],
-                "An array of copies of the value. The second has the length of each dimension."
-            ) { (columns, row, writer) throws(RowFailure) in
-                if columns[1].isNull(row) {
-                    throw RowFailure("22004", "dimension array or low bound array cannot be null")
-                }
-                try elements(columns[1], row) { (sizes) throws(RowFailure) in
-                    if sizes.hasNulls { throw RowFailure("22004", "dimension values cannot be null") }
-                    if sizes.count == 0 { return }
-                    if sizes.hasSeveralDimensions { throw RowFailure("2202E", "wrong number of array subscripts") }
-                    if sizes.count > ArrayBytes.dimensionsMax { throw .tooManyDimensions(sizes.count) }
-                    let shape = (0..<sizes.count).map { index in
-                        sizes.raw(index).map { Int(ValueBytes.load($0, as: Int32.self)) } ?? 0
-                    }
-                    // The product may be too large for an integer.
-                    let size = shape.reduce(1.0) { $0 * Double($1) }
-                    guard shape.allSatisfy({ $0 >= 0 }), size <= Double(ArrayBytes.countMax) else {
-                        throw RowFailure(
-                            "54000", "array size exceeds the maximum allowed (\(ArrayBytes.countMax))")
-                    }
-                    for _ in 0..<Int(size) { appendValue(columns[0], row, &writer) }
-                    writer.shape = shape
-                }
-                return true
-            },
+                "An array of copies of the value. The second has the length of each dimension.", fill),
+            array(
+                "array_fill", [.element, .type(.array(of: .integer)), .type(.array(of: .integer))],
+                "An array of copies of the value. The third has the first index of each dimension.", fill),
         ]
+
+    private static func fill(_ columns: [Column], _ row: Int, _ writer: inout ArrayBytes.Writer) throws(RowFailure)
+        -> Bool
+    {
+        if columns.dropFirst().contains(where: { $0.isNull(row) }) {
+            throw RowFailure("22004", "dimension array or low bound array cannot be null")
+        }
+        let lengths = try numbers(columns[1], row)
+        if lengths.count > ArrayBytes.dimensionsMax { throw .tooManyDimensions(lengths.count) }
+        let starts = columns.count > 2 ? try numbers(columns[2], row) : lengths.map { _ in 1 }
+        if starts.count != lengths.count { throw RowFailure("2202E", "wrong number of array subscripts") }
+        if lengths.isEmpty { return true }
+        // The product may be too large for an integer.
+        let size = lengths.reduce(1.0) { $0 * Double($1) }
+        guard lengths.allSatisfy({ $0 >= 0 }), size <= Double(ArrayBytes.countMax) else {
+            throw RowFailure("54000", "array size exceeds the maximum allowed (\(ArrayBytes.countMax))")
+        }
+        writer.shape = try zip(starts, lengths).map { (start, length) throws(RowFailure) in
+            try ArrayBytes.indices(from: start, count: length)
+        }
+        for _ in 0..<Int(size) { appendValue(columns[0], row, &writer) }
+        return true
+    }
+
+    /// Reads an array that has one integer for each dimension.
+    private static func numbers(_ column: Column, _ row: Int) throws(RowFailure) -> [Int] {
+        var numbers: [Int] = []
+        try elements(column, row) { (array) throws(RowFailure) in
+            if array.hasSeveralDimensions { throw RowFailure("2202E", "wrong number of array subscripts") }
+            if array.hasNulls { throw RowFailure("22004", "dimension values cannot be null") }
+            numbers = (0..<array.count).compactMap(array.raw).map { Int(ValueBytes.load($0, as: Int32.self)) }
+        }
+        return numbers
+    }
+
+    private static func hasShape(_ column: Column, _ row: Int) -> Bool {
+        guard let element = column.type.element, !column.isNull(row) else { return false }
+        return column.withRaw(row) { ArrayBytes($0, element: element).hasShape }
+    }
+
+    private static func shape(_ column: Column, _ row: Int) -> ArrayBytes.Shape {
+        guard let element = column.type.element, !column.isNull(row) else { return [] }
+        return column.withRaw(row) { ArrayBytes($0, element: element).shape }
+    }
 
     /// Whether a row's array has several dimensions.
     private static func isDeep(_ column: Column, _ row: Int) -> Bool {
-        guard let element = column.type.element, !column.isNull(row) else { return false }
-        return column.withRaw(row) { ArrayBytes($0, element: element).hasSeveralDimensions }
+        hasShape(column, row) && shape(column, row).count > 1
     }
 
-    private static func shape(_ column: Column, _ row: Int) -> [Int] {
-        guard let element = column.type.element, !column.isNull(row) else { return [] }
-        return column.withRaw(row) { ArrayBytes($0, element: element).shape }
+    /// Lets the written elements begin at the same index as a row's array.
+    private static func keepStart(_ column: Column, _ row: Int, _ writer: inout ArrayBytes.Writer) throws(RowFailure) {
+        guard hasShape(column, row) else { return }
+        writer.shape = [try ArrayBytes.indices(from: shape(column, row)[0].lowerBound, count: writer.count)]
     }
 
     private static func checkFlat(_ column: Column, _ row: Int) throws(RowFailure) {
@@ -311,21 +345,26 @@ enum ArrayFunctions {
     }
 
     /// The shape of two arrays behind one another, of which one may be a part of the other's dimension.
-    private static func joined(_ a: [Int], _ b: [Int]) throws(RowFailure) -> [Int] {
+    private static func joined(_ a: ArrayBytes.Shape, _ b: ArrayBytes.Shape) throws(RowFailure) -> ArrayBytes.Shape {
         if a.isEmpty || b.isEmpty { return a + b }
-        let first = a.count < b.count ? [1] + a : a
-        let second = b.count < a.count ? [1] + b : b
-        guard first.count == second.count, first[1...].elementsEqual(second[1...]) else {
-            throw RowFailure("2202E", "cannot concatenate incompatible arrays")
-        }
-        return [first[0] + second[0]] + first[1...]
+        if a.count < b.count { return try joined(b, a) }
+        let added = b.count < a.count ? [0..<1] + b : b
+        guard a[1...] == added[1...] else { throw RowFailure("2202E", "cannot concatenate incompatible arrays") }
+        return [try ArrayBytes.indices(from: a[0].lowerBound, count: a[0].count + added[0].count)] + a[1...]
     }
 
-    /// Appends parts of the outermost dimension.
-    private static func slice(_ array: ArrayBytes, _ parts: Range<Int>, _ writer: inout ArrayBytes.Writer) {
-        let size = array.partSizes.first ?? 1
-        for index in parts.lowerBound * size..<parts.upperBound * size { writer.append(array.raw(index)) }
-        if array.hasSeveralDimensions { writer.shape = [parts.count] + array.shape.dropFirst() }
+    /// Appends the elements within these indices of the first dimensions. The indices of the result begin at 1.
+    private static func slice(_ array: ArrayBytes, _ wanted: ArrayBytes.Shape, _ writer: inout ArrayBytes.Writer) {
+        guard wanted.count <= array.dimensionCount else { return }
+        func kept(_ all: Range<Int>, _ depth: Int) -> Range<Int> {
+            depth < wanted.count ? wanted[depth].clamped(to: all) : all
+        }
+        func append(part: Int, depth: Int) {
+            guard let all = array.indices(of: depth + 1) else { return writer.append(array.raw(part)) }
+            for index in kept(all, depth) { append(part: part * all.count + index - all.lowerBound, depth: depth + 1) }
+        }
+        append(part: 0, depth: 0)
+        if array.hasSeveralDimensions { writer.shape = array.shape.enumerated().map { 1..<1 + kept($1, $0).count } }
     }
 
     /// Whether an element equals a row's value, where NULL equals NULL.
@@ -361,10 +400,10 @@ enum ArrayFunctions {
                             if columns.count > 2, columns[2].isNull(i) {
                                 throw RowFailure("22004", "initial position must not be null")
                             }
-                            let start = columns.count > 2 ? Int(columns[2].withValues(as: Int32.self) { $0[i] }) : 1
-                            for index in max(start - 1, 0)..<max(array.count, start - 1, 0)
+                            let first = columns.count > 2 ? columns[2].withValues(as: Int32.self) { $0[i] } : Int32.min
+                            for index in (0..<array.count).dropFirst(max(Int(first) - array.start, 0))
                             where isSame(array, index, columns[1], i) {
-                                found = Int32(index + 1)
+                                found = Int32(index + array.start)
                                 break
                             }
                         }
@@ -390,7 +429,7 @@ enum ArrayFunctions {
                         try elements(columns[0], i) { (array) throws(RowFailure) in
                             try checkSearched(array)
                             for index in 0..<array.count where isSame(array, index, columns[1], i) {
-                                withUnsafeBytes(of: Int32(index + 1)) { writer.append($0) }
+                                withUnsafeBytes(of: Int32(index + array.start)) { writer.append($0) }
                             }
                         }
                         out.append(writer.finish())
@@ -433,8 +472,8 @@ enum ArrayFunctions {
         guard indices.count == array.dimensionCount else { return nil }
         var place = 0
         for (dimension, index) in indices.enumerated() {
-            guard let length = array.length(of: dimension + 1), index >= 1, index <= length else { return nil }
-            place = place * length + index - 1
+            guard let all = array.indices(of: dimension + 1), all.contains(index) else { return nil }
+            place = place * all.count + index - all.lowerBound
         }
         return array.raw(place)
     }
@@ -467,7 +506,7 @@ enum ArrayFunctions {
                         }
                         columns[0].withRaw(row) { raw in
                             let array = ArrayBytes(raw, element: element)
-                            let index = Int(indices[row]) - 1
+                            let index = Int(indices[row]) - array.start
                             let isThere = index >= 0 && index < array.count && !array.hasSeveralDimensions
                             builder.append(isThere ? array.raw(index) : nil)
                         }
@@ -476,17 +515,22 @@ enum ArrayFunctions {
                 return builder.finish()
             }
         },
-        array(
-            "[:]", [.array, .type(.integer), .type(.integer)], isStrict: true,
-            "a[i:j]: the elements of a range of indices of the first dimension."
-        ) {
-            (columns, row, writer) throws(RowFailure) in
-            let first = max(Int(columns[1].withValues(as: Int32.self) { $0[row] }), 1)
-            let last = Int(columns[2].withValues(as: Int32.self) { $0[row] })
-            try elements(columns[0], row) { array in
-                slice(array, first - 1..<max(min(last, array.length(of: 1) ?? 0), first - 1), &writer)
+        FunctionTemplate(
+            "[:]", [.array, .type(.integer), .type(.integer)], variadicMin: 1, result: "anyarray",
+            argumentsMax: 1 + 2 * ArrayBytes.dimensionsMax,
+            "a[i:j]: the elements within a range of indices for each dimension."
+        ) { types in
+            guard let element = types[0].element, types.count % 2 == 1 else { return nil }
+            return array("[:]", types, of: element, isStrict: true, "A slice.") {
+                (columns, row, writer) throws(RowFailure) in
+                func bound(_ place: Int) -> Int { columns[place].withValues(as: Int32.self) { Int($0[row]) } }
+                let wanted = stride(from: 1, to: columns.count, by: 2).map { place -> Range<Int> in
+                    let (first, last) = (bound(place), bound(place + 1))
+                    return first..<max(first, last + 1)
+                }
+                try elements(columns[0], row) { slice($0, wanted, &writer) }
+                return true
             }
-            return true
         },
         template(
             "width_bucket", [.element, .array], result: "integer",

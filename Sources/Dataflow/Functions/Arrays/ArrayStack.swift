@@ -2,7 +2,7 @@
 struct ArrayStack {
     /// The number of arrays so far.
     private(set) var count = 0
-    private var shape: [Int] = []
+    private var shape: ArrayBytes.Shape = []
     private var writer: ArrayBytes.Writer
 
     init(element: DataType) { writer = ArrayBytes.Writer(element: element) }
@@ -20,13 +20,13 @@ struct ArrayStack {
     }
 
     mutating func finish() -> [UInt8] {
-        writer.shape = [count] + shape
+        writer.shape = [1..<1 + count] + shape
         return writer.finish()
     }
 }
 
 extension RowFailure {
-    static func tooManyDimensions(_ count: Int) -> RowFailure {
+    package static func tooManyDimensions(_ count: Int) -> RowFailure {
         RowFailure(
             "54000",
             "number of array dimensions (\(count)) exceeds the maximum allowed (\(ArrayBytes.dimensionsMax))")
@@ -34,10 +34,39 @@ extension RowFailure {
 }
 
 extension ArrayBytes {
+    /// The indices of a dimension. They must be integers, and so must the one behind the last.
+    static func indices(from start: Int, count: Int) throws(RowFailure) -> Range<Int> {
+        guard Int32(exactly: start) != nil, start + count <= Int32.max else {
+            throw RowFailure("54000", "array lower bound is too large: \(start)")
+        }
+        return start..<start + count
+    }
+
     /// Throws unless the array has keys and values in turn, or pairs of a key and a value.
     func checkPairs() throws(RowFailure) {
         if dimensionCount > 2 { throw RowFailure("2202E", "wrong number of array subscripts") }
         if let width = length(of: 2), width != 2 { throw RowFailure("2202E", "array must have two columns") }
         if count % 2 != 0 { throw RowFailure("2202E", "array must have even number of elements") }
+    }
+}
+
+extension JSONB {
+    /// Reads a JSON array as an array of SQL. If it begins with an array, that makes a further dimension.
+    func array(
+        of type: DataType, _ element: (JSONB) throws(RowFailure) -> Datum
+    ) throws(RowFailure) -> [UInt8] {
+        var writer = ArrayBytes.Writer(element: type)
+        var parts = [self]
+        while let first = parts.first, first.kind == .array {
+            guard parts.allSatisfy({ $0.kind == .array && $0.count == first.count }) else {
+                throw RowFailure(
+                    "22P02", "the parts of an array must all be arrays of length \(first.count), as the first is")
+            }
+            writer.shape.append(1..<1 + first.count)
+            parts = parts.flatMap { part in (0..<part.count).map { part.element($0) } }
+        }
+        if writer.shape.count > ArrayBytes.dimensionsMax { throw .tooManyDimensions(writer.shape.count) }
+        for part in parts { writer.append(try element(part)) }
+        return writer.finish()
     }
 }

@@ -40,20 +40,9 @@ enum JSONBAccess {
             let value = row.jsonb(0)
             if value.kind == .string { return out.append(value.text) }
             guard value.kind == .array else { throw RowFailure("22P02", "expected JSON array") }
-            var elements = ArrayBytes.Writer(element: .text)
-            for index in 0..<value.count {
-                let element = value.element(index)
-                if element.kind == .array {
-                    throw RowFailure("0A000", "arrays of several dimensions are not supported")
-                }
-                if element.kind == .null {
-                    elements.append(nil)
-                } else {
-                    text(element).withUnsafeBytes { elements.append($0) }
-                }
+            let bytes = try value.array(of: .text) {
+                $0.isNull ? .null : .text(String(decoding: Self.text($0), as: UTF8.self))
             }
-            var bytes: [UInt8] = []
-            elements.finish(into: &bytes)
             var text: [UInt8] = []
             bytes.withUnsafeBytes { ArrayText.append(ArrayBytes($0, element: .text), to: &text) }
             out.append(text)

@@ -332,8 +332,13 @@ extension ExpressionBinder {
 
     private func arrayFractions(_ bound: Bound) throws(Failure) -> [Double?] {
         guard let value = try Coercion.coerce(bound, to: .array(of: .double)),
-            case .array(let elements, _) = try constant(value, at: bound.location)
-        else { throw .unsupported("percentiles that are not a constant array of fractions", at: bound.location) }
+            case let array = try constant(value, at: bound.location), !array.hasShape,
+            case .array(let elements, _, _) = array
+        else {
+            throw .unsupported(
+                "an array of fractions that is not one constant list", at: bound.location,
+                hint: "Write them as ARRAY[0.5, 0.9].")
+        }
         var fractions: [Double?] = []
         for element in elements { fractions.append(try fraction(element, at: bound.location)) }
         return fractions

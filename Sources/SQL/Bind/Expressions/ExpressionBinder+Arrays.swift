@@ -49,48 +49,44 @@ extension ExpressionBinder {
         _ base: ExpressionSyntax, _ subscripts: [ExpressionSyntax.Subscript], _ location: Int
     ) throws(Failure) -> Expression {
         var value = try bind(base).expression
-        if subscripts.count > 1, value.type.element != nil {
-            var operands = [value]
-            for item in subscripts {
-                guard case .index(let syntax) = item else {
-                    throw .unsupported(
-                        "a slice of more than one dimension", at: location,
-                        hint: "A slice of the first one has all of the others: a[1:2].")
-                }
-                operands.append(try integer(try bind(syntax)))
-            }
-            return try call("[]", operands, location)
+        if value.type.element != nil { return ConstantFolding.fold(try part(of: value, subscripts, location)) }
+        guard value.type == .jsonb else {
+            throw Failure(
+                "42804", "cannot subscript type \(value.type.name) because it does not support subscripting",
+                at: location)
         }
         for item in subscripts {
-            guard value.type.element != nil || value.type == .jsonb else {
-                throw Failure(
-                    "42804", "cannot subscript type \(value.type.name) because it does not support subscripting",
-                    at: location)
+            guard case .index(let syntax) = item else {
+                throw Failure("0A000", "jsonb subscript does not support slices", at: location)
             }
-            switch item {
-            case .index(let syntax):
-                let index = try bind(syntax)
-                if value.type == .jsonb {
-                    value = try member(of: value, index, location)
-                } else {
-                    value = try call("[]", [value, try integer(index)], location)
-                }
-            case .slice(let first, let last):
-                if value.type == .jsonb {
-                    throw Failure("0A000", "jsonb subscript does not support slices", at: location)
-                }
-                let low = try first.map { (syntax) throws(Failure) in try integer(try bind(syntax)) }
-                let high = try last.map { (syntax) throws(Failure) in try integer(try bind(syntax)) }
-                value = try call(
-                    "[:]",
-                    [
-                        value, low ?? .literal(.integer(1), type: .integer),
-                        high ?? .literal(.integer(.max), type: .integer),
-                    ], location)
-            }
-            value = ConstantFolding.fold(value)
+            value = ConstantFolding.fold(try member(of: value, try bind(syntax), location))
         }
         return value
+    }
+
+    /// An element or a slice of an array. Beside a slice, `[n]` means `[1:n]`.
+    private func part(
+        of array: Expression, _ subscripts: [ExpressionSyntax.Subscript], _ location: Int
+    ) throws(Failure) -> Expression {
+        guard subscripts.count <= ArrayBytes.dimensionsMax else {
+            let failure = RowFailure.tooManyDimensions(subscripts.count)
+            throw Failure(failure.code, failure.message)
+        }
+        let isSlice = subscripts.contains { if case .slice = $0 { true } else { false } }
+        var operands = [array]
+        for item in subscripts {
+            switch item {
+            case .index(let syntax):
+                if isSlice { operands.append(.literal(.integer(1), type: .integer)) }
+                operands.append(try integer(try bind(syntax)))
+            case .slice(let first, let last):
+                for (syntax, end) in [(first, Int32.min), (last, Int32.max)] {
+                    let written = try syntax.map { (syntax) throws(Failure) in try integer(try bind(syntax)) }
+                    operands.append(written ?? .literal(.integer(end), type: .integer))
+                }
+            }
+        }
+        return try call(isSlice ? "[:]" : "[]", operands, location)
     }
 
     /// A text as a subscript of jsonb is a path of one step. It may also be an index.

@@ -71,7 +71,7 @@ extension ExpressionBinder {
 
     private static func parts(_ array: Expression) -> [Expression]? {
         switch array {
-        case .literal(.array(let elements, let type), _):
+        case .literal(.array(let elements, let type, _), _):
             elements.map {
                 if case .array = $0 { .literal($0, type: .array(of: type)) } else { .literal($0, type: type) }
             }

@@ -42,7 +42,14 @@ enum InsertBinder {
             }
             var values: [Datum] = []
             for (syntax, index) in zip(row, named) {
-                values.append(try value(syntax, schema.columns[index], schema.name, binder, clock))
+                let value = try value(syntax, schema.columns[index], schema.name, binder, clock)
+                if value.hasShape, schema.rules < ReadingRules.lenient {
+                    throw .unsupported(
+                        "an array with several dimensions or a first index other than 1 in table \"\(schema.name)\"",
+                        at: start(of: syntax),
+                        hint: "The table has the reading rules of an earlier version. Create it again.")
+                }
+                values.append(value)
             }
             // Without a column list, a short row leaves out the last columns.
             for index in columns.dropFirst(row.count) {
@@ -121,11 +128,6 @@ enum InsertBinder {
         case .success(let value):
             // In a record, the JSON value null is SQL's NULL.
             let datum = value.isJSONNull ? .null : value
-            if case .array(let parts, _) = datum, case .array? = parts.first {
-                throw .unsupported(
-                    "an array of several dimensions in a record", at: start(of: syntax),
-                    hint: "Records hold arrays of one dimension; a jsonb column takes any.")
-            }
             try refuseNull(datum, column, table)
             return datum
         case .failure(let error): throw Failure(error.code, error.message, at: syntax.location)

@@ -1,0 +1,34 @@
+import Testing
+
+import Dataflow
+
+/// Finds an array that loses its shape in a record, and an old table that would replay to other rows.
+@Suite struct ArrayReadingTests {
+    /// A field, and its value by the newest and by the first rules. nil if the record is refused.
+    private static let cases: [(field: String, newest: String?, first: String?)] = [
+        ("[1, 2]", "{1,2}", "{1,2}"),
+        ("[[1, 2], [3, null]]", "{{1,2},{3,NULL}}", nil),
+        ("[[], []]", "{}", nil),
+        ("[[1, 2], [3]]", nil, nil),
+        ("[[1], null]", nil, nil),
+        ("[1, [2]]", nil, nil),
+        ("[[[[[[[1]]]]]]]", nil, nil),
+        (#""{{1},{2}}""#, "{{1},{2}}", nil),
+        (#""[0:1]={1,2}""#, "[0:1]={1,2}", nil),
+        (#""[1:5]={1,2}""#, nil, "{1,2}"),
+        (#""[1:1][1:1]={1}""#, nil, nil),
+        (#""[-9223372036854775808:9223372036854775807]={1}""#, nil, nil),
+    ]
+
+    @Test func shapesAreReadByTheTablesRules() throws {
+        var table = TextTable([ColumnSchema(name: "a", type: .array(of: .integer))], .json)
+        for (field, newest, first) in Self.cases {
+            for (rules, value) in [(ReadingRules.newest, newest), (ReadingRules.first, first)] {
+                table.schema.rules = rules
+                let result = try table.read("{\"a\": \(field)}\n")
+                #expect(result.rows.first == value, "\(field) by rules \(rules)")
+                #expect(result.refused.count == (value == nil ? 1 : 0))
+            }
+        }
+    }
+}
