@@ -2,7 +2,7 @@ extension DistinctFilter {
     /// Like ``changes(_:filters:_:)``, for numerics of which some are wide. They are compared without trailing zeros,
     /// so that equal numbers are found equal whether they are wide or narrow.
     func changesOfWides(_ rows: Rows, filters: [Column?], _ body: (Int, Rows) -> Void) {
-        let argument = DecimalScratch.scoped {
+        let keys = DecimalScratch.scoped {
             rows.argument.withValues(as: Decimal.self) { values in
                 let builder = ColumnBuilder(type: .numeric, capacity: values.count)
                 for row in 0..<values.count {
@@ -15,27 +15,46 @@ extension DistinctFilter {
                 return builder.finish()
             }
         }
-        let isWide = argument.withValues(as: Decimal.self) { $0.map(\.isWide) }
+        let isWide = keys.withValues(as: Decimal.self) { $0.map(\.isWide) }
         for wanted in [false, true] {
             let picked = (0..<Int32(isWide.count)).filter { isWide[Int($0)] == wanted }
             if picked.isEmpty { continue }
             picked.withUnsafeBufferPointer { indices in
-                let values = argument.gather(indices)
+                let keys = keys.gather(indices)
                 let slots = picked.map { rows.slots[Int($0)] }
                 let weights = picked.map { rows.weights?[Int($0)] ?? 1 }
                 slots.withUnsafeBufferPointer { slots in
                     weights.withUnsafeBufferPointer { weights in
-                        let part = Rows(slots: slots, argument: wanted ? values.boxed() : values, weights: weights)
+                        let part = Rows(slots: slots, argument: rows.argument.gather(indices), weights: weights)
                         let filters = filters.map { $0?.gather(indices) }
-                        guard wanted else { return changes(part, filters: filters, body) }
-                        filterOfWides().changes(part, filters: filters) { aggregate, changed in
-                            var changed = changed
-                            changed.argument = changed.argument.unboxed()
-                            body(aggregate, changed)
-                        }
+                        guard wanted else { return changes(part, keys: keys, filters: filters, body) }
+                        filterOfWides().changes(part, keys: keys.boxed(), filters: filters, body)
                     }
                 }
             }
         }
+    }
+}
+
+/// A value with several encodings, all of which a ``DistinctFilter`` keeps.
+protocol DistinctValue: OrderedValue {
+    /// Tells it from equal values, and stays valid without its column.
+    var encoding: Self { get }
+    /// The equal value that has this ``encoding``.
+    func encoded(as encoding: Self) -> Self
+}
+
+extension Interval: DistinctValue {
+    var encoding: Interval { self }
+
+    func encoded(as encoding: Interval) -> Interval { encoding }
+}
+
+extension Decimal: DistinctValue {
+    var encoding: Decimal { isWide ? Decimal(mantissa: 0, scale: Int32(fractionDigits)) : self }
+
+    func encoded(as encoding: Decimal) -> Decimal {
+        guard encoding.mantissa == 0, mantissa != 0 else { return encoding }
+        return Decimal(WideDecimal(self).shortened(to: Int(encoding.scale), rounding: false)) ?? self
     }
 }

@@ -12,11 +12,13 @@ final class DistinctFilter {
     private var lists: Lists?
     private let encoded = EncodedKeys()
     private let type: DataType
+    /// The type of the values in ``values``.
+    private let keyType: DataType
     private let aggregates: Int
     private let isAppendOnly: Bool
     /// The memory that a filter without values may keep for later ones.
     private static let emptyBytesMax = 1 << 20
-    /// For each value slot and aggregate.
+    /// For each value slot and aggregate. A zero of the same scale stands for a wide number.
     private var decimals = ContiguousArray<SortedBag<Decimal>>()
     private var intervals = ContiguousArray<SortedBag<Interval>>()
     /// For wide numerics: as arrays of one element, whose bytes include the whole number.
@@ -46,11 +48,12 @@ final class DistinctFilter {
 
     /// Makes a filter for so many aggregates. A group that still has values can only be cleared if `groupsExpire` is
     /// set.
-    init(_ type: DataType, aggregates: Int, isAppendOnly: Bool, groupsExpire: Bool) {
+    init(_ type: DataType, keyType: DataType? = nil, aggregates: Int, isAppendOnly: Bool, groupsExpire: Bool) {
         self.type = type
+        self.keyType = keyType ?? type
         self.aggregates = aggregates
         self.isAppendOnly = isAppendOnly
-        values = KeyTable(encoder: KeyEncoder(types: [.integer, type], equality: .sql))
+        values = KeyTable(encoder: KeyEncoder(types: [.integer, self.keyType], equality: .sql))
         lists = groupsExpire ? Lists() : nil
     }
 
@@ -65,7 +68,8 @@ final class DistinctFilter {
         let filter =
             wides
             ?? DistinctFilter(
-                .array(of: type), aggregates: aggregates, isAppendOnly: isAppendOnly, groupsExpire: lists != nil)
+                type, keyType: .array(of: type), aggregates: aggregates, isAppendOnly: isAppendOnly,
+                groupsExpire: lists != nil)
         wides = filter
         return filter
     }
@@ -74,10 +78,15 @@ final class DistinctFilter {
     /// aggregate if its argument is not NULL and its filter, if any, is true.
     func changes(_ rows: Rows, filters: [Column?], _ body: (Int, Rows) -> Void) {
         if type == .numeric, rows.argument.wides != nil { return changesOfWides(rows, filters: filters, body) }
+        changes(rows, keys: rows.argument, filters: filters, body)
+    }
+
+    /// The same, where the rows' values are looked up by `keys`.
+    func changes(_ rows: Rows, keys: Column, filters: [Column?], _ body: (Int, Rows) -> Void) {
         let groups = Column(type: .integer, count: rows.slots.count) { (out: UnsafeMutableBufferPointer<Int32>) in
             for row in 0..<rows.slots.count { out[row] = rows.slots[row] }
         }
-        values.encoder.encode([groups, rows.argument], count: rows.slots.count, into: encoded)
+        values.encoder.encode([groups, keys], count: rows.slots.count, into: encoded)
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: rows.slots.count) { memory in
             let valueSlots = UnsafeBufferPointer(memory)
             values.findOrInsert(encoded, memory.baseAddress.unsafelyUnwrapped)
@@ -175,7 +184,7 @@ final class DistinctFilter {
     }
 
     /// Counts values with several encodings: the least one with a positive weight stands for all.
-    private func choose<Value: OrderedValue>(
+    private func choose<Value: DistinctValue>(
         _ aggregate: Int, _ rows: Rows, _ valueSlots: UnsafeBufferPointer<Int32>,
         _ counted: UnsafeBufferPointer<Int32>?, _ bags: inout ContiguousArray<SortedBag<Value>>,
         _ body: (Int, Rows) -> Void
@@ -189,22 +198,24 @@ final class DistinctFilter {
             changedSlots.append(slot)
             signs.append(sign)
         }
-        rows.argument.withValues(as: Value.self) { values in
-            for index in 0..<(counted?.count ?? rows.slots.count) {
-                let row = counted.map { Int($0[index]) } ?? index
-                let place = Int(valueSlots[row]) * aggregates + aggregate
-                let weight = rows.weights?[row] ?? 1
-                let before = Self.least(bags[place])
-                weights[place] += weight
-                _ = bags[place].add(values[row], weight: weight, order: Value.exactOrder)
-                let after = Self.least(bags[place])
-                if let before, let after, Value.exactOrder(before, after) == 0 { continue }
-                if let before { note(before, rows.slots[row], -1) }
-                if let after { note(after, rows.slots[row], 1) }
+        let column = DecimalScratch.scoped {
+            rows.argument.withValues(as: Value.self) { values in
+                for index in 0..<(counted?.count ?? rows.slots.count) {
+                    let row = counted.map { Int($0[index]) } ?? index
+                    let place = Int(valueSlots[row]) * aggregates + aggregate
+                    let weight = rows.weights?[row] ?? 1
+                    let before = Self.least(bags[place])
+                    weights[place] += weight
+                    _ = bags[place].add(values[row].encoding, weight: weight, order: Value.encodingOrder)
+                    let after = Self.least(bags[place])
+                    if let before, let after, Value.encodingOrder(before, after) == 0 { continue }
+                    if let before { note(values[row].encoded(as: before), rows.slots[row], -1) }
+                    if let after { note(values[row].encoded(as: after), rows.slots[row], 1) }
+                }
             }
+            return result.finish().owningWides()
         }
         guard !signs.isEmpty else { return }
-        let column = result.finish()
         changedSlots.withUnsafeBufferPointer { slots in
             signs.withUnsafeBufferPointer { body(aggregate, Rows(slots: slots, argument: column, weights: $0)) }
         }
@@ -286,7 +297,7 @@ final class DistinctFilter {
     }
 
     private func table(of groups: KeyTable) -> StateTable {
-        let (types, values) = (groups.encoder.types + [type], values)
+        let (types, values) = (groups.encoder.types + [keyType], values)
         var table = StateTable(
             keys: values, key: Array(types.indices), types: types + [.bytea],
             write: { [self] slots, body in
