@@ -17,5 +17,14 @@ static inline uint64_t xxh3_inline_seed(const void *bytes, size_t length, uint64
     return XXH3_64bits_withSeed(bytes, length, seed);
 }
 
+/// The same two for a length that is a constant. Only then is a copy at each call worth its room.
+__attribute__((always_inline, flatten)) static inline uint64_t xxh3_fixed(const void *bytes, size_t length) {
+    return XXH3_64bits(bytes, length);
+}
+
+__attribute__((always_inline, flatten)) static inline uint64_t xxh3_fixed_seed(const void *bytes, size_t length, uint64_t seed) {
+    return XXH3_64bits_withSeed(bytes, length, seed);
+}
+
 /// Prefetches a cache line.
 static inline void cache_prefetch(const void *address) { __builtin_prefetch(address, 0, 3); }

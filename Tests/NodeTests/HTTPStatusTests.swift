@@ -122,9 +122,9 @@ import Testing
         }
     }
 
-    @Test func aBodyThatDoesNotComeInTimeIsGivenUp() async throws {
+    @Test(arguments: [100, 5000]) func aBodyThatDoesNotComeInTimeIsGivenUp(_ length: Int) async throws {
         try await TestNode.with(bodyTime: .milliseconds(50)) { node in
-            let head = "POST /topics/events/records HTTP/1.1\r\nhost: localhost\r\ncontent-length: 100\r\n\r\n{"
+            let head = "POST /topics/events/records HTTP/1.1\r\nhost: localhost\r\ncontent-length: \(length)\r\n\r\n{"
             node.expectError(try await Wire.exchange(port: node.port, Array(head.utf8)), 408, code: "request_timeout")
         }
     }

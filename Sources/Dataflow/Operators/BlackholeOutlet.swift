@@ -96,6 +96,9 @@ package final class BlackholeOutlet: Outlet {
                     hashes[row] = xxh3_inline_seed(&bits, 8, hashes[row])
                 }
             }
+        case .bigint, .timestamp, .timestamptz:
+            let base = UnsafeRawPointer(column.values.base)
+            for row in 0..<count { hashes[row] = xxh3_fixed_seed(base + row &* 8, 8, hashes[row]) }
         default:
             let stride = column.type.storage.stride
             let base = UnsafeRawPointer(column.values.base)

@@ -282,12 +282,23 @@ final class Arrangement {
             rowOfSlot.append(
                 contentsOf: repeatElement(-1, count: max(Int(table.slotEnd) - rowOfSlot.count, rowOfSlot.count)))
         }
+        // Rows that are probably new are stored together. A number that no row takes is given back.
+        let new = (0..<Int32(delta.count)).filter { rowOfSlot[Int(rowSlots[Int($0)])] < 0 }
+        var ready = new
+        new.withUnsafeBufferPointer { rows.insert(delta.columns, rows: $0, numbers: &ready) }
+        grow()
+        numbers.update(repeating: -1, count: delta.count)
+        for (row, number) in zip(new, ready) {
+            numbers[Int(row)] = number
+            links[Int(number)].weight = 0
+        }
         // Slots without rows are freed only after the batch, since its other rows may still refer to them.
         var vacated: [Int32] = []
         for row in 0..<delta.count {
             let rowSlot = Int(rowSlots[row])
             let weight = delta.weight(at: row)
             let stored = rowOfSlot[rowSlot]
+            if weight == 0 || stored >= 0, numbers[row] >= 0 { rows.remove(numbers[row]) }
             if weight == 0 {
                 if let shown { shown[row] = 2 }
                 // Key and contents may be new. They are dropped after the batch unless other rows need them.
@@ -306,9 +317,11 @@ final class Arrangement {
                 vacated.append(Int32(rowSlot))
                 continue
             }
-            rows.insert(
-                delta.columns, rows: UnsafeBufferPointer(start: indices + row, count: 1), numbers: numbers + row)
-            grow()
+            if numbers[row] < 0 {
+                rows.insert(
+                    delta.columns, rows: UnsafeBufferPointer(start: indices + row, count: 1), numbers: numbers + row)
+                grow()
+            }
             ranges?.insert(UnsafeBufferPointer(start: numbers + row, count: 1))
             link(numbers[row], to: slots[row], weight: weight)
             if let partners, let shown {
@@ -494,12 +507,18 @@ final class Arrangement {
         guard let expiry, pace.isDue(limit: limit, entries: rows.count) else { return }
         pace.begin()
         var expired: [Int32] = []
-        for number in liveRows() {
+        for number in 0..<rows.rowEnd where links[Int(number)].weight != 0 {
             let time = rows.timestamp(column: expiry.column, row: number)
             if time > limit { pace.keep(time) } else { expired.append(number) }
         }
         if keys.isTracked { expired.map { links[Int($0)].slot }.withUnsafeBufferPointer { willChange($0) } }
-        for number in expired { remove(number) }
+        // Backwards, so that the numbers are used again in ascending order.
+        for place in expired.indices.reversed() {
+            if place >= 8, let slot = index?.slotOfRow[Int(expired[place - 8])] {
+                index?.table.prepareRemoval(of: slot)
+            }
+            remove(expired[place])
+        }
         removeEmptied()
     }
 

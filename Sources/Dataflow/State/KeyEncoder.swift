@@ -105,8 +105,11 @@ package struct KeyEncoder: Sendable {
         let length = hashed.map { types.prefix($0).reduce(0) { $0 + 1 + Self.width($1) } } ?? stride
         switch (stride, length) {
         // With a constant length, the hash compiles to a few instructions.
-        case (let stride?, 9): for row in 0..<count { hashes[row] = xxh3_inline(bytes + row &* stride, 9) }
-        case (let stride?, 5): for row in 0..<count { hashes[row] = xxh3_inline(bytes + row &* stride, 5) }
+        case (let stride?, 9): for row in 0..<count { hashes[row] = xxh3_fixed(bytes + row &* stride, 9) }
+        case (let stride?, 5): for row in 0..<count { hashes[row] = xxh3_fixed(bytes + row &* stride, 5) }
+        case (let stride?, 14): for row in 0..<count { hashes[row] = xxh3_fixed(bytes + row &* stride, 14) }
+        case (let stride?, 18): for row in 0..<count { hashes[row] = xxh3_fixed(bytes + row &* stride, 18) }
+        case (let stride?, 27): for row in 0..<count { hashes[row] = xxh3_fixed(bytes + row &* stride, 27) }
         case (let stride?, let length?):
             for row in 0..<count { hashes[row] = xxh3_inline(bytes + row &* stride, length) }
         default:

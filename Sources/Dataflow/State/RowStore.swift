@@ -107,6 +107,13 @@ package final class RowStore {
         let target = columns[index].values.assumingMemoryBound(to: Value.self)
         let valid = columns[index].valid
         column.withValues(as: Value.self) { source in
+            guard column.validity != nil else {
+                for position in 0..<rows.count {
+                    let number = Int(numbers[position])
+                    (target[number], valid[number]) = (source[Int(rows[position])], 1)
+                }
+                return
+            }
             for position in 0..<rows.count {
                 target[Int(numbers[position])] = source[Int(rows[position])]
                 valid[Int(numbers[position])] = column.isNull(Int(rows[position])) ? 0 : 1

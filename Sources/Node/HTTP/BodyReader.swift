@@ -31,35 +31,39 @@ struct BodyReader: Sendable {
             try await context.channel.triggerUserOutboundEvent(ConnectionWatch.Event.bodyWanted)
         }
         let body = request.body
-        let limit = time
-        let bytes = try await withThrowingTaskGroup(of: [UInt8]?.self) { group in
-            group.addTask {
-                var bytes: [UInt8] = []
-                for try await part in body {
-                    guard bytes.count + part.readableBytes <= max else {
-                        throw Failure(.tooLarge, "the body has more than \(max) bytes")
-                    }
-                    try hold(bytes.count + part.readableBytes, in: room)
-                    part.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
+        let collect = { @Sendable () async throws -> [UInt8] in
+            var bytes: [UInt8] = []
+            for try await part in body {
+                guard bytes.count + part.readableBytes <= max else {
+                    throw Failure(.tooLarge, "the body has more than \(max) bytes")
                 }
-                return bytes
+                try hold(bytes.count + part.readableBytes, in: room)
+                part.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
             }
-            group.addTask {
-                try await Task.sleep(for: limit)
-                return nil
-            }
-            guard let first = try await group.next(), let bytes = first else {
-                throw Failure(.requestTimeout, "the body did not come within \(limit)")
-            }
-            group.cancelAll()
             return bytes
         }
+        let bytes = ConnectionWatch.timesBody(of: length) ? try await collect() : try await inTime(collect)
         guard length == nil || length == bytes.count else {
             throw Failure(.badRequest("bad_request"), "the body ended after \(bytes.count) of \(length ?? 0) bytes")
         }
         guard let encoding else { return bytes }
         return try inflated(bytes, encoding, max: max, in: room)
     }
+
+    private func inTime(_ collect: @escaping @Sendable () async throws -> [UInt8]) async throws -> [UInt8] {
+        try await withThrowingTaskGroup(of: [UInt8]?.self) { group in
+            group.addTask { try await collect() }
+            group.addTask {
+                try await Task.sleep(for: time)
+                return nil
+            }
+            guard let first = try await group.next(), let bytes = first else { throw Self.late(time) }
+            group.cancelAll()
+            return bytes
+        }
+    }
+
+    static func late(_ time: Duration) -> Failure { Failure(.requestTimeout, "the body did not come within \(time)") }
 
     /// A packed file that is sent as it is.
     func unpacked(_ body: [UInt8], _ request: Request, in room: MemoryBudget.Share) throws(Failure) -> [UInt8] {

@@ -15,11 +15,14 @@ enum HTTPServer {
         var logger = logger
         // The node itself reports that the server runs.
         logger.logLevel = max(logger.logLevel, .warning)
+        var limits = api.connections
+        limits.bodyTime = api.bodies.time
+        let connections = limits
         return Application(
             router: api.router(),
             server: .http1(
                 configuration: .init(
-                    additionalChannelHandlers: [ConnectionWatchInstaller(api.connections)], idleTimeout: .seconds(300),
+                    additionalChannelHandlers: [ConnectionWatchInstaller(connections)], idleTimeout: .seconds(300),
                     httpDecoderConfiguration: .init(
                         maxHeaderFieldSize: headerBytesMax, maxHeaderListSize: headerBytesMax, maxHeaderFieldCount: 200)
                 )

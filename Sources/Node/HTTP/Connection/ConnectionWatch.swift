@@ -14,6 +14,8 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
     struct Limits: Sendable {
         /// How long a client may take to send a request's header, from its first byte.
         var headerTime = Duration.seconds(30)
+        /// The same for a small body.
+        var bodyTime = BodyReader().time
         /// How long a client may leave an answer untouched.
         var stallTime = Duration.seconds(30)
         /// How many bytes of a refused body are still read. Many clients send the whole body before they read the
@@ -55,6 +57,12 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
     private var understandsInterim = false
     private var stall: Scheduled<Void>?
     private var quiet: Scheduled<Void>?
+    private var isBodySmall = false
+    private var bodyLimit: Scheduled<Void>?
+
+    /// Whether the connection watches the time of such a body. A small one nearly always comes with its header, and only
+    /// the connection can see that it needs no timer then.
+    static func timesBody(of length: Int?) -> Bool { length.map { $0 <= 1024 } ?? false }
 
     init(_ limits: Limits = Limits()) { self.limits = limits }
 
@@ -72,6 +80,8 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
         stall = nil
         quiet?.cancel()
         quiet = nil
+        bodyLimit?.cancel()
+        bodyLimit = nil
     }
 
     // MARK: Incoming
@@ -85,11 +95,15 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
             if case .header(let task) = input { task.cancel() }
             input = .body
             unanswered += 1
+            isBodySmall = Self.timesBody(of: head.headers.first(name: "content-length").flatMap { Int($0) })
             understandsInterim = head.version.major == 1 && head.version.minor >= 1
             awaitsContinue =
                 understandsInterim && head.headers["expect"].contains { $0.lowercased() == "100-continue" }
         case .body: break
-        case .end: input = .idle
+        case .end:
+            input = .idle
+            bodyLimit?.cancel()
+            bodyLimit = nil
         }
         context.fireChannelRead(data)
     }
@@ -98,9 +112,19 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
         if case .idle = input, !hasDecoded {
             input = .header(schedule(context, in: limits.headerTime) { $0.refuseHeader($1) })
         }
+        if case .body = input, isBodySmall, bodyLimit == nil {
+            bodyLimit = schedule(context, in: limits.bodyTime) { $0.refuseBody($1) }
+        }
         hasDecoded = false
         if case .refused = input { context.read() }
         context.fireChannelReadComplete()
+    }
+
+    private func refuseBody(_ context: ChannelHandlerContext) {
+        bodyLimit = nil
+        guard case .body = input else { return }
+        guard unanswered == 1 else { return context.close(promise: nil) }
+        refuse(BodyReader.late(limits.bodyTime), context)
     }
 
     private func refuseHeader(_ context: ChannelHandlerContext) {
