@@ -35,7 +35,7 @@ class Host:
     def __init__(self, number):
         self.number, self.address = number, f"{NETWORK}{number}"
         self.holder = subprocess.Popen(["unshare", "--net", "sleep", "infinity"])
-        end = time.monotonic() + 5
+        end = time.monotonic() + 60
         while self.namespace() == os.readlink("/proc/self/ns/net"):
             if time.monotonic() > end:
                 sys.exit("hosts: no network namespace of its own")

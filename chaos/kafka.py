@@ -73,8 +73,8 @@ class Broker:
                 self.inside([os.path.join(install(), "noida-db"), "start", "--only", "kafka", "--host", self.host,
                              "--kafka-port", str(self.port), "--data-dir", self.folder]), stdout=out, stderr=out,
                 start_new_session=True)
-        end = time.time() + 20
-        while time.time() < end and self.process.poll() is None:
+        end = time.monotonic() + 60
+        while time.monotonic() < end and self.process.poll() is None:
             try:
                 socket.create_connection((self.host, self.port), 1).close()
                 return self

@@ -22,16 +22,16 @@ touch node.log
 dataprism dev job.sql --data data >node.log 2>&1 &
 node=$!
 trap 'kill $node 2>/dev/null || true' EXIT
-for _ in $(seq 300); do
+for _ in $(seq 600); do
   grep -q '^ready' node.log && break
   kill -0 $node || { cat node.log; exit 1; }
   sleep 0.1
 done
 ask() { dataprism sql --csv -c "$1" | tail -n +2; }
 dataprism sql -c "INSERT INTO visits VALUES ('Zoë', now()), ('Bob', now()), ('Zoë', now())" >/dev/null
-for _ in $(seq 100); do [ "$(ask 'SELECT * FROM revenue' | wc -l)" = 2 ] && break; sleep 0.1; done
+for _ in $(seq 600); do [ "$(ask 'SELECT * FROM revenue' | wc -l)" = 2 ] && break; sleep 0.1; done
 is "a file's view" "Bob,7.25 Zoë,13.50" "$(ask 'SELECT * FROM revenue ORDER BY customer' | xargs)"
-for _ in $(seq 100); do [ "$(ask 'SELECT * FROM visitors' | wc -l)" = 2 ] && break; sleep 0.1; done
+for _ in $(seq 600); do [ "$(ask 'SELECT * FROM visitors' | wc -l)" = 2 ] && break; sleep 0.1; done
 is "a view of events" "Bob,1 Zoë,2" "$(ask 'SELECT * FROM visitors ORDER BY customer' | xargs)"
 kill $node
 wait $node

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Peers that are not ours against the cluster port. Prints a line per check; exits 1 if one fails."""
 
+import contextlib
+import errno
 import json
 import os
 import random
@@ -130,7 +132,9 @@ def pump(link, h2c, until, seconds=20):
             events.append(event)
             if isinstance(event, h2.events.DataReceived):
                 h2c.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
-        link.sendall(h2c.data_to_send())
+        # It may have closed after its last words.
+        with contextlib.suppress(ConnectionError):
+            link.sendall(h2c.data_to_send())
         if any(until(event) for event in events):
             return events
     return events
@@ -222,8 +226,10 @@ def abuse(peer):
                 link.settimeout(10)
                 while link.recv(65536):
                     pass
-        except (ConnectionResetError, BrokenPipeError):
-            pass
+        except OSError as error:
+            # It may have closed before the shutdown.
+            if error.errno not in (errno.ECONNRESET, errno.EPIPE, errno.ENOTCONN):
+                raise
     check("300 connections of garbage leave it alive", peer.is_alive())
     flood = preface + b"\0\0\x08\6\0\0\0\0\0" + b"x" * 8
     link = connect(peer)
@@ -244,7 +250,6 @@ def abuse(peer):
         links.append(connect(peer))
     closed = 0
     for link in links:
-        link.settimeout(0.2)
         try:
             # A stranger that is let in hears the settings; one over the limit hears the end.
             while data := link.recv(1):
@@ -262,9 +267,12 @@ def abuse(peer):
 
 
 def main():
+    # h2load never shakes hands, so it must be done before a stranger's time is over.
+    patient = Peer(handshake_seconds=300)
+    nghttp_and_h2load(patient)
+    with_python(patient)
+    patient.stop()
     peer = Peer()
-    nghttp_and_h2load(peer)
-    with_python(peer)
     abuse(peer)
     time.sleep(0.2)
     counts = peer.stop()
