@@ -30,6 +30,13 @@ package enum LogLocation: Sendable, Hashable {
             return
         }
         let named = text.prefix { $0 != "?" }
+        // Errors and logs show this part, so no password may get into it.
+        guard !named.contains("@"), !named.contains("=") else {
+            throw LogError(
+                .nameInvalid,
+                "the address has @ or = before its ?; write kafka://HOST:PORT/PREFIX?sasl.username=NAME&sasl.password=env:VARIABLE"
+            )
+        }
         guard text.hasPrefix("kafka://") else { throw LogError(.nameInvalid, "\"\(named)\" is not \(Self.forms)") }
         let parts = named.dropFirst("kafka://".count).split(
             separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
@@ -122,7 +129,7 @@ package enum LogLocation: Sendable, Hashable {
     package var problem: String? {
         switch self {
         case .embedded(let directory): LogAccess.problem(directory)
-        case .kafka: KafkaSettings.problem
+        case .kafka(let settings, _, _): settings.problem
         }
     }
 

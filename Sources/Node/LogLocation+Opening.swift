@@ -7,11 +7,16 @@ extension LogLocation {
 
     func openForNode(readAheadBytes: Int, _ logger: Logger) async throws -> any StoredLog {
         let deadline = ContinuousClock.now + Self.brokersPatience
+        var opened: (any StoredLog)?
         while true {
             do throws(LogError) {
-                return try await open(readAheadBytes: readAheadBytes)
+                let log = if let opened { opened } else { try await open(readAheadBytes: readAheadBytes) }
+                opened = log
+                // This may be the first append. New brokers make topics before they take records.
+                if case .kafka = self { _ = try await log.identity() }
+                return log
             } catch {
-                guard case .kafka = self, error.code == .busy, .now < deadline else {
+                guard case .kafka = self, error.code == .busy || error.code == .indefinite, .now < deadline else {
                     throw ConfigurationFailure("the log in \(place): \(error.message)")
                 }
                 logger.warning("waiting for the brokers", metadata: ["log": "\(place)", "error": "\(error.message)"])

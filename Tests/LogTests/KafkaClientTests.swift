@@ -54,6 +54,58 @@ struct KafkaClientTests {
         await consumer.close()
     }
 
+    /// The bug: a node takes the topic that it has just made for missing, and ends.
+    @Test("a topic is awaited until its leader answers, or until it is gone")
+    func lateTopic() async throws {
+        let kafka = try MockKafka()
+        kafka.make("t")
+        kafka.show("t", false)
+        kafka.fail(.listOffsets, [RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION, RD_KAFKA_RESP_ERR_OFFSET_NOT_AVAILABLE])
+        let consumer = try KafkaConsumer(kafka.settings)
+        async let made: Void = consumer.wait(for: "t", isThere: true)
+        #expect(try await consumer.partitionCount(of: "t") == nil)
+        kafka.show("t", true)
+        try await made
+        async let gone: Void = consumer.wait(for: "t", isThere: false)
+        kafka.show("t", false)
+        try await gone
+        await consumer.close()
+    }
+
+    @Test("a writer waits for a coordinator that starts, or that still ends the transaction before")
+    func busyCoordinator() async throws {
+        let kafka = try MockKafka()
+        kafka.make("t")
+        let busy = [RD_KAFKA_RESP_ERR_COORDINATOR_LOAD_IN_PROGRESS, RD_KAFKA_RESP_ERR_CONCURRENT_TRANSACTIONS]
+        kafka.fail(.findCoordinator, [RD_KAFKA_RESP_ERR_COORDINATOR_NOT_AVAILABLE])
+        for request in [MockKafka.Request.initProducerID, .addPartitions, .endTransaction] { kafka.fail(request, busy) }
+        let producer = try KafkaProducer(kafka.settings, transactionalID: "w")
+        try await producer.fence()
+        let append = KafkaAppend(topic: "t", partition: 0, records: Self.records(2))
+        #expect(try await producer.append([append])[0].runs == [OffsetRun(offset: 0, count: 2)])
+        await producer.close()
+    }
+
+    @Test("a single broker without transactions gets its settings named")
+    func noCoordinator() async throws {
+        let kafka = try MockKafka()
+        kafka.fail(.findCoordinator, Array(repeating: RD_KAFKA_RESP_ERR_COORDINATOR_NOT_AVAILABLE, count: 1_000))
+        let producer = try KafkaProducer(kafka.settings, transactionalID: "w")
+        let error = await #expect(throws: LogError.self) { try await producer.fence() }
+        #expect(error?.message.hasSuffix("transaction.state.log.min.isr are at most 1") == true)
+        withExtendedLifetime(kafka) {}
+    }
+
+    @Test(
+        "a password in the wrong place of an address is not shown",
+        arguments: [
+            "kafka://ada:hidden@k:1/p", "kafka://k:1/p&sasl.password=hidden", "kafka://k:1;sasl.password=hidden",
+        ])
+    func misplacedPassword(address: String) {
+        let error = #expect(throws: LogError.self) { try LogLocation(address) }
+        #expect(error?.message.contains("hidden") == false)
+    }
+
     /// The bug: the old leader is asked for five more minutes, and all views stand still.
     @Test("ends come from a partition's new leader", arguments: [false, true])
     func newLeader(isOldOneGone: Bool) async throws {

@@ -7,6 +7,11 @@ final class MockKafka: @unchecked Sendable {
     /// Numbers of requests in Kafka's protocol.
     enum Request: Int16 {
         case produce = 0
+        case listOffsets = 2
+        case findCoordinator = 10
+        case initProducerID = 22
+        case addPartitions = 24
+        case endTransaction = 26
     }
 
     private let client: OpaquePointer

@@ -3,8 +3,43 @@ internal import CRdkafka
 /// Creates, describes and trims topics. These calls wait for brokers, so they run on the consumer's thread for such
 /// calls.
 extension KafkaConsumer {
-    /// It returns once the brokers know the topic.
+    /// Kafka confirms a change of topics before its brokers have heard of it. Busy ones take seconds.
+    private static let changePatience = Duration.seconds(15)
+
+    /// It returns, or fails with `topicExists`, once the brokers serve the topic.
     package func createTopic(
+        _ name: String, partitions: Int, replicas: Int?, configuration: [String: String]
+    ) async throws(LogError) {
+        do throws(LogError) {
+            try await requestTopic(name, partitions: partitions, replicas: replicas, configuration: configuration)
+        } catch  where error.code == .topicExists {
+            // Another node may have just created it.
+            try await wait(for: name, isThere: true)
+            throw error
+        }
+        try await wait(for: name, isThere: true)
+    }
+
+    /// Waits until all partitions of a topic have a leader that answers, or until the topic is gone.
+    package func wait(for topic: String, isThere: Bool) async throws(LogError) {
+        let deadline = ContinuousClock.now + Self.changePatience
+        var reason = "Kafka: the brokers have not \(isThere ? "made" : "deleted") the topic \(topic) yet"
+        while .now < deadline {
+            do throws(LogError) {
+                let count = try await partitionCounts(of: topic)[topic]
+                if (count != nil) == isThere {
+                    _ = try await offsets((0..<(count ?? 0)).map { TopicPartition(topic, $0) }, at: .end)
+                    return
+                }
+            } catch  where error.code.isOutage {
+                reason = error.message
+            }
+            try await Self.pause(.milliseconds(20))
+        }
+        throw LogError(.busy, reason)
+    }
+
+    private func requestTopic(
         _ name: String, partitions: Int, replicas: Int?, configuration: [String: String]
     ) async throws(LogError) {
         try await call { () throws(LogError) in
@@ -23,7 +58,6 @@ extension KafkaConsumer {
                 rd_kafka_CreateTopics_result_topics(rd_kafka_event_CreateTopics_result(event), &count), count,
                 "cannot make topic \(name)")
         }
-        _ = try await partitionCount(of: name)
     }
 
     func deleteTopic(_ name: String) async throws(LogError) {
@@ -39,6 +73,7 @@ extension KafkaConsumer {
                 rd_kafka_DeleteTopics_result_topics(rd_kafka_event_DeleteTopics_result(event), &count), count,
                 "cannot delete topic \(name)")
         }
+        try await wait(for: name, isThere: false)
     }
 
     private func check(

@@ -88,8 +88,7 @@ package final class KafkaLog: EventLog {
                     self.prefix + topic, partitions: 1, replicas: options.replicas,
                     configuration: Self.keeping.merging(configuration) { $1 })
             } catch  where error.code == .topicExists {
-                // Another node may have just created it.
-                _ = try await asker.partitionCount(of: self.prefix + topic)
+                continue
             }
         }
         let followed = [Self.noticeTopic, Self.keyTopic, Self.writerTopic].map { kafka(TopicPartition($0, 0)) }

@@ -164,7 +164,9 @@ final class KafkaTransactions: @unchecked Sendable {
         // librdkafka requests the id at once. If it has no connection yet, it waits half a second before it tries
         // again.
         var metadata: UnsafePointer<rd_kafka_metadata>?
+        var brokers: Int32 = 0
         if rd_kafka_metadata(client.pointer, 0, nil, &metadata, Self.flushMilliseconds) == RD_KAFKA_RESP_ERR_NO_ERROR {
+            brokers = metadata?.pointee.broker_cnt ?? 0
             rd_kafka_metadata_destroy(metadata)
         }
         do throws(LogError) {
@@ -173,7 +175,13 @@ final class KafkaTransactions: @unchecked Sendable {
                 "cannot begin as the writer \(id ?? "")")
             return .success(())
         } catch {
-            return .failure(error)
+            // By default, Kafka has no transactions until three brokers are there. It tells its clients no reason.
+            guard error.code == .busy, (1...2).contains(brokers) else { return .failure(error) }
+            let settings = "transaction.state.log.replication.factor and transaction.state.log.min.isr"
+            return .failure(
+                LogError(
+                    .busy, "\(error.message). If this lasts, check that the brokers' \(settings) are at most \(brokers)"
+                ))
         }
     }
 
