@@ -32,6 +32,13 @@ groups:
         annotations:
           summary: "The disk of the log has {{ $value | humanize1024 }}B left, or is full within a day, says {{ $labels.instance }}."
 
+      - alert: DataprismSnapshotsFail
+        expr: dataprism_snapshot_failing == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The node {{ $labels.instance }} cannot write snapshots: starts get slower, and the log grows."
+
       - alert: DataprismViewsBehind
         expr: >
           sum by (instance, job) (dataprism_source_lag_records)

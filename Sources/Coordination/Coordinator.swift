@@ -205,6 +205,9 @@ package import Logging
     /// The snapshots that are kept, the newest last.
     package func snapshotLines() -> [SnapshotLine] { snapshots.lines }
 
+    /// Whether this node could not write a snapshot, and no node has made one since.
+    package var snapshotsFail: Bool { snapshots.isFailing }
+
     /// Makes a snapshot now. Returns its epoch once it counts.
     ///
     /// - Throws: ``CoordinationError``: `refused` if the cluster has no folder for snapshots, `notReady` while the node

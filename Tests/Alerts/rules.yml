@@ -27,7 +27,9 @@ tests:
       - {series: 'dataprism_memory_kept_bytes{job="dataprism",instance="a",kind="views"}', values: '700x60'}
       - {series: 'dataprism_memory_limit_bytes{job="dataprism",instance="a",of="views"}', values: '1000x60'}
       - {series: 'dataprism_view_stopped{job="dataprism",instance="a",view="pairs"}', values: '0x60'}
+      - {series: 'dataprism_snapshot_failing{job="dataprism",instance="a"}', values: '0x26 1x5 0x28'}
     alert_rule_test: &quiet
+      - {eval_time: 30m, alertname: DataprismSnapshotsFail}
       - {eval_time: 30m, alertname: DataprismViewStopped}
       - {eval_time: 30m, alertname: DataprismDown}
       - {eval_time: 30m, alertname: DataprismNotReady}
@@ -56,6 +58,7 @@ tests:
     name: all is wrong
     input_series:
       - {series: 'up{job="dataprism",instance="a"}', values: '0x60'}
+      - {series: 'dataprism_snapshot_failing{job="dataprism",instance="a"}', values: '1x60'}
       - {series: 'dataprism_ready{job="dataprism",instance="a"}', values: '0x60'}
       - {series: 'dataprism_log_trouble{job="dataprism",instance="a",reason="diskFull"}', values: '1x60'}
       - {series: 'dataprism_log_disk_free_bytes{job="dataprism",instance="a"}', values: '5000000000x60'}
@@ -78,6 +81,7 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="DataprismDown"}', value: 1}
+          - {labels: '{alertname="DataprismSnapshotsFail"}', value: 1}
           - {labels: '{alertname="DataprismNotReady"}', value: 1}
           - {labels: '{alertname="DataprismLogTrouble"}', value: 1}
           - {labels: '{alertname="DataprismDiskFills"}', value: 1}

@@ -55,6 +55,8 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     private var isReplaying = false
     /// A generation failed because of one of them.
     private var hasFailed = false
+    /// The epoch of the last snapshot that this node could not write.
+    private var unwritten: Int64 = -1
     /// Operators that wait for a snapshot that begins after their request.
     private var waiters: [(after: Int64, continuation: CheckedContinuation<Result<Int64, CoordinationError>, Never>)] =
         []
@@ -200,6 +202,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             return manifest.bytes
         } catch {
             guard !Task.isCancelled else { return nil }
+            unwritten = draft.epoch
             context.logger.error(
                 "a snapshot was not written; the next one is tried later",
                 metadata: ["epoch": "\(draft.epoch)", "error": "\(error.message)"])
@@ -263,6 +266,8 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     // MARK: Operators
 
     var lines: [SnapshotLine] { state.snapshots.map(SnapshotLine.init) }
+
+    var isFailing: Bool { unwritten > state.snapshots.last?.epoch ?? -1 }
 
     /// Makes a snapshot now, on the node that drives the epochs. Returns its epoch.
     func make() async throws(CoordinationError) -> Int64 {

@@ -59,6 +59,9 @@ struct StatusRoutes {
                 "snapshot_time_seconds", "When the newest snapshot was made, in seconds since 1970.",
                 Double(newest.time) / 1e6)
         }
+        metrics.gauge(
+            "snapshot_failing", "1 if this node could not write a snapshot, and none was made since.",
+            await coordinator.snapshotsFail ? 1 : 0)
         requests.append(to: &metrics)
         queries.append(to: &metrics, running: sessions.running.count)
         if let link, let figures = await coordinator.clusterFigures() {
