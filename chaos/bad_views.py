@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """Views that take too much: neither the memory nor the time that one takes is missing to the others.
 
-  chaos/bad_views.py [large] [slow]
+  chaos/bad_views.py [large] [slow] [many]
 
 large: a join on a column of few values outgrows the memory of a node alone, then of two nodes. It is suspended, also after a kill, and
 everything else goes on until it is dropped. slow: a view that takes minutes over new rows is built again beside the others, which have
 theirs within seconds; meanwhile it can be dropped, and the node stops when it is asked to.
+many: dropping a thousand views takes less of the processor than creating them.
 """
 
 import json
@@ -101,14 +102,35 @@ def slow(folder):
     print(f"bad views: a view that takes minutes over new rows kept the others' for {seconds:.0f} s")
 
 
+def many(folder):
+    member, = started(folder, 1, "--snapshots", "none")
+
+    def ticks():
+        with open(f"/proc/{member.pid}/stat", encoding="ascii") as stat:
+            return sum(map(int, stat.read().rsplit(")", 1)[1].split()[11:13]))
+
+    try:
+        member.sql(TABLE + ";".join(
+            f"CREATE MATERIALIZED VIEW v{k} AS SELECT id % {k + 2} AS k, count(*) AS n FROM sales GROUP BY 1" for k in range(1000)), timeout=120)
+        created = ticks()
+        member.sql("DROP TABLE sales CASCADE", timeout=120)
+        share = ticks() / created - 1
+        check(share < 1, f"dropping views takes {share:.1f} times as long as creating them")
+    finally:
+        member.stop()
+    print(f"bad views: dropping a thousand views took {share:.2f} of the time to create them")
+
+
 def main():
-    wanted = sys.argv[1:] or ["large", "slow"]
+    wanted = sys.argv[1:] or ["large", "slow", "many"]
     with tempfile.TemporaryDirectory(prefix="dataprism-views-") as folder:
         if "large" in wanted:
             for count in (1, 2):
                 large(os.path.join(folder, str(count)), count)
         if "slow" in wanted:
             slow(os.path.join(folder, "slow"))
+        if "many" in wanted:
+            many(os.path.join(folder, "many"))
 
 
 if __name__ == "__main__":

@@ -41,7 +41,7 @@ struct Transaction {
         case .create, .append: throw Self.mixed
         }
         var catalog = catalog
-        for name in names { catalog.remove(name) }
+        catalog.remove(Set(names))
         self.catalog = catalog
     }
 

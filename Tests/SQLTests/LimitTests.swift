@@ -24,7 +24,7 @@ import Testing
             }
         }
         #expect(try code() == "54000")
-        catalog.remove("v17")
+        catalog.remove(["v17"])
         #expect(try code() == nil)
     }
 

@@ -23,7 +23,7 @@ struct Pipeline {
                 catalog.apply(deployment)
                 check.check(deployment.graph.nodes)
                 #expect(check.problems.isEmpty, "\(statement.text)")
-            case .drop(let names): for name in names { catalog.remove(name) }
+            case .drop(let names): catalog.remove(Set(names))
             case .query(let plan, _):
                 var query = GraphCheck()
                 query.check(plan.graph.nodes)

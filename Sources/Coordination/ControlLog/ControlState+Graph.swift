@@ -23,7 +23,7 @@ extension ControlState {
     func nodes(onlyFor names: Set<String>) -> [GraphNode] {
         guard !names.isEmpty else { return [] }
         var rest = catalog
-        for relation in catalog.ordered.reversed() where names.contains(relation.name) { rest.remove(relation.name) }
+        rest.remove(names)
         let kept = Set(rest.nodes.map(\.id))
         return nodes.filter { !kept.contains($0.id) }
     }

@@ -424,15 +424,15 @@ package struct ControlState: Sendable {
     private mutating func drop(_ drop: ControlRecord.Drop) -> Verdict {
         if let refusal = refusal(author: drop.author) ?? stale(drop.after) { return refusal }
         guard !drop.names.isEmpty else { return .rejected("nothing to drop") }
-        let names = Set(drop.names)
+        let (names, readers) = (Set(drop.names), catalog.readers())
         for name in drop.names {
             guard catalog[name] != nil else { return .rejected("relation \"\(name)\" does not exist") }
-            for dependent in catalog.dependents(of: name) where !names.contains(dependent.name) {
-                return .rejected("\"\(dependent.name)\" depends on \"\(name)\"")
+            for reader in readers[name] ?? [] where !names.contains(reader) {
+                return .rejected("\"\(reader)\" depends on \"\(name)\"")
             }
         }
+        catalog.remove(names)
         for name in drop.names {
-            catalog.remove(name)
             traps[name] = nil
             suspended[name] = nil
         }

@@ -27,9 +27,13 @@ package struct Catalog: Sendable {
 
     package subscript(name: String) -> Relation? { relations[name] }
 
-    /// Those that read `name` directly.
-    package func dependents(of name: String) -> [Relation] {
-        ordered.filter { $0.dependencies.contains(name) }
+    /// For each relation, those that read it directly, in order of creation.
+    package func readers() -> [String: [String]] {
+        var readers: [String: [String]] = [:]
+        for relation in ordered {
+            for name in relation.dependencies { readers[name, default: []].append(relation.name) }
+        }
+        return readers
     }
 
     package mutating func apply(_ deployment: Deployment) {
@@ -43,16 +47,16 @@ package struct Catalog: Sendable {
         for node in deployment.graph.nodes { nextOperator = max(nextOperator, node.id.rawValue + 1) }
     }
 
-    /// Removes a relation with its nodes. Nodes that other relations share go to the first of these.
-    package mutating func remove(_ name: String) {
-        relations[name] = nil
-        ordered.removeAll { $0.name == name }
+    /// Removes relations with their nodes. Nodes that other relations share go to the first of these.
+    package mutating func remove(_ names: Set<String>) {
+        for name in names { relations[name] = nil }
+        ordered.removeAll { names.contains($0.name) }
         index = nil
         var heirs: [OperatorID: String] = [:]
         var kept: [GraphNode] = []
         // Goes backwards, so that a node's consumers come before it.
         for var node in nodes.reversed() {
-            if node.owner == name {
+            if names.contains(node.owner) {
                 guard let heir = heirs[node.id] else { continue }
                 node.owner = heir
             }

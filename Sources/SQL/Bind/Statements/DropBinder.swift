@@ -12,14 +12,15 @@ enum DropBinder {
                     hint: Suggestion.hint(for: name.text, among: Array(catalog.relations.keys)))
             }
             try checkKind(relation, drop.kind)
-            if !named.contains(where: { $0.name == relation.name }) { named.append(relation) }
+            named.append(relation)
         }
         // Everything that depends on the dropped relations. The closest dependents come last.
-        var order: [String] = []
+        var (order, seen) = ([String](), Set<String>())
+        let readers = catalog.readers()
         func visit(_ name: String) {
-            guard !order.contains(name) else { return }
-            for dependent in catalog.dependents(of: name).reversed() { visit(dependent.name) }
-            if !order.contains(name) { order.append(name) }
+            guard seen.insert(name).inserted else { return }
+            for reader in (readers[name] ?? []).reversed() { visit(reader) }
+            order.append(name)
         }
         for relation in named { visit(relation.name) }
         let names = Set(named.map(\.name))
