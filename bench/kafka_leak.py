@@ -70,6 +70,8 @@ def main():
     with tempfile.TemporaryDirectory(prefix="dataprism-kafka-leak-") as folder:
         broker = kafka.Broker(os.path.join(folder, "broker")).start()
         os.environ["TEST_LOG"] = f"kafka://{broker.address}/leak"
+        # Without snapshots, each move would replay a longer log, which this broker sends in one piece.
+        os.environ["DATAPRISM_SNAPSHOTS"] = os.path.join(folder, "snapshots")
         admin = AdminClient({"bootstrap.servers": broker.address}, logger=kafka.QUIET)
         for future in admin.create_topics([NewTopic(name, num_partitions=3, replication_factor=1) for name in ("payments", "totals")]).values():
             future.result(20)

@@ -24,7 +24,7 @@ extension EpochDriver {
             .suspend(
                 ControlRecord.Suspend(
                     views: views, epoch: lane == .main && isLive ? committed.epoch : nil,
-                    reason: "it outgrew the memory that views share on a node, where it kept \(most >> 20) MB"),
+                    reason: "it outgrew the share of --memory that views have on a node, with \(most >> 20) MB"),
                 lane))
         return true
     }

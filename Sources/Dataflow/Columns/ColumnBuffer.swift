@@ -34,9 +34,8 @@ package struct Validity: Sendable {
                 var bits: UInt64 = 0
                 let start = word * 64
                 let end = min(start + 64, count)
-                for row in start..<end where isValid(row) {
-                    bits |= 1 << UInt64(row - start)
-                }
+                // Without a branch, which NULLs at random places would mislead.
+                for row in start..<end { bits |= (isValid(row) ? 1 : 0) &<< UInt64(truncatingIfNeeded: row) }
                 words[word] = bits
             }
         }

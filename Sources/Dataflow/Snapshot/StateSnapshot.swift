@@ -109,7 +109,8 @@ package final class StateSnapshot {
         while part.vnode < part.found.count {
             let room = Self.keysMax - slots.count
             if part.found[part.vnode].count > room {
-                slots += part.found[part.vnode].suffix(room)
+                // As an array, the suffix would be found by going through all slots.
+                slots += part.found[part.vnode].suffix(room) as ArraySlice
                 part.found[part.vnode].removeLast(room)
                 break
             }
