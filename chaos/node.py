@@ -1,5 +1,6 @@
 """One node process for tests that treat Dataprism as a black box: HTTP and signals only."""
 
+import contextlib
 import http.client
 import json
 import os
@@ -7,6 +8,7 @@ import random
 import signal
 import socket
 import subprocess
+import sys
 import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -36,6 +38,21 @@ def free_port():
 def log_of(folder):
     """The log of nodes that keep their state in a folder; `chaos/kafka.py SCRIPT` runs a script with one in Kafka."""
     return os.environ.get("TEST_LOG") or f"embedded:{folder}/log"
+
+
+@contextlib.contextmanager
+def watched(*nodes):
+    """Kills the nodes in the end. After a failure, it shows the end of the first one's log."""
+    try:
+        yield
+    except BaseException:
+        if nodes[0].process:
+            print(nodes[0].tail(), file=sys.stderr)
+        raise
+    finally:
+        for node in nodes:
+            if node.process and node.process.poll() is None:
+                node.kill()
 
 
 class Refused(Exception):
@@ -98,6 +115,14 @@ class Node:
                 self.kill()
                 raise RuntimeError(f"SIGTERM did not end the node within {seconds} s:\n{self.tail()}") from None
         return self.process.returncode if self.process else None
+
+    def command(self, *arguments):
+        """What a command of the CLI prints that asks this node. Raises Refused with the exit code if it fails."""
+        ended = subprocess.run([binary(), *map(str, arguments)], capture_output=True, text=True, timeout=120, check=False,
+                               env=self.environment | {"DATAPRISM_URL": f"http://{self.host}:{self.port}"})
+        if ended.returncode:
+            raise Refused(ended.returncode, ended.stderr)
+        return ended.stdout
 
     def request(self, method, path, body=None, headers=None, timeout=30.0):
         """(status, headers, body bytes) of one request on a connection of its own."""

@@ -14,7 +14,7 @@ import sys
 import tempfile
 
 from cluster import Member, until
-from node import free_port
+from node import free_port, watched
 
 FAULT = """
 #define _GNU_SOURCE
@@ -81,15 +81,8 @@ def main():
             library = os.path.join(folder, "fault.so")
             subprocess.run(["cc", "-shared", "-fPIC", "-o", library, "-x", "c", "-"], input=FAULT, text=True, check=True)
             members = [Member(folder, name, free_port(), f"127.0.0.1:{free_port()}") for name in names]
-            try:
+            with watched(*members):
                 run(members, library)
-            except BaseException:
-                print(members[0].tail(), file=sys.stderr)
-                raise
-            finally:
-                for member in members:
-                    if member.process and member.process.poll() is None:
-                        member.kill()
 
 
 if __name__ == "__main__":
