@@ -49,11 +49,8 @@ package protocol EventLog: Sendable {
     /// Deletes records below `offset`, in whole batches.
     func trim(_ partition: TopicPartition, below offset: Int64) async throws(LogError)
 
-    /// Deletes the records that the topic's retention allows to delete, but never those at or above `limits`. `now` is
-    /// in microseconds since 1970.
-    func applyRetention(_ topic: String, now: Int64, limits: [Int: Int64]) async throws(LogError)
-
-    /// The answer that was stored with an append of this idempotency key. nil if the key is unknown.
+    /// The answer that was stored with an append of this idempotency key. nil if the key is unknown. No clock of a
+    /// node makes a key unknown by itself.
     func storedAnswer(topic: String, key: String) async throws(LogError) -> IdempotentAnswer?
 
     /// Gives an element within 10 ms after any process appends. Several appends may share an element. The stream ends

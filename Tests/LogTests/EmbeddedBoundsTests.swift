@@ -164,6 +164,19 @@ struct EmbeddedBoundsTests {
         }
     }
 
+    @Test("an idempotency key goes when it is old and many newer ones follow it")
+    func idempotencyAge() async throws {
+        try await with { log, directory in
+            let writer = try await log.openWriter("w")
+            for key in ["old", "young", "last"] { _ = try await append("1", writer, key: key) }
+            try Database(directory).execute("UPDATE answers SET time = 0 WHERE key <> 'young'")
+            try Database(directory).execute("UPDATE answers SET id = 100010 WHERE key = 'last'")
+            _ = try await append("2", writer, key: "newest")
+            #expect(try await log.storedAnswer(topic: "t", key: "old") == nil)
+            for key in ["young", "last"] { #expect(try await log.storedAnswer(topic: "t", key: key) != nil) }
+        }
+    }
+
     @Test("of a million idempotency keys the oldest go")
     func idempotencyBound() async throws {
         try await with { log, directory in

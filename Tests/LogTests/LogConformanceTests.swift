@@ -175,7 +175,7 @@ struct LogConformanceTests {
         }
     }
 
-    @Test("an idempotency key is taken once and its answer is kept for a day", arguments: backends)
+    @Test("an idempotency key is taken once, whatever the clock says", arguments: backends)
     func idempotency(_ backend: Backend) async throws {
         try await with(backend) { log, clock in
             try await log.createTopic("t", TopicConfiguration(partitions: 1))
@@ -189,10 +189,11 @@ struct LogConformanceTests {
                     == IdempotentAnswer(bodyHash: 7, answer: Array("[0]".utf8)))
             await expectError(.idempotencyConflict) { _ = try await writer.append(append, idempotency: key) }
             #expect(values(try await log.last(9, of: .init("t", 0))).count == 2)
-            clock.advance(86_400_000_000 + 1_000_000)
-            #expect(try await log.storedAnswer(topic: "t", key: "k") == nil)
-            let again = try await writer.append(append, idempotency: key)
-            #expect(again.firstOffsets[0] >= 2)
+            clock.advance(400 * 86_400_000_000)
+            _ = try await writer.append(
+                append, idempotency: Idempotency(topic: "t", key: "l", bodyHash: 7) { _ in [1] })
+            #expect(try await log.storedAnswer(topic: "t", key: "k") != nil)
+            await expectError(.idempotencyConflict) { _ = try await writer.append(append, idempotency: key) }
             #expect(values(try await log.last(9, of: .init("t", 0))).count == 4)
         }
     }
@@ -258,11 +259,11 @@ struct LogConformanceTests {
         }
     }
 
-    @Test("trimming and retention delete from the front, below the limit", arguments: backends)
+    @Test("trimming deletes from the front", arguments: backends)
     func trimming(_ backend: Backend) async throws {
         try await with(backend) { log, clock in
             let partition = TopicPartition("t", 0)
-            try await log.createTopic("t", TopicConfiguration(partitions: 1, retentionAge: 3_600_000_000))
+            try await log.createTopic("t", TopicConfiguration(partitions: 1))
             let writer = try await log.openWriter("w")
             var appends: [AppendResult] = []
             for _ in 0..<5 {
@@ -270,37 +271,29 @@ struct LogConformanceTests {
                     try await writer.append(
                         [PartitionAppend(partition: partition, records: records(0..<10))], idempotency: nil))
             }
-            let (second, later) = (appends[1].firstOffsets[0], appends[4].appendTime + 7_200_000_000)
+            let second = appends[1].firstOffsets[0]
             try await log.trim(partition, below: second)
             #expect(try await log.bounds([partition])[partition]?.earliest == second)
             #expect(values(try await log.read(partition, from: second, bytesMax: 1 << 20)).count == 40)
             await expectError(.offsetOutOfRange) { _ = try await log.read(partition, from: second - 1, bytesMax: 1) }
-            try await log.applyRetention("t", now: appends[0].appendTime, limits: [:])
-            #expect(try await log.bounds([partition])[partition]?.earliest == second)
-            let third = appends[2].firstOffsets[0]
-            try await log.applyRetention("t", now: later, limits: [0: third])
-            #expect(try await log.bounds([partition])[partition]?.earliest == third)
-            try await log.applyRetention("t", now: later, limits: [:])
+            try await log.trim(partition, below: appends[4].firstOffsets[0] + 10)
             #expect(values(try await log.last(99, of: partition)).isEmpty)
         }
     }
 
-    @Test("trimming and retention delete whole batches from the front, below the limit")
-    func retention() async throws {
+    @Test("trimming deletes whole batches")
+    func wholeBatches() async throws {
         try await with(.embedded) { log, clock in
             let partition = TopicPartition("t", 0)
-            try await log.createTopic("t", TopicConfiguration(partitions: 1, retentionAge: 100))
+            try await log.createTopic("t", TopicConfiguration(partitions: 1))
             let writer = try await log.openWriter("w")
             for _ in 0..<5 {
                 _ = try await writer.append(
                     [PartitionAppend(partition: partition, records: records(0..<10))], idempotency: nil)
-                clock.advance(50)
             }
             try await log.trim(partition, below: 15)
             #expect(try await log.bounds([partition])[partition] == PartitionBounds(earliest: 10, end: 50))
-            try await log.applyRetention("t", now: clock.now, limits: [0: 15])
-            #expect(try await log.bounds([partition])[partition]?.earliest == 10)
-            try await log.applyRetention("t", now: clock.now, limits: [:])
+            try await log.trim(partition, below: 30)
             #expect(try await log.bounds([partition])[partition]?.earliest == 30)
             await expectError(.offsetOutOfRange) { _ = try await log.read(partition, from: 29, bytesMax: 1) }
             #expect(values(try await log.read(partition, from: 30, bytesMax: 1 << 20)).count == 20)

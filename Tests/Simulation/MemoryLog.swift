@@ -153,8 +153,6 @@ package final class MemoryLog: EventLog {
         }
     }
 
-    package func applyRetention(_ topic: String, now: Int64, limits: [Int: Int64]) async throws(LogError) {}
-
     package func storedAnswer(topic: String, key: String) async throws(LogError) -> IdempotentAnswer? {
         state.withLock { $0.answers[topic + "/" + key] }
     }

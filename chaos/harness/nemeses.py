@@ -143,8 +143,7 @@ def pause_broker(fault):
 
 @nemesis()
 def clock_jump(fault):
-    """Well under a day, because idempotency keys expire after a day by the clocks of the nodes."""
-    return fault.lasting([fault.victim], f"clock.read.after=shift@{fault.random.choice([-21600, -3600, 3600, 21600])}")
+    return fault.lasting([fault.victim], f"clock.read.after=shift@{fault.random.choice([-86400, -3600, 3600, 86400])}")
 
 
 # Scaling while a snapshot is written

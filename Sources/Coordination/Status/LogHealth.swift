@@ -173,12 +173,6 @@ struct WatchedLog: EventLog {
         try await watching(.writing) { () async throws(LogError) in try await log.trim(partition, below: offset) }
     }
 
-    func applyRetention(_ topic: String, now: Int64, limits: [Int: Int64]) async throws(LogError) {
-        try await watching(.writing) { () async throws(LogError) in
-            try await log.applyRetention(topic, now: now, limits: limits)
-        }
-    }
-
     func storedAnswer(topic: String, key: String) async throws(LogError) -> IdempotentAnswer? {
         try await watching(.reading) { () async throws(LogError) in try await log.storedAnswer(topic: topic, key: key) }
     }

@@ -23,8 +23,9 @@ package final class EmbeddedLog: EventLog {
     static let pageBytes = 8192
     /// How many reads may wait for each reader thread. Further ones are refused as busy.
     private static let readsWaitingMax = 4096
-    /// Idempotency keys are kept for a day.
+    /// Idempotency keys are kept for a day. A clock may be wrong, so the newest `answersMin` stay at any age.
     static let answerMicroseconds: Int64 = 86_400_000_000
+    static let answersMin: Int64 = 100_000
     static let answersMax: Int64 = 1_000_000
     static let keyBytesMax = 128
 
@@ -322,26 +323,10 @@ package final class EmbeddedLog: EventLog {
         }) {}
     }
 
-    package func applyRetention(_ topic: String, now: Int64, limits: [Int: Int64]) async throws(LogError) {
-        let cuts = try await query { connection throws(LogError) in
-            let known = try Schema.known(topic, connection)
-            var cuts: [Int64] = []
-            for partition in 0..<known.configuration.partitions {
-                let cut = try Schema.retentionCut(known, partition, now: now, connection)
-                cuts.append(min(cut, limits[partition] ?? .max))
-            }
-            return cuts
-        }
-        for (partition, cut) in cuts.enumerated() where cut > 0 {
-            try await trim(TopicPartition(topic, partition), below: cut)
-        }
-    }
-
     package func storedAnswer(topic: String, key: String) async throws(LogError) -> IdempotentAnswer? {
-        let oldest = options.now() - Self.answerMicroseconds
-        return try await query { connection throws(LogError) in
+        try await query { connection throws(LogError) in
             guard let known = try Schema.topic(topic, connection) else { return nil }
-            return try Schema.answer(known.id, key, newerThan: oldest, connection)
+            return try Schema.answer(known.id, key, connection)
         }
     }
 

@@ -253,37 +253,13 @@ enum Schema {
         return orphans
     }
 
-    /// The topic's retention allows batches below this offset to be deleted. 0 for none.
-    static func retentionCut(_ topic: Topic, _ partition: Int, now: Int64, _ connection: SQLiteConnection)
-        throws(LogError) -> Int64
-    {
-        let key: [SQLiteValue] = [.integer(topic.id), .integer(Int64(partition))]
-        var below: Int64 = 0
-        if let age = topic.configuration.retentionAge {
-            try connection.run(
-                "SELECT coalesce(max(first + count), 0) FROM batches WHERE topic = ? AND partition = ? AND append_time < ?",
-                key + [.integer(now - age)]
-            ) { row throws(LogError) in below = row.integer(0) }
-        }
-        if let bytesMax = topic.configuration.retentionBytes {
-            var kept: Int64 = 0
-            try connection.run(
-                "SELECT first, count, size FROM batches WHERE topic = ? AND partition = ? ORDER BY first DESC", key
-            ) { row throws(LogError) in
-                kept += row.integer(2)
-                if kept > bytesMax { below = max(below, row.integer(0) + row.integer(1)) }
-            }
-        }
-        return below
-    }
-
-    static func answer(_ topic: Int64, _ key: String, newerThan oldest: Int64, _ connection: SQLiteConnection)
+    static func answer(_ topic: Int64, _ key: String, _ connection: SQLiteConnection)
         throws(LogError) -> IdempotentAnswer?
     {
         var answer: IdempotentAnswer?
         try connection.run(
-            "SELECT body_hash, answer FROM answers WHERE topic = ? AND key = ? AND time >= ?",
-            [.integer(topic), .text(key), .integer(oldest)]
+            "SELECT body_hash, answer FROM answers WHERE topic = ? AND key = ?",
+            [.integer(topic), .text(key)]
         ) { row throws(LogError) in
             answer = IdempotentAnswer(
                 bodyHash: UInt64(bitPattern: row.integer(0)), answer: row.withBlob(1) { Array($0) })
@@ -310,9 +286,7 @@ struct AppendTransaction {
         }
         let topics = try findTopics(blobs, idempotency)
         if let idempotency, let topic = topics[idempotency.topic] {
-            if try Schema.answer(topic.id, idempotency.key, newerThan: now - EmbeddedLog.answerMicroseconds, connection)
-                != nil
-            {
+            if try Schema.answer(topic.id, idempotency.key, connection) != nil {
                 throw LogError(
                     .idempotencyConflict,
                     "the idempotency key \"\(idempotency.key)\" was used for an append to \(idempotency.topic) before")
@@ -383,12 +357,16 @@ struct AppendTransaction {
                 .integer(topic), .text(idempotency.key), .integer(Int64(bitPattern: idempotency.bodyHash)),
                 .blob(idempotency.answer(result)), .integer(now),
             ])
-        // The ids ascend, so the oldest answers come first. This looks at a few of them, and deletes those above the
-        // limit or older than a day.
+        // The ids ascend, so the oldest answers come first. This looks at a few of them, and deletes those that enough
+        // newer ones follow.
         try connection.run(
             """
             DELETE FROM answers WHERE id IN (SELECT id FROM answers ORDER BY id LIMIT 16)
-                AND (time < ? OR id <= (SELECT max(id) FROM answers) - ?)
-            """, [.integer(now - EmbeddedLog.answerMicroseconds), .integer(EmbeddedLog.answersMax)])
+                AND id <= (SELECT max(id) FROM answers) - CASE WHEN time < ? THEN ? ELSE ? END
+            """,
+            [
+                .integer(now - EmbeddedLog.answerMicroseconds), .integer(EmbeddedLog.answersMin),
+                .integer(EmbeddedLog.answersMax),
+            ])
     }
 }

@@ -20,16 +20,11 @@ struct KafkaKeys: Sendable {
         }
     }
 
-    private struct Claim {
-        var offset: Int64
-        /// Microseconds since 1970.
-        var time: Int64
-    }
-
     private struct Entry {
-        var claim: Claim
+        /// The offset of the first claim.
+        var claim: Int64
         /// Later claims of the key, in order. Usually there are none.
-        var later: [Claim] = []
+        var later: [Int64] = []
     }
 
     private var entries: [Key: Entry] = [:]
@@ -61,14 +56,12 @@ struct KafkaKeys: Sendable {
 
     mutating func note(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at offset: Int64) {
         let key = Key(key)
-        guard value.first == UInt8(ascii: "c"), let time = Int64(String(decoding: value.dropFirst(2), as: UTF8.self))
-        else { return }
-        let claim = Claim(offset: offset, time: time)
+        guard value.first == UInt8(ascii: "c") else { return }
         guard entries[key] == nil else {
-            entries[key]?.later.append(claim)
+            entries[key]?.later.append(offset)
             return
         }
-        entries[key] = Entry(claim: claim)
+        entries[key] = Entry(claim: offset)
         order.append(key)
         forget()
     }
@@ -84,16 +77,15 @@ struct KafkaKeys: Sendable {
         }
     }
 
-    /// The first claim of the key below `offset` that is not older than `time`.
-    mutating func claim(_ key: Key, below offset: Int64, notBefore time: Int64) -> Int64? {
-        while let entry = entries[key], entry.claim.time < time { remove(key, claim: entry.claim.offset) }
-        guard let entry = entries[key], entry.claim.offset < offset else { return nil }
-        return entry.claim.offset
+    /// The first claim of the key below `offset`.
+    func claim(_ key: Key, below offset: Int64) -> Int64? {
+        guard let claim = entries[key]?.claim, claim < offset else { return nil }
+        return claim
     }
 
-    /// Removes a claim that was given up or is too old.
+    /// Removes a claim that was given up or deleted.
     mutating func remove(_ key: Key, claim: Int64) {
-        guard let entry = entries[key], entry.claim.offset == claim else { return }
+        guard let entry = entries[key], entry.claim == claim else { return }
         if let next = entry.later.first {
             entries[key]?.claim = next
             entries[key]?.later.removeFirst()

@@ -1,9 +1,8 @@
 internal import Synchronization
 
-/// Idempotency keys, which are kept for a day.
+/// Idempotency keys. They count until the brokers delete their records, after a day by the brokers' clocks.
 extension KafkaLog {
     static let keyBytesMax = 128
-    private static let answerMicroseconds: Int64 = 86_400_000_000
     private static var answers: TopicPartition { TopicPartition(keyTopic, 0) }
 
     /// The claim of an append's key, and the check after it is written. If there is an older claim, nothing is
@@ -24,9 +23,7 @@ extension KafkaLog {
             { (places) throws(LogError) in
                 let claim = places[count].first
                 try tail.reachWaiting(topic, claim + 1)
-                let older = tail.seen.withLock {
-                    $0.keys.claim(key, below: claim, notBefore: now - Self.answerMicroseconds)
-                }
+                let older = tail.seen.withLock { $0.keys.claim(key, below: claim) }
                 guard older == nil else {
                     throw LogError(.idempotencyConflict, "idempotency key \"\(idempotency.key)\" is in use")
                 }
@@ -42,9 +39,8 @@ extension KafkaLog {
     /// Checks the oldest known claims, until one has an answer or none are left.
     package func storedAnswer(topic: String, key: String) async throws(LogError) -> IdempotentAnswer? {
         let hashed = KafkaKeys.Key(topic: topic, key: key)
-        let oldest = options.now() - Self.answerMicroseconds
         try await tail.reach(kafka(Self.answers).topic, tail.seen.withLock { $0.keysBegin })
-        while let claim = tail.seen.withLock({ $0.keys.claim(hashed, below: .max, notBefore: oldest) }) {
+        while let claim = tail.seen.withLock({ $0.keys.claim(hashed, below: .max) }) {
             if let answer = try await answer(to: claim, KafkaKeys.text(topic, key)) {
                 return answer
             }

@@ -7,7 +7,7 @@ internal import Synchronization
 /// ``KafkaKeys`` which idempotency keys are in use, and ``KafkaRegistrations`` which writer of an id is the newest.
 package final class KafkaLog: EventLog {
     package struct Options: Sendable {
-        /// Microseconds since 1970, for the age of idempotency keys.
+        /// Microseconds since 1970, to date the records of idempotency keys.
         package var now: @Sendable () -> Int64 = { WallClock.microseconds }
         /// The number of replicas of new topics. nil means the brokers' default.
         package var replicas: Int?
@@ -80,7 +80,8 @@ package final class KafkaLog: EventLog {
             writers: self.prefix + Self.writerTopic)
         let day = "\(25 * 3_600_000)"
         for (topic, configuration) in [
-            (Self.noticeTopic, ["retention.ms": day]), (Self.keyTopic, ["retention.ms": day]),
+            (Self.noticeTopic, ["retention.ms": day]),
+            (Self.keyTopic, ["retention.ms": day, "message.timestamp.type": "LogAppendTime"]),
             (Self.writerTopic, ["cleanup.policy": "compact"]), (Self.identityTopic, [:]),
         ] {
             do throws(LogError) {
@@ -348,16 +349,6 @@ package final class KafkaLog: EventLog {
             throw LogError(.offsetOutOfRange, "\(partition) ends at offset \(bounds.end), before \(offset)")
         }
         if offset > bounds.earliest { try await asker.deleteRecords([kafka(partition): offset]) }
-    }
-
-    package func applyRetention(_ topic: String, now: Int64, limits: [Int: Int64]) async throws(LogError) {
-        let count = try await partitionCount(topic)
-        let values = try await asker.configurations(of: [prefix + topic])[prefix + topic] ?? [:]
-        guard let age = values["retention.ms"].flatMap({ Int64($0) }), age >= 0 else { return }
-        for partition in (0..<count).map({ TopicPartition(topic, $0) }) {
-            let old = try await offset(partition, atOrAfter: now - age * 1000)
-            try await trim(partition, below: min(old, limits[partition.partition] ?? .max))
-        }
     }
 
     /// Deletes records that appends no longer need, once there are enough of them. If this fails, the next append tries
