@@ -19,7 +19,7 @@ import tempfile
 import threading
 
 from cluster import Member, until
-from node import ROOT, Refused, free_port
+from node import ROOT, free_port, log_of, watched
 from snapshots import PIPELINE, Load, count, order, snapshots
 
 VENV = os.path.join(ROOT, ".build", "bucket-venv")
@@ -96,7 +96,8 @@ def run(bucket, a, b):
     rng = random.Random(1)
     load = Load(rng)
     start([a, b])
-    a.sql(PIPELINE + LARGE)
+    pipeline = (PIPELINE + LARGE).replace("TABLE", "TABLE IF NOT EXISTS").replace("VIEW", "VIEW IF NOT EXISTS")
+    until("the pipeline", 120, lambda: a.sql(pipeline))
     token = a.append("texts", [{"body": rng.randbytes(50_000).hex()} for _ in range(360)], timeout=120)["token"]
     load.push(b, 20)
     a.sql("SELECT count(*) FROM large", after=token)
@@ -133,6 +134,16 @@ def run(bucket, a, b):
     start([a])
     load.check(a, "without a file")
     check("a missing file is named, and an older snapshot taken", count(a.log_path, "NoSuchKey") > 0)
+
+    for number, place in enumerate([os.path.join(a.folder, "moved"), "s3://state/moved"]):
+        file = os.path.join(a.folder, f"{number}.snapshot")
+        a.command("snapshot", "export", create(a), file)
+        a.kill()
+        a.environment["DATAPRISM_SNAPSHOTS"], starts = place, count(a.log_path, "begins from a snapshot")
+        a.command("snapshot", "import", file, "--offline", "--data", a.data, "--log", log_of(a.folder))
+        start([a])
+        load.check(a, "after an import")
+        check(f"a snapshot moves to {place}", count(a.log_path, "begins from a snapshot") > starts)
     check("the secret is never printed", not count(a.log_path, SECRET))
 
 
@@ -149,15 +160,8 @@ def main():
     os.environ["AWS_ENDPOINT_URL_S3"] = f"http://127.0.0.1:{bucket.server.port}"
     with tempfile.TemporaryDirectory(prefix="dataprism-bucket-") as folder:
         members = [Member(folder, name, free_port(), f"127.0.0.1:{free_port()}") for name in "ab"]
-        try:
+        with watched(*members):
             run(bucket, *members)
-        except (SystemExit, Refused):
-            print(members[0].tail(), file=sys.stderr)
-            raise
-        finally:
-            for member in members:
-                if member.process and member.process.poll() is None:
-                    member.kill()
 
 
 if __name__ == "__main__":

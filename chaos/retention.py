@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Tables with a retention: old records go, views keep what they made of them, and later views say where they begin.
+An exported snapshot saves a trimmed log whose snapshots are lost.
 
   chaos/retention.py
 """
@@ -7,12 +8,13 @@
 import json
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import tempfile
 
 from cluster import until
-from node import Node, Refused, binary
+from node import Node, Refused, binary, watched
 
 TOTAL = "SELECT count(*) AS n, sum(amount) AS amount FROM"
 PIPELINE = f"""
@@ -41,6 +43,7 @@ def order(node, path):
     status, _, body = node.request("POST", f"/admin/v1/{path}", timeout=120)
     if status != 200:
         raise Refused(status, body)
+    return json.loads(body)
 
 
 def wait_until_empty(node, topic):
@@ -98,20 +101,84 @@ def replace(node):
     print("  --replace names what would be lost, and needs --force")
 
 
+def exports(node, folder):
+    log, offline = pathlib.Path(node.data, "log"), ["--offline", "--data", node.data]
+
+    def advance():
+        """Adds a record, and returns the epoch of a snapshot that no older one is kept beside."""
+        node.sql("SELECT n FROM all_sales", after=node.append("sales", [{"amount": 1}])["token"])
+        epoch = order(node, "snapshots/create")["epoch"]
+        for line in json.loads(node.command("snapshot", "list", "--json"))["snapshots"]:
+            if line["epoch"] < epoch:
+                order(node, f"snapshots/{line['epoch']}/delete")
+        return epoch
+
+    def refused(reason, *arguments):
+        try:
+            sys.exit(f"retention: not refused with {reason!r}: {node.command(*arguments)}")
+        except Refused as error:
+            expect(error.body, reason in error.body, True)
+
+    node.start()
+    old, good, bad = folder / "old", folder / "good", folder / "bad"
+    node.command("snapshot", "export", advance(), old)
+    node.command("log", "backup", folder / "backup", "--log", f"embedded:{log}")
+    epoch = advance()
+    node.command("snapshot", "export", epoch, good)
+    refused("exists already", "snapshot", "export", epoch, good)
+    advance()
+    data = good.read_bytes()
+    flipped = [data[:place] + bytes([data[place] ^ 1]) + data[place + 1:] for place in (0, 40, len(data) - 100)]
+    for damaged in (b"", data[:-1], data + b"x", *flipped):
+        bad.write_bytes(damaged)
+        refused("no intact export", "snapshot", "import", bad)
+    refused("there is no snapshot", "snapshot", "export", epoch, folder / "none")
+    node.command("snapshot", "import", good)
+    for _ in range(4):
+        order(node, "snapshots/create")
+    order(node, f"snapshots/{epoch}/verify?recompute=true")
+    print("  a deleted snapshot comes back and stays; a damaged export does not")
+
+    shutil.rmtree(log / "snapshots")
+    order(node, f"snapshots/{until('a snapshot', 120, lambda: order(node, 'snapshots/create'))['epoch']}/verify")
+    advance()
+    order(node, "topics/sales/trim?partition=0&below=2")
+    refused("records 1 to 1 of sales/0 were deleted", "snapshot", "import", old)
+    node.kill()
+    shutil.rmtree(log / "snapshots")
+    refused("snapshot import", "dev", node.pipeline, "--data", node.data, "--http", f"127.0.0.1:{node.port}")
+    expect("lost snapshots are named", "lacks files" in node.command("snapshot", "import", good, *offline), True)
+    totals(node.start(), {"all_sales": (4, 4)})
+    print("  a node that had no snapshot left begins from an import")
+
+    node.kill()
+    shutil.rmtree(log)
+    node.command("log", "restore", folder / "backup", "--log", f"embedded:{log}")
+    refused("newer than the log", "snapshot", "import", good, *offline)
+    node.start()
+    until("later epochs", 120, lambda: advance() > epoch + 2)
+    refused("made of other records", "snapshot", "import", good)
+    node.kill()
+    shutil.rmtree(node.data)
+    node.start()
+    refused("of another log", "snapshot", "import", good)
+    print("  another log refuses it, and so does the same log with other records")
+
+
 def main():
     with tempfile.TemporaryDirectory(prefix="dataprism-retention-") as folder:
         node = Node(os.path.join(folder, "data"), os.path.join(folder, "pipeline.sql"))
         pathlib.Path(node.pipeline).write_text(PIPELINE)
-        try:
+        with watched(node):
             node.start()
             delete_records(node)
             later_views(node)
             replace(node)
-        except BaseException:
-            print(node.tail(), file=sys.stderr)
-            raise
-        finally:
-            node.kill()
+        node = Node(os.path.join(folder, "other"), node.pipeline, environment={"DATAPRISM_SNAPSHOT_INTERVAL": "3600"})
+        pathlib.Path(node.pipeline).write_text(
+            f"CREATE TABLE sales (amount bigint) WITH (partitions = 1); CREATE MATERIALIZED VIEW all_sales AS {TOTAL} sales")
+        with watched(node):
+            exports(node, pathlib.Path(folder))
 
 
 if __name__ == "__main__":

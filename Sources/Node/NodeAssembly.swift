@@ -57,7 +57,7 @@ struct NodeAssembly {
         sessions = Sessions(coordinator) { [queries] in queries.record($0) }
     }
 
-    private static func snapshots(_ settings: NodeSettings, _ log: any StoredLog) async throws -> SnapshotSettings? {
+    static func snapshots(_ settings: NodeSettings, _ log: any StoredLog) async throws -> SnapshotSettings? {
         var identity = ""
         if let given = settings.snapshots, given != NodeSettings.noSnapshots {
             do throws(LogError) {

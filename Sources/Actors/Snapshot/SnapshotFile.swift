@@ -101,6 +101,8 @@ package struct SnapshotFile {
         return found
     }
 
+    func bytes(at offset: Int, count: Int) throws(SnapshotError) -> [UInt8] { try file.read(offset, count) }
+
     /// - Throws: if the file has another name than its owner's.
     func checkName() throws(SnapshotError) {
         guard path.hasSuffix("/" + owner.file) else {

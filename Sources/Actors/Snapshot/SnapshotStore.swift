@@ -70,16 +70,17 @@ package actor SnapshotStore {
     private static let freeBytesMin: UInt64 = 1 << 30
 
     /// Makes the folder, and checks that its disk has room.
-    private func makeFolder() throws(SnapshotError) {
+    func makeFolder(for bytes: Int = 0) throws(SnapshotError) {
         try Self.make(folder)
         var disk = statvfs()
         guard statvfs(folder, &disk) == 0 else { return }
         let (free, all) = (UInt64(disk.f_bavail) * UInt64(disk.f_frsize), UInt64(disk.f_blocks) * UInt64(disk.f_frsize))
-        guard free < min(Self.freeBytesMin, all / 20) else { return }
-        throw SnapshotError("the disk of \"\(folder)\" has only \(free >> 20) MB left, which the log may need")
+        guard free < min(Self.freeBytesMin, all / 20) + UInt64(bytes) else { return }
+        let need = bytes == 0 ? "which the log may need" : "too little for \(bytes >> 20) MB and the log; make room"
+        throw SnapshotError("the disk of \"\(folder)\" has only \(free >> 20) MB left, \(need)")
     }
 
-    private static func make(_ folder: String) throws(SnapshotError) {
+    static func make(_ folder: String) throws(SnapshotError) {
         var end = folder.startIndex
         while end < folder.endIndex {
             end = folder[folder.index(after: end)...].firstIndex(of: "/") ?? folder.endIndex
@@ -145,6 +146,11 @@ package actor SnapshotStore {
         return text
     }
 
+    /// The names of all that is there.
+    package func names() async throws(SnapshotError) -> Set<String> {
+        if let bucket { Set(try await bucket.sizes(prefix: "").keys) } else { Set(try Self.files(in: folder)) }
+    }
+
     /// Whether a file is there as it was written, by another node maybe.
     package func has(_ part: SnapshotPart) async throws(SnapshotError) -> Bool {
         if let bucket { return try await bucket.sizes(prefix: part.file)[part.file] == part.bytes }
@@ -168,15 +174,14 @@ package actor SnapshotStore {
 
     // MARK: Deleting
 
-    /// Deletes all files of snapshots but those that are named, and those whose name begins with a higher number than
-    /// `last`. Returns how many were deleted.
-    package func collect(keeping named: Set<String>, upTo last: Int64) async throws(SnapshotError) -> Int {
-        let files = if let bucket { Array(try await bucket.sizes(prefix: "").keys) } else { try Self.files(in: folder) }
-        return try await delete(
+    /// Deletes those of `files` that are of snapshots, unless their name begins with a higher number than `last`.
+    /// Returns how many were deleted.
+    package func collect(_ files: Set<String>, upTo last: Int64) async throws(SnapshotError) -> Int {
+        try await delete(
             files.filter { name in
                 let isOurs =
                     name.hasSuffix(Self.ending) || name.hasSuffix(Self.ending + SnapshotFileWriter.hiddenEnding)
-                guard isOurs, !named.contains(name), let number = Int64(name.prefix { $0 != "-" }) else { return false }
+                guard isOurs, let number = Int64(name.prefix { $0 != "-" }) else { return false }
                 return number <= last
             })
     }

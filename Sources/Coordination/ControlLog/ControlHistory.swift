@@ -80,6 +80,7 @@ package struct ControlHistory: Sendable {
             line.what = [
                 snapshot.made.map { "of epoch \($0.epoch)" } ?? "", gone.isEmpty ? "" : "no longer of \(gone)",
             ].filter { !$0.isEmpty }.joined(separator: ", ")
+            if snapshot.made?.imported != nil { line.why = "an operator imported it" }
         case .trim(let trim):
             line.kind = "trim"
             line.who = name(trim.author, before)

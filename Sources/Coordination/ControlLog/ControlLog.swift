@@ -20,12 +20,12 @@ internal import Logging
     }
 
     /// Creates Dataprism's own topics, opens this node's writer and folds the log. Call it once.
-    func open() async throws(CoordinationError) {
+    func open(as name: String = "control") async throws(CoordinationError) {
         guard writer == nil else { return }
         for partition in [PlatformTopic.control, PlatformTopic.epochs] {
             try await context.createTopic(partition.topic)
         }
-        let id = PlatformTopic.prefix + "control" + node.writerSuffix
+        let id = PlatformTopic.prefix + name + node.writerSuffix
         writer = try await context.retrying { () async throws(LogError) in try await context.log.openAppender(id) }
         try await readOn()
         isFollowing = true

@@ -486,6 +486,7 @@ package struct ControlState: Sendable {
     // MARK: Snapshots
 
     private mutating func snapshot(_ record: ControlRecord.Snapshot) -> Verdict {
+        if let made = record.made, made.imported != nil { return bringBack(made) }
         if let refusal = refusal(author: record.author) { return refusal }
         for epoch in record.gone where !snapshots.contains(where: { $0.epoch == epoch }) {
             return .rejected("there is no snapshot of epoch \(epoch)")
@@ -514,6 +515,35 @@ package struct ControlState: Sendable {
             )
         }
         snapshots = kept
+        return .accepted
+    }
+
+    /// An imported snapshot counts if a start can go on from it. It needs no author, because no node may be left.
+    private mutating func bringBack(_ manifest: SnapshotManifest) -> Verdict {
+        guard readsSnapshots else { return .rejected("a node runs a build that cannot begin from snapshots") }
+        guard manifest.files.first == manifest.epoch, let frontier = Frontier(token: manifest.frontier) else {
+            return .rejected("it names no files or no frontier")
+        }
+        let name = "snapshot of epoch \(manifest.epoch)"
+        if let place = snapshots.firstIndex(where: { $0.epoch == manifest.epoch }) {
+            guard snapshots[place].run == manifest.run else { return .rejected("the log has another \(name)") }
+            snapshots[place].imported = manifest.imported
+            return .accepted
+        }
+        func tooOld(_ reason: String) -> Verdict {
+            .rejected("the log cannot go on from the \(name): \(reason); import a newer one")
+        }
+        for topic in orderedTopics where needsSnapshot(topic) {
+            for partition in topic.partitions {
+                guard let end = topic.trimmed[partition.partition], end > frontier[partition] else { continue }
+                return tooOld("records \(frontier[partition]) to \(end - 1) of \(partition) were deleted")
+            }
+        }
+        let missing = Set(catalog.ordered.filter { !manifest.has($0) }.map(\.name))
+        if let table = cutTable(neededFor: dependents(of: missing)) {
+            return tooOld("it lacks relations that read \"\(table)\", whose first records were deleted")
+        }
+        snapshots = (snapshots + [manifest]).sorted { $0.epoch < $1.epoch }
         return .accepted
     }
 

@@ -6,6 +6,8 @@ internal import Logging
 /// What all parts of a node need: its settings, its log and the way to other nodes.
 struct NodeContext: Sendable {
     let log: any EventLog
+    /// The same, if it has an identity.
+    let stored: (any StoredLog)?
     /// Whether the log works.
     let health: LogHealth
     let configuration: CoordinatorConfiguration
@@ -20,6 +22,7 @@ struct NodeContext: Sendable {
     ) {
         health = LogHealth(logger)
         self.log = WatchedLog(log: log, health: health)
+        stored = log as? any StoredLog
         self.configuration = configuration
         self.logger = logger
         self.cluster = cluster

@@ -30,6 +30,8 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var bytes = 0
     /// When, in microseconds since 1970.
     package var time: Int64 = 0
+    /// When an operator brought it back. nil if nobody did.
+    package var imported: Int64?
 
     package init(
         epoch: Int64, frontier: String, clock: Int64?, controlVersion: Int64, without: [Int64] = [], files: [Int64]
@@ -62,6 +64,7 @@ extension SnapshotManifest {
     private static let (keptMin, keptDays, keptDaysMax): (Int, Int64, Int64) = (3, 7, 31)
 
     /// The epochs of snapshots that are no longer kept: all but the newest, and the newest of each of the last days.
+    /// Imported ones stay for a day.
     ///
     /// - Parameter retention: the shortest one of all tables, in microseconds. An older snapshot would hold it up.
     package static func expired(_ snapshots: [SnapshotManifest], retention: Int64? = nil) -> [Int64] {
@@ -72,6 +75,8 @@ extension SnapshotManifest {
         for those in Dictionary(grouping: snapshots.filter { $0.time >= since }, by: { $0.time / day }).values {
             if let newest = those.map(\.epoch).max() { kept.insert(newest) }
         }
+        let recently = max(since, now - day)
+        kept.formUnion(snapshots.filter { $0.imported ?? .min >= recently }.map(\.epoch))
         return snapshots.map(\.epoch).filter { !kept.contains($0) }
     }
 }

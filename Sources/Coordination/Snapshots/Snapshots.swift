@@ -49,8 +49,8 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     nonisolated let store: SnapshotStore?
     /// What the files of this node's present generation begin with, and the number of its writer of epochs.
     private var run: (name: String, term: Int64) = ("", 0)
-    /// Snapshots that could not be read, by epoch. Another process may be able to.
-    private var unreadable: Set<Int64> = []
+    /// Snapshots that could not be read. Another process may be able to, and an import mends them.
+    private var unreadable: Set<SnapshotManifest> = []
     /// A snapshot is being compared with the log. That takes as much memory as the pipeline.
     private var isReplaying = false
     /// A generation failed because of one of them.
@@ -102,7 +102,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         guard let table = state.cutTable(neededFor: Set(state.catalog.relations.keys)) else { return nil }
         throw CoordinationError(
             .log,
-            "the first records of \"\(table)\" were deleted, so this node can begin only from a snapshot, and \(reason)"
+            "the first records of \"\(table)\" were deleted, so this node can begin only from a snapshot, and \(reason). If you have an export, run: dataprism snapshot import FILE --offline"
         )
     }
 
@@ -118,7 +118,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         guard state.readsSnapshots else {
             throw CoordinationError(.refused, "a node runs a build that cannot read it: upgrade that node")
         }
-        guard !unreadable.contains(manifest.epoch) else { throw CoordinationError(.log, "its files cannot be read") }
+        guard !unreadable.contains(manifest) else { throw CoordinationError(.log, "its files cannot be read") }
         return try SnapshotStart(
             manifest, try await content(of: manifest, store), state, owners: owners, clock: clock, sinks: sinks,
             isComplete: isComplete)
@@ -167,9 +167,15 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         throw CoordinationError(.refused, "this node has no folder for snapshots; set one with --snapshots")
     }
 
+    /// The store on another thread, so that no snapshot waits.
+    func storeAside() throws(CoordinationError) -> SnapshotStore {
+        let store = try ownStore()
+        return SnapshotStore(folder: store.folder, bucket: store.bucket)
+    }
+
     /// A worker could not read the snapshot's files. The next generation begins with an older one.
     func giveUp(_ epoch: Int64, _ error: CoordinationError) {
-        unreadable.insert(epoch)
+        unreadable.formUnion(state.snapshots.filter { $0.epoch == epoch })
         hasFailed = true
         context.logger.error(
             "a snapshot cannot be read", metadata: ["epoch": "\(epoch)", "error": "\(error.message)"])
@@ -217,11 +223,15 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         let written = try await part.group.perform(WriteSnapshot(run: run.name, epoch: draft.epoch)).flatMap { $0 }
         content.owners = part.placement.owners
         let text = String(decoding: try ControlCodec.encodeValue(content), as: UTF8.self)
+        (manifest.run, manifest.term, manifest.workers) = (run.name, run.term, written.count)
         var missing: SnapshotPart?
         do throws(SnapshotError) {
             try await store.write(text, run: run.name, epoch: draft.epoch)
             // Others may have written to another disk.
             for part in written where try await !store.has(part) { missing = part }
+            if manifest.files.count > 1, let lost = Set(manifest.allFiles).subtracting(try await store.names()).min() {
+                throw SnapshotError("the snapshot adds to \(lost), which is gone; make another, which will be whole")
+            }
         } catch {
             throw CoordinationError(.log, error.message)
         }
@@ -231,7 +241,6 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
                 "another node wrote \(part.file), which is not in \(store.bucket?.address ?? store.folder) here: --snapshots must name a place that all nodes share"
             )
         }
-        (manifest.run, manifest.term, manifest.workers) = (run.name, run.term, written.count)
         manifest.bytes = text.utf8.count + written.reduce(0) { $0 + $1.bytes }
         manifest.time = WallClock.microseconds
         return manifest
@@ -240,10 +249,14 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     /// Deletes files that no kept snapshot names. This generation writes none now. A later one may: its files stay, since
     /// this node may be the last to learn of it.
     private func collect(upTo term: Int64) async {
-        do throws(SnapshotError) {
-            _ = try await store?.collect(keeping: Set(state.snapshots.flatMap(\.allFiles)), upTo: term)
+        guard let store else { return }
+        do {
+            let files = try await store.names()
+            // If an import has brought some of them, its record is in the log by now.
+            try await node.control.readOn()
+            _ = try await store.collect(files.subtracting(state.snapshots.flatMap(\.allFiles)), upTo: term)
         } catch {
-            context.logger.warning("old snapshots were not deleted", metadata: ["error": "\(error.message)"])
+            context.logger.warning("old snapshots were not deleted", metadata: ["error": "\(error)"])
         }
     }
 
@@ -336,13 +349,11 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged, or a view with other rows.
     func verify(_ epoch: Int64, replays: Bool) async throws(CoordinationError) -> SnapshotCheck {
         let manifest = try manifest(of: epoch)
-        let store = try ownStore()
+        let store = try storeAside()
         let files = manifest.allFiles
         var check = SnapshotCheck(epoch: epoch, files: files.count, rows: 0, bytes: 0)
         do throws(SnapshotError) {
-            // On a thread of its own, so that no snapshot waits.
-            (check.rows, check.bytes) = try await SnapshotStore(folder: store.folder, bucket: store.bucket).verify(
-                files)
+            (check.rows, check.bytes) = try await store.verify(files)
         } catch {
             throw CoordinationError(.sourceFailed, error.message)
         }

@@ -12,7 +12,7 @@ struct NodeClient {
     let url: String
 
     /// The most bytes of an answer.
-    private static let answerBytesMax = 1 << 30
+    fileprivate static let answerBytesMax = 1 << 30
 
     /// Tries to connect only once, so that a user knows at once when no node is there.
     private static let http: HTTPClient = {
@@ -29,16 +29,22 @@ struct NodeClient {
     }
 
     func request(_ method: String, _ path: String, body: String? = nil) async throws -> Answer {
+        try await exchange(method, path, body: body.map { .bytes(ByteBuffer(string: $0)) }) { try await Answer($0) }
+    }
+
+    /// The same for bodies that need not fit into memory.
+    func exchange<Value>(
+        _ method: String, _ path: String, body: HTTPClientRequest.Body? = nil, timeout: TimeAmount = .seconds(330),
+        read: (HTTPClientResponse) async throws -> Value
+    ) async throws -> Value {
         try checkAddress()
         var request = HTTPClientRequest(url: url + path)
         request.method = HTTPMethod(rawValue: method)
-        if let body { request.body = .bytes(ByteBuffer(string: body)) }
+        request.body = body
         do {
-            let response = try await Self.http.execute(request, timeout: .seconds(330))
-            let data = try await response.body.collect(upTo: Self.answerBytesMax)
-            var headers: [String: String] = [:]
-            for (name, value) in response.headers { headers[name.lowercased()] = value }
-            return Answer(status: Int(response.status.code), headers: headers, body: String(buffer: data))
+            return try await read(try await Self.http.execute(request, timeout: timeout))
+        } catch let failure as CommandFailure {
+            throw failure
         } catch is CancellationError {
             throw CancellationError()
         } catch {
@@ -103,6 +109,14 @@ struct NodeClient {
         }
         if let hint = row["hint"] { lines.append("  hint: \(TableText.printable(hint))") }
         return lines.joined(separator: "\n")
+    }
+}
+
+extension NodeClient.Answer {
+    init(_ response: HTTPClientResponse) async throws {
+        let data = try await response.body.collect(upTo: NodeClient.answerBytesMax)
+        self.init(status: Int(response.status.code), headers: [:], body: String(buffer: data))
+        for (name, value) in response.headers { headers[name.lowercased()] = value }
     }
 }
 

@@ -13,8 +13,9 @@ struct SnapshotCommand: AsyncParsableCommand {
               dataprism snapshot list
               dataprism snapshot create          makes one now, for example before an upgrade
               dataprism snapshot verify 1234     reads the snapshot of epoch 1234 and compares its checksums
+              dataprism snapshot export 1234 monday.snapshot
             """,
-        subcommands: [Create.self, List.self, Show.self, Verify.self, Delete.self])
+        subcommands: [Create.self, List.self, Show.self, Verify.self, Delete.self, Export.self, Import.self])
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(

@@ -31,11 +31,15 @@ struct AdminRoute: Sendable {
     let answer: String
     /// The answer's one field, which has a list; nil for another object.
     var lines: String?
+    /// Whether the body of the request is a file, or that of the answer.
+    var takesFile = false
+    var givesFile = false
     /// HTTP statuses of what can go wrong.
     let refusals: [Int]
     let handler: Handler
 
     static let prefix = "/admin/v1/"
+    static let fileType = "application/octet-stream"
 
     /// Shows something, and takes no parameters: `GET /admin/v1/<id>`.
     static func show<Value: Encodable & Sendable>(
@@ -73,13 +77,16 @@ struct AdminRoute: Sendable {
             let list: JSON = ["type": "array", "items": ["type": "object"]]
             schema = schema + ["required": [JSON(lines)], "properties": .object([(lines, list)])]
         }
-        let success: JSON = ["description": JSON(answer), "content": ["application/json": ["schema": schema]]]
+        let file = JSON.object([(Self.fileType, ["schema": ["type": "string", "format": "binary"]])])
+        let content: JSON = givesFile ? file : ["application/json": ["schema": schema]]
+        let success: JSON = ["description": JSON(answer), "content": content]
         let error: JSON = ["$ref": "#/components/responses/error"]
-        let operation: JSON = [
+        var operation: JSON = [
             "operationId": JSON(id), "summary": JSON(summary),
             "parameters": .array(places + parameters.map(\.document)),
             "responses": .object([("200", success)] + refusals.map { ("\($0)", error) }),
         ]
+        if takesFile { operation = operation + ["requestBody": ["required": true, "content": file]] }
         return (path, .object([(method.rawValue.lowercased(), operation)]))
     }
 }

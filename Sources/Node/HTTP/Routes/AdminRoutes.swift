@@ -98,6 +98,17 @@ struct AdminRoutes {
             "No longer keeps a snapshot; refused for the last one if records that only it knows were deleted.",
             answer: "It is gone."
         ) { try await $0.deleteSnapshot($1, $2) },
+        AdminRoute(
+            method: .get, path: "/admin/v1/snapshots/{epoch}/export", id: "exportSnapshot",
+            summary: "Checks a snapshot, and sends it as one file.", answer: "Its manifest and all its files.",
+            givesFile: true, refusals: [400, 403, 404, 421, 503]
+        ) { try await $0.exportSnapshot(try $0.epoch($1, $2)) },
+        AdminRoute(
+            method: .post, path: "/admin/v1/snapshots/import", id: "importSnapshot",
+            summary: "Brings an export back; refused if it is damaged, of another log, or behind deleted records.",
+            answer: "It counts; epoch says of when it is, and lost lists other snapshots that lack files.",
+            takesFile: true, refusals: [400, 403, 409, 421, 503, 507]
+        ) { try await $0.importSnapshot($1, $2) },
         .act(
             "topics/{topic}/trim", "trim",
             "Deletes a partition's records below an offset; refused while a start may need them.",

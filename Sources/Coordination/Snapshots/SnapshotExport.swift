@@ -1,0 +1,73 @@
+internal import Actors
+internal import Log
+
+/// What a ``SnapshotArchive`` says of itself. This is a stored format.
+struct SnapshotLabel: Codable {
+    /// The log's identity.
+    var log: String
+    var manifest: SnapshotManifest
+    /// The bytes of each of the manifest's files, in their order.
+    var sizes: [Int]
+    /// By partition, when the last record that it covers was appended. A log that was restored from a backup keeps its
+    /// identity, but may have other records at the same offsets.
+    var times: [String: Int64]
+
+    /// Whether it names only files in the store, and has no numbers that no node writes.
+    var isValid: Bool {
+        manifest.run.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") }
+            && manifest.time >= 0 && (-1..<Int64.max).contains(manifest.controlVersion)
+            && (1...65_536).contains(manifest.workers) && sizes.count == 1 + manifest.workers * manifest.files.count
+            && sizes.allSatisfy { $0 > 0 && $0 < 1 << 40 }
+    }
+}
+
+/// A snapshot on its way out, as one file.
+package struct SnapshotExport: Sendable {
+    /// The file's first piece.
+    package let head: [UInt8]
+    /// The size of all pieces.
+    package let bytes: Int
+    fileprivate let files: OutgoingFiles
+
+    /// The next piece after the first. nil at the end.
+    package func next() async throws -> [UInt8]? { try await files.next() }
+}
+
+extension Coordinator {
+    /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged.
+    package func exportSnapshot(_ epoch: Int64) async throws(CoordinationError) -> SnapshotExport {
+        await control.readNews()
+        let manifest = try snapshots.manifest(of: epoch)
+        let files = OutgoingFiles(try snapshots.storeAside())
+        let sizes: [Int]
+        do throws(SnapshotError) {
+            sizes = try await files.open(manifest.allFiles)
+        } catch {
+            throw CoordinationError(.sourceFailed, error.message)
+        }
+        let label = SnapshotLabel(
+            log: try await logIdentity(), manifest: manifest, sizes: sizes, times: try await lastTimes(of: manifest))
+        let head = SnapshotArchive.head(label: try ControlCodec.encodeValue(label))
+        return SnapshotExport(head: head, bytes: sizes.reduce(head.count, +), files: files)
+    }
+
+    func logIdentity() async throws(CoordinationError) -> String {
+        guard let log = context.stored else { return "" }
+        return try await context.once { () async throws(LogError) in try await log.identity() }
+    }
+
+    /// ``SnapshotLabel/times``, as far as the log still has these records.
+    func lastTimes(of manifest: SnapshotManifest) async throws(CoordinationError) -> [String: Int64] {
+        let stored = Set(control.state.orderedTopics.filter(\.plan.origin.isStored).flatMap(\.partitions))
+        var ends = (Frontier(token: manifest.frontier) ?? Frontier()).offsets.filter { stored.contains($0.key) }
+        ends[PlatformTopic.control] = manifest.controlVersion + 1
+        var times: [String: Int64] = [:]
+        for (partition, end) in ends {
+            let batches = try await context.once { () async throws(LogError) in
+                try await context.log.last(1, of: partition, below: end)
+            }
+            times[partition.description] = batches.last { $0.records.count > 0 }?.appendTime
+        }
+        return times
+    }
+}

@@ -1,0 +1,125 @@
+internal import Actors
+internal import Log
+
+/// Takes an exported snapshot piece by piece. Nothing changes until all of it is checked.
+///
+/// The node need not run. So this also helps a log on which no node can start.
+@NodeActor package final class SnapshotImport {
+    package struct Outcome: Sendable, Codable {
+        package var epoch: Int64
+        /// Other snapshots that are kept, but whose files are not all in the store.
+        package var lost: [Int64]
+    }
+
+    private let node: Coordinator
+    /// The first bytes, until they have the label.
+    private var head: [UInt8] = []
+    private var begun: (manifest: SnapshotManifest, files: IncomingFiles)?
+    /// How many bytes of files are still to come.
+    private var lacking = 0
+
+    package nonisolated init(into node: Coordinator) { self.node = node }
+
+    package func add(_ bytes: [UInt8]) async throws(CoordinationError) {
+        guard let files = begun?.files else {
+            head += bytes
+            let parts = try await reading { () throws(SnapshotError) in try SnapshotArchive.split(head) }
+            guard let parts else { return }
+            try await begin(parts.label)
+            return try await add(parts.rest)
+        }
+        guard bytes.count <= lacking else { throw Self.damage("it goes on after its last file") }
+        lacking -= bytes.count
+        try await storing { () async throws(SnapshotError) in try await files.add(bytes) }
+    }
+
+    package func finish() async throws(CoordinationError) -> Outcome {
+        guard let (manifest, files) = begun else { throw Self.damage("it ends after \(head.count) bytes") }
+        guard lacking == 0 else { throw Self.damage("its last \(lacking) bytes are missing") }
+        try await reading { () async throws(SnapshotError) in try await files.verify() }
+        let (store, others) = (try node.snapshots.storeAside(), node.control.state.snapshots)
+        let there = try await storing { () async throws(SnapshotError) in try await store.names() }
+            .union(manifest.allFiles)
+        // The record comes first, because a driver deletes files that no manifest names.
+        _ = try await node.control.decide(.snapshot(.init(made: manifest)))
+        do throws(SnapshotError) {
+            try await files.publish()
+        } catch {
+            throw CoordinationError(
+                .sourceFailed,
+                "the snapshot of epoch \(manifest.epoch) is listed, but \(error.message); import it again")
+        }
+        return Outcome(epoch: manifest.epoch, lost: others.filter { !there.isSuperset(of: $0.allFiles) }.map(\.epoch))
+    }
+
+    private func begin(_ text: [UInt8]) async throws(CoordinationError) {
+        let label: SnapshotLabel
+        do throws(CoordinationError) {
+            label = try ControlCodec.decodeValue(text)
+        } catch {
+            throw Self.damage("this release cannot read its manifest")
+        }
+        guard label.isValid else { throw Self.damage("its manifest is not valid") }
+        let store = try node.snapshots.storeAside()
+        try await checkLog(label)
+        var manifest = label.manifest
+        manifest.imported = WallClock.microseconds
+        try node.changes.trial(.snapshot(.init(made: manifest)))
+        let files = IncomingFiles(store, names: manifest.allFiles, sizes: label.sizes)
+        try await storing { () async throws(SnapshotError) in try await files.open() }
+        begun = (manifest, files)
+        lacking = label.sizes.reduce(0, +)
+    }
+
+    /// Checks that the snapshot was made of this log's records.
+    private func checkLog(_ label: SnapshotLabel) async throws(CoordinationError) {
+        let (manifest, context, identity) = (label.manifest, node.context, try await node.logIdentity())
+        let name = "the snapshot of epoch \(manifest.epoch)"
+        guard label.log == identity else {
+            throw CoordinationError(
+                .refused,
+                "\(name) is of another log, \(label.log.prefix(40)), and this is log \(identity); import it into its own log, or a backup of that"
+            )
+        }
+        // A writer of its own shuts out no node.
+        if node.phase == .idle { try await node.control.open(as: "import") }
+        try await node.control.readOn()
+        let remedy = "if the log was restored from a backup, import a snapshot from before that backup"
+        let batches = try await context.once { () async throws(LogError) in
+            try await context.log.last(1, of: PlatformTopic.epochs)
+        }
+        let last = try ControlCodec.decodeEpoch(batches.flatMap(\.records.records).last?.value ?? [])
+        guard let last, manifest.epoch <= last.epoch, manifest.term <= last.term,
+            manifest.controlVersion <= node.control.state.version
+        else {
+            throw CoordinationError(
+                .refused, "\(name) is newer than the log, which ends at epoch \(last?.epoch ?? 0); \(remedy)")
+        }
+        let times = try await node.lastTimes(of: manifest)
+        if let partition = times.filter({ label.times[$0.key] ?? $0.value != $0.value }).keys.max() {
+            throw CoordinationError(.refused, "\(name) was made of other records than \(partition) has; \(remedy)")
+        }
+    }
+
+    private static func damage(_ reason: String) -> CoordinationError {
+        CoordinationError(.refused, "this is no intact export of a snapshot: \(reason); use another copy")
+    }
+
+    /// For work that fails because of what was sent.
+    private func reading<Value: Sendable>(
+        _ body: @NodeActor () async throws(SnapshotError) -> Value
+    ) async throws(CoordinationError) -> Value {
+        do throws(SnapshotError) { return try await body() } catch { throw Self.damage(error.message) }
+    }
+
+    /// For work that fails because of the store.
+    private func storing<Value: Sendable>(
+        _ body: @NodeActor () async throws(SnapshotError) -> Value
+    ) async throws(CoordinationError) -> Value {
+        do throws(SnapshotError) {
+            return try await body()
+        } catch {
+            throw CoordinationError(.sourceFailed, error.message)
+        }
+    }
+}

@@ -1,0 +1,194 @@
+internal import ArgumentParser
+internal import AsyncHTTPClient
+internal import Coordination
+internal import Foundation
+internal import Glibc
+internal import Log
+internal import Logging
+internal import NIOCore
+internal import NIOHTTP1
+
+extension SnapshotCommand {
+    /// A node checks all files before it answers, and may have to move them from or to a bucket.
+    private static let patience = TimeAmount.hours(24)
+
+    struct Export: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Copies a snapshot into one file.",
+            discussion: """
+                The node checks the snapshot first. The file does not have the log's records: see `dataprism log backup`.
+
+                Example:
+                  dataprism snapshot export 1234 monday.snapshot
+                """)
+        @OptionGroup var flags: ClientFlags
+        @OptionGroup var snapshot: SnapshotArgument
+        @Argument(help: "A new file on this machine.") var file: String
+
+        func run() async throws {
+            guard access(file, F_OK) != 0 else { throw CommandFailure("\(file) exists already; name a new file") }
+            let part = file + ".part"
+            unlink(part)
+            let target = try ArchiveFile(part, O_WRONLY | O_CREAT | O_EXCL)
+            defer { unlink(part) }
+            let path = "/admin/v1/snapshots/\(snapshot.epoch)/export"
+            let bytes = try await flags.client.exchange("GET", path, timeout: patience) { response in
+                guard response.status == .ok, let bytes = response.headers["content-length"].first.flatMap({ Int($0) })
+                else { throw CommandFailure(answer: try await NodeClient.Answer(response).body) }
+                do {
+                    for try await piece in response.body { try target.write(piece, of: bytes) }
+                } catch  where !(error is CommandFailure) {
+                    throw CommandFailure("the node's answer broke off (\(NodeClient.reason(error))); export again")
+                }
+                return bytes
+            }
+            try target.finish(as: file)
+            if flags.json {
+                return print(json: ["epoch": JSON(snapshot.epoch), "file": JSON(file), "bytes": JSON(bytes)])
+            }
+            print("wrote \(Display.count(Int64(bytes))) bytes to \(TableText.printable(file))")
+        }
+    }
+
+    struct Import: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Brings an exported snapshot back to its log.",
+            discussion: """
+                The log must still have all records after the snapshot. Views do not go back in time.
+
+                If no node can start, use --offline. Run it as the nodes' user, and with their settings.
+
+                Examples:
+                  dataprism snapshot import monday.snapshot
+                  dataprism snapshot import monday.snapshot --offline --data data --snapshots s3://shop/state
+                """)
+        @OptionGroup var flags: ClientFlags
+        @Argument(help: "A file that `snapshot export` wrote.") var file: String
+        @Flag(help: "Write to the log and the place of snapshots directly, without a node.") var offline = false
+        @Option(help: ArgumentHelp("With --offline: a node's --data.", valueName: "dir")) var data: String?
+        @Option(help: ArgumentHelp("With --offline: the nodes' --log.", valueName: "log")) var log: String?
+        @Option(help: ArgumentHelp("With --offline: the nodes' --snapshots.", valueName: "place"))
+        var snapshots: String?
+        @Option(help: ArgumentHelp("With --offline: a node's --config.", valueName: "file")) var config: String?
+
+        func validate() throws {
+            if offline, flags.url != nil { throw ValidationError("--offline asks no node; leave out --url") }
+            guard offline || [data, log, snapshots, config].allSatisfy({ $0 == nil }) else {
+                throw ValidationError("--data, --log, --snapshots and --config need --offline")
+            }
+        }
+
+        func run() async throws {
+            let source = try ArchiveFile(file, O_RDONLY)
+            let outcome = try await offline ? store(source) : send(source)
+            if flags.json {
+                return print(json: ["epoch": JSON(outcome.epoch), "lost": .array(outcome.lost.map { JSON($0) })])
+            }
+            print("the snapshot of epoch \(outcome.epoch) is there")
+            for epoch in outcome.lost {
+                print("that of epoch \(epoch) lacks files; if they are lost, run: dataprism snapshot delete \(epoch)")
+            }
+        }
+
+        private func send(_ source: ArchiveFile) async throws -> SnapshotImport.Outcome {
+            do {
+                _ = try await flags.client.request("GET", "/healthz")
+            } catch let failure as CommandFailure {
+                throw CommandFailure("\(failure)\n  hint: if no node can start, import with --offline")
+            }
+            let pieces = AsyncThrowingStream<ByteBuffer, any Error>(unfolding: {
+                try source.read().map { ByteBuffer(bytes: $0) }
+            })
+            let answer = try await flags.client.exchange(
+                "POST", "/admin/v1/snapshots/import", body: .stream(pieces, length: .unknown), timeout: patience
+            ) { try await NodeClient.Answer($0) }
+            guard answer.status == 200 else { throw CommandFailure(answer: answer.body) }
+            return try JSONDecoder().decode(SnapshotImport.Outcome.self, from: Data(answer.body.utf8))
+        }
+
+        private func store(_ source: ArchiveFile) async throws -> SnapshotImport.Outcome {
+            let settings = try await NodeSettings.load(
+                NodeSettings.Flags(data: data, log: log, insecure: true, snapshots: snapshots, configuration: config))
+            guard !settings.log.isMissing else {
+                throw ConfigurationFailure("log: no log found in \(settings.log.place); name it with --data or --log")
+            }
+            // Files for a bucket pass through the data directory.
+            let directory = settings.snapshotBucket == nil ? nil : try DataDirectory(settings.data)
+            defer { withExtendedLifetime(directory) {} }
+            let logger = Logger(label: "import")
+            let log = try await settings.log.openForNode(readAheadBytes: 16 << 20, logger)
+            do {
+                var configuration = CoordinatorConfiguration(workers: 1)
+                configuration.snapshots = try await NodeAssembly.snapshots(settings, log)
+                let intake = SnapshotImport(into: Coordinator(log: log, configuration: configuration, logger: logger))
+                while let piece = try source.read() { try await intake.add(piece) }
+                let outcome = try await intake.finish()
+                await log.close()
+                return outcome
+            } catch {
+                await log.close()
+                if let error = error as? CoordinationError { throw Failure(error) }
+                throw error
+            }
+        }
+    }
+}
+
+/// An operator's file. While it is read or written, standard error gets the progress every few seconds.
+private final class ArchiveFile: Sendable {
+    private let path: String
+    private let descriptor: Int32
+    /// When it was opened. Negative for a pipe.
+    private let size: Int
+    private let progress = Mutexed((bytes: 0, told: ContinuousClock.now))
+
+    init(_ path: String, _ mode: Int32) throws {
+        self.path = path
+        descriptor = open(path, mode | O_CLOEXEC, 0o600)
+        size = descriptor < 0 ? 0 : lseek(descriptor, 0, SEEK_END)
+        guard descriptor >= 0 else { throw failure("opened") }
+        lseek(descriptor, 0, SEEK_SET)
+    }
+
+    deinit { close(descriptor) }
+
+    private func failure(_ verb: String) -> CommandFailure {
+        let reason = String(cString: strerror(errno))
+        return CommandFailure("\(path) cannot be \(verb): \(reason)")
+    }
+
+    /// nil at the end.
+    func read() throws -> [UInt8]? {
+        var bytes = [UInt8](repeating: 0, count: 1 << 20)
+        let count = Glibc.read(descriptor, &bytes, 1 << 20)
+        guard count >= 0 else { throw failure("read") }
+        tell(count, of: size)
+        return count == 0 ? nil : Array(bytes[..<count])
+    }
+
+    func write(_ piece: ByteBuffer, of total: Int) throws {
+        var rest = piece
+        while rest.readableBytes > 0 {
+            let count = rest.withUnsafeReadableBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
+            guard count > 0 else { throw failure("written") }
+            rest.moveReaderIndex(forwardBy: count)
+        }
+        tell(piece.readableBytes, of: total)
+    }
+
+    /// Gives the file its name, once it is on the disk.
+    func finish(as name: String) throws {
+        guard fsync(descriptor) == 0, rename(path, name) == 0 else { throw failure("saved") }
+        let folder = try ArchiveFile(URL(fileURLWithPath: name).deletingLastPathComponent().path, O_RDONLY)
+        guard fsync(folder.descriptor) == 0 else { throw folder.failure("synced") }
+    }
+
+    private func tell(_ count: Int, of total: Int) {
+        progress.with { progress in
+            progress.bytes += count
+            guard ContinuousClock.now - progress.told > .seconds(2) else { return }
+            progress.told = .now
+            complain("\(progress.bytes >> 20)\(total > 0 ? " of \(total >> 20)" : "") MB")
+        }
+    }
+}

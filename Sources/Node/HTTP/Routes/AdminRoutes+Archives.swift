@@ -1,0 +1,48 @@
+internal import Coordination
+internal import HTTPTypes
+internal import Hummingbird
+internal import NIOCore
+
+/// Snapshots travel as bodies, so a caller names no path of the node.
+extension AdminRoutes {
+    func exportSnapshot(_ epoch: Int64) async throws -> Response {
+        let export: SnapshotExport
+        do throws(CoordinationError) {
+            export = try await coordinator.exportSnapshot(epoch)
+        } catch {
+            throw Failure(error)
+        }
+        let body = ResponseBody(contentLength: export.bytes) { writer in
+            try await writer.write(ByteBuffer(bytes: export.head))
+            while let piece = try await export.next() { try await writer.write(ByteBuffer(bytes: piece)) }
+            try await writer.finish(nil)
+        }
+        return Response(status: .ok, headers: [.contentType: AdminRoute.fileType], body: body)
+    }
+
+    func importSnapshot(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
+        try request.parameters.check(single: [])
+        if request.headers[.expect] != nil {
+            try await context.channel.triggerUserOutboundEvent(ConnectionWatch.Event.bodyWanted)
+        }
+        // A client that falls silent must not keep other imports out.
+        let channel = context.channel
+        func watch() -> Scheduled<Void> {
+            channel.eventLoop.scheduleTask(in: .seconds(60)) { channel.close(promise: nil) }
+        }
+        var silence = watch()
+        defer { silence.cancel() }
+        let intake = SnapshotImport(into: coordinator)
+        do {
+            for try await piece in request.body {
+                silence.cancel()
+                try await intake.add(piece.withUnsafeReadableBytes { Array($0) })
+                silence = watch()
+            }
+            silence.cancel()
+            return try Response(encoding: try await intake.finish())
+        } catch let error as CoordinationError {
+            throw Failure(error)
+        }
+    }
+}
