@@ -9,7 +9,7 @@ import tempfile
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import PIPELINE, Member, Pusher, check, until
-from node import free_port
+from node import free_port, watched
 from snapshots import order
 
 
@@ -17,12 +17,8 @@ from snapshots import order
 def members(folder, names):
     """Nodes that are not started yet. None of them runs afterwards."""
     nodes = [Member(folder, name, free_port(), f"127.0.0.1:{free_port()}") for name in names]
-    try:
+    with watched(*nodes):
         yield nodes
-    finally:
-        for node in nodes:
-            if node.process and node.process.poll() is None:
-                node.kill()
 
 
 def shared(nodes):
@@ -40,6 +36,7 @@ def metric(node, name):
 def main():
     with tempfile.TemporaryDirectory() as folder, members(folder, "abc") as (a, b, c):
         a.start().wait_ready()
+        until("the first generation", 60, lambda: shared([a]))
         a.sql(PIPELINE)
         pusher = Pusher(0, lambda: [a], 1)
 

@@ -23,10 +23,16 @@ def binary():
     return os.path.join(path, "dataprism")
 
 
+given_ports = set()
+
+
 def free_port():
     """A port below those of outgoing connections: one of these would take it before the node listens there."""
     while True:
         port = random.SystemRandom().randrange(10_000, 32_000)
+        if port in given_ports:
+            continue
+        given_ports.add(port)
         with socket.socket() as probe:
             try:
                 probe.bind(("127.0.0.1", port))

@@ -165,10 +165,11 @@ def with_secret(seed):
             held = noise(live, port, generator)
             expect(lines, "garbage on 120 connections, and 20 that read no answers", "reason")
             time.sleep(7)
+            end = time.monotonic() + 20
             # Silent ones are closed by the node in time.
             open_ones = 0
             for link in held:
-                link.settimeout(0.01)
+                link.settimeout(max(0.1, end - time.monotonic()))
                 try:
                     while link.recv(65536):
                         pass

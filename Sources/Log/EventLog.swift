@@ -174,6 +174,11 @@ package struct Idempotency: Sendable, Equatable {
 package struct IdempotentAnswer: Sendable, Equatable {
     package var bodyHash: UInt64
     package var answer: [UInt8]
+    /// The clock says that it is older than a day.
+    var isOld = false
+
+    /// Whether its key is free for a request. An old key is, except for the same body: the clock may be wrong.
+    package func isFree(for bodyHash: UInt64) -> Bool { isOld && bodyHash != self.bodyHash }
 
     package init(bodyHash: UInt64, answer: [UInt8]) {
         self.bodyHash = bodyHash

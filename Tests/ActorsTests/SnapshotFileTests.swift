@@ -114,7 +114,7 @@ import Testing
     @Test func filesGoOnceNobodyNamesThem() async throws {
         let folder = FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)/a/b"
         let store = SnapshotStore(folder: folder)
-        #expect(try await store.collect(keeping: [], upTo: 9) == 0)
+        #expect(try await store.collect(store.names(), upTo: 9) == 0)
         for (run, epoch) in [("3-x", 5), ("3-x", 6), ("4-y", 7)] as [(String, Int64)] {
             try await store.write("text of \(epoch)", run: run, epoch: epoch)
         }
@@ -123,7 +123,7 @@ import Testing
         }
         #expect(try await store.text(run: "3-x", epoch: 6) == "text of 6")
         #expect(try await store.verify(["3-x-5.state", "4-y-7.state"]).rows == 2)
-        #expect(try await store.collect(keeping: ["3-x-5.state"], upTo: 3) == 2)
+        #expect(try await store.collect(store.names().subtracting(["3-x-5.state"]), upTo: 3) == 2)
         let left = try FileManager.default.contentsOfDirectory(atPath: folder).sorted()
         #expect(left == ["3-x-5.state", "4-y-7.state", "notes.txt"])
         // A file under another name is of another time.

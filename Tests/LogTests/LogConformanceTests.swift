@@ -195,6 +195,10 @@ struct LogConformanceTests {
             #expect(try await log.storedAnswer(topic: "t", key: "k") != nil)
             await expectError(.idempotencyConflict) { _ = try await writer.append(append, idempotency: key) }
             #expect(values(try await log.last(9, of: .init("t", 0))).count == 4)
+            // In Kafka, a key is free once the brokers have deleted it.
+            guard case .embedded = backend else { return }
+            _ = try await writer.append(append, idempotency: Idempotency(topic: "t", key: "k", bodyHash: 8) { _ in [] })
+            #expect(try await log.storedAnswer(topic: "t", key: "k")?.bodyHash == 8)
         }
     }
 

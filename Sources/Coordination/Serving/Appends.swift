@@ -138,7 +138,7 @@ internal import Log
         let answer = try await context.once { () async throws(LogError) in
             try await context.log.storedAnswer(topic: topic, key: key.key)
         }
-        guard let answer else { return nil }
+        guard let answer, !answer.isFree(for: key.bodyHash) else { return nil }
         guard answer.bodyHash == key.bodyHash else {
             throw CoordinationError(.idempotencyConflict, "idempotency key \"\(key.key)\" was used with another body")
         }

@@ -324,9 +324,10 @@ package final class EmbeddedLog: EventLog {
     }
 
     package func storedAnswer(topic: String, key: String) async throws(LogError) -> IdempotentAnswer? {
-        try await query { connection throws(LogError) in
+        let now = options.now()
+        return try await query { connection throws(LogError) in
             guard let known = try Schema.topic(topic, connection) else { return nil }
-            return try Schema.answer(known.id, key, connection)
+            return try Schema.answer(known.id, key, now: now, connection)
         }
     }
 

@@ -253,16 +253,17 @@ enum Schema {
         return orphans
     }
 
-    static func answer(_ topic: Int64, _ key: String, _ connection: SQLiteConnection)
+    static func answer(_ topic: Int64, _ key: String, now: Int64, _ connection: SQLiteConnection)
         throws(LogError) -> IdempotentAnswer?
     {
         var answer: IdempotentAnswer?
         try connection.run(
-            "SELECT body_hash, answer FROM answers WHERE topic = ? AND key = ?",
+            "SELECT body_hash, answer, time FROM answers WHERE topic = ? AND key = ?",
             [.integer(topic), .text(key)]
         ) { row throws(LogError) in
             answer = IdempotentAnswer(
                 bodyHash: UInt64(bitPattern: row.integer(0)), answer: row.withBlob(1) { Array($0) })
+            answer?.isOld = row.integer(2) < now - EmbeddedLog.answerMicroseconds
         }
         return answer
     }
@@ -286,7 +287,8 @@ struct AppendTransaction {
         }
         let topics = try findTopics(blobs, idempotency)
         if let idempotency, let topic = topics[idempotency.topic] {
-            if try Schema.answer(topic.id, idempotency.key, connection) != nil {
+            let answer = try Schema.answer(topic.id, idempotency.key, now: now, connection)
+            if answer?.isFree(for: idempotency.bodyHash) == false {
                 throw LogError(
                     .idempotencyConflict,
                     "the idempotency key \"\(idempotency.key)\" was used for an append to \(idempotency.topic) before")

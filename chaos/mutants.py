@@ -1,0 +1,156 @@
+#!/usr/bin/env python3
+"""Plants faults in a copy of the product, and shows that chaos/run catches each. See docs/reliability.md.
+
+One build has them all, and $DATAPRISM_MUTANT switches one on. The run `none` has no fault and must pass.
+"""
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections import namedtuple
+from pathlib import Path
+
+from harness import checkers, history
+from node import ROOT
+
+SWITCH = """internal import Glibc
+internal import Synchronization
+
+package enum Planted {
+    package static let name = getenv("DATAPRISM_MUTANT").map { String(cString: $0) }
+    private static let calls = Atomic(0)
+
+    /// True at the third call.
+    package static func once() -> Bool { calls.add(1, ordering: .relaxed).newValue == 3 }
+}
+"""
+
+# In `new`, OLD stands for the replaced text, and ON for whether the mutant is switched on.
+Mutant = namedtuple("Mutant", "nodes nemesis file old new")
+SHARD, APPLY = "Actors/View/ViewShard.swift", "shard.assumeIsolated { $0.apply(delta) }"
+APPENDS = "Coordination/Serving/Appends.swift"
+MUTANTS = {
+    "drop-delta": Mutant(
+        1, "slow-disk", SHARD, APPLY,
+        'if ON, shard.name == "seen", Planted.once() { return }\nOLD'),
+    "delta-twice": Mutant(
+        1, "slow-disk", SHARD, APPLY,
+        'if ON, shard.name == "seen", Planted.once() { consume(delta) }\nOLD'),
+    "skip-retraction": Mutant(
+        1, "slow-disk", SHARD, APPLY,
+        """if ON, shard.name == "balances", let row = (0..<delta.count).first(where: { delta.weight(at: $0) < 0 }),
+            Planted.once()
+        {
+            let others = (0..<Int32(delta.count)).filter { $0 != row }
+            return consume(others.withUnsafeBufferPointer { delta.gather($0) })
+        }
+        OLD"""),
+    "stale-shard": Mutant(
+        2, "slow-disk", SHARD, "let rows = table.rows(asOf: epoch, slots:",
+        "let epoch = ON && worker == 0 ? max(forgotten, epoch - 1) : epoch\nOLD"),
+    "mix-epochs": Mutant(
+        2, "slow-disk", "Coordination/Serving/Reads.swift", "rows[relation] = []",
+        'OLD\nlet epoch = ON && relation == "flows" && found.count > 1 ? epoch - 1 : epoch'),
+    "ack-before-sync": Mutant(
+        1, "power-cut", "Node/LogLocation+Opening.swift", "return try await open(",
+        "if ON, let directory { return try EmbeddedLog(directory: directory, options: .init(synchronous: .off)) }\nOLD"),
+    "restore-older-file": Mutant(
+        1, "rolling-restart,slow-disk", "Coordination/Snapshots/SnapshotStart.swift", "files: manifest.stateFiles",
+        "OLD.map { ON ? $0.reversed() : $0 }"),
+    "sink-epoch-twice": Mutant(
+        1, "kill", "Actors/Connector/Sinks/SinkTask.swift", "position = last?.to",
+        "position = ON ? last?.from : last?.to"),
+    "reuse-offset": Mutant(
+        1, "slow-disk", APPENDS, "result = try await target.writer.append(appends, idempotency: stored)",
+        """var given = try await target.writer.append(appends, idempotency: stored)
+        if ON, given.firstOffsets[0] > 0, Planted.once() { given.firstOffsets[0] -= 1 }
+        result = given"""),
+    "forget-key": Mutant(
+        1, "slow-disk", APPENDS, "let stored = idempotency.map",
+        "let stored = (ON ? nil : idempotency).map"),
+}
+
+
+def planted(root):
+    """The texts of the changed files, by path."""
+    texts = {root / "Sources/Actors/Planted.swift": SWITCH}
+    for name, mutant in MUTANTS.items():
+        path = root / "Sources" / mutant.file
+        text = texts.get(path) or path.read_text()
+        if (count := text.count(mutant.old)) != 1:
+            sys.exit(f"mutants: {path} has {mutant.old!r} {count} times, not once; adapt {name} in chaos/mutants.py")
+        if not mutant.file.startswith("Actors/") and "import Actors" not in text:
+            text = "internal import Actors\n" + text
+        new = mutant.new.replace("ON", f'Planted.name == "{name}"').replace("OLD", mutant.old)
+        texts[path] = text.replace(mutant.old, new)
+    return texts
+
+
+def plant(root):
+    if root.samefile(ROOT):
+        sys.exit(f"mutants: {root} has the product's own sources; name a copy")
+    for path, text in planted(root).items():
+        path.write_text(text)
+
+
+def build():
+    root = Path(ROOT, ".build", "mutants")
+    for name in ("Sources", "Tests"):
+        shutil.rmtree(root / name, ignore_errors=True)
+        shutil.copytree(Path(ROOT, name), root / name)
+    for path in Path(ROOT).glob("Package.*"):
+        shutil.copy2(path, root)
+    plant(root)
+    subprocess.run(["swift", "build", "-c", "release", "--product", "dataprism"], cwd=root, check=True)
+    return root / ".build/release/dataprism"
+
+
+def run(name, options):
+    """Prints how a run ended, and returns whether it should end so."""
+    nodes, nemesis = MUTANTS[name][:2] if name in MUTANTS else (1, "slow-disk,power-cut,rolling-restart,kill")
+    began = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix="dataprism-mutants-") as folder:
+        ended = subprocess.run(
+            [Path(ROOT, "chaos/run"), f"--seed={options.seed}", f"--nodes={nodes}", f"--nemesis={nemesis}", "--faults=4",
+             "--hold=2", "--patience=20", f"--keep={folder}/run"],
+            env=os.environ | {"DATAPRISM": str(options.binary.resolve()), "DATAPRISM_MUTANT": name},
+            stdout=subprocess.PIPE, text=True, check=False)
+        found = checkers.violations(history.load(Path(folder, "run/history.ndjson")))
+    seconds = time.monotonic() - began
+    # A slow machine can make a wait too long, so that is no catch.
+    reasons = [str(violation).splitlines()[0] for violation in found if not str(violation).startswith("waited")]
+    is_right = bool(reasons) and seconds <= 60 if name in MUTANTS else ended.returncode == 0
+    verdict = reasons[0] if reasons else "passed" if ended.returncode == 0 else "no verdict"
+    print(f"  {name:20} {seconds:3.0f} s  {verdict[:88]}", flush=True)
+    if not is_right:
+        print(ended.stdout)
+    return is_right
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    add("names", nargs="*", default=["none", *MUTANTS], help=f"only these of: none, {', '.join(MUTANTS)}")
+    add("--seed", type=int, default=1)
+    add("--check", action="store_true", help="only see that all faults can still be planted")
+    add("--plant", type=Path, metavar="FOLDER", help="only plant them in this copy of the repository")
+    add("--binary", type=Path, help="a build of such a copy; by default, one is made in .build/mutants")
+    options = parser.parse_args()
+    if unknown := set(options.names) - {"none", *MUTANTS}:
+        parser.error(f"there is no mutant {min(unknown)}; choose from {', '.join(MUTANTS)}")
+    if options.check:
+        planted(Path(ROOT))
+    elif options.plant:
+        plant(options.plant)
+    else:
+        options.binary = options.binary or build()
+        if wrong := [name for name in options.names if not run(name, options)]:
+            sys.exit(f"mutants: no right verdict within 60 s for {', '.join(wrong)}")
+
+
+if __name__ == "__main__":
+    main()
