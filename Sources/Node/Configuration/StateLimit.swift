@@ -9,8 +9,8 @@ struct StateLimit: Sendable, Equatable {
     /// nil for half of what is free at the start.
     let disk: Int?
 
-    /// Microseconds between two looks at the pages: while state is on disk, and while none is.
-    private static let (busyPause, idlePause): (UInt32, UInt32) = (4_000, 50_000)
+    /// Milliseconds between two looks at the pages: while state is on disk, and while none is.
+    private static let (busyPause, idlePause): (Int32, Int32) = (4, 50)
 
     /// nil if state stays in memory. `all` is the node's memory.
     init?(memory: String?, disk: String?, all: Int) throws(ConfigurationFailure) {
@@ -36,7 +36,7 @@ struct StateLimit: Sendable, Equatable {
         Thread.detachNewThread {
             var told: String?
             while true {
-                usleep(files.bytes > 0 ? Self.busyPause : Self.idlePause)
+                poll(nil, 0, files.bytes > 0 ? Self.busyPause : Self.idlePause)
                 files.giveBack()
                 let problem = files.problem
                 if let problem, problem != told {
