@@ -56,7 +56,7 @@ MUTANTS = {
         2, "slow-disk", "Coordination/Serving/Reads.swift", "rows[relation] = []",
         'OLD\nlet epoch = ON && relation == "flows" && found.count > 1 ? epoch - 1 : epoch'),
     "ack-before-sync": Mutant(
-        1, "power-cut", "Node/LogLocation+Opening.swift", "return try await open(",
+        1, "power-cut", "Node/LogLocation+Opening.swift", "let deadline =",
         "if ON, let directory { return try EmbeddedLog(directory: directory, options: .init(synchronous: .off)) }\nOLD"),
     "restore-older-file": Mutant(
         1, "rolling-restart,slow-disk", "Coordination/Snapshots/SnapshotStart.swift", "files: manifest.stateFiles",
