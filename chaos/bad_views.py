@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """Views that take too much: neither the memory nor the time that one takes is missing to the others.
 
-  chaos/bad_views.py [large] [slow] [many]
+  chaos/bad_views.py [large] [wide] [slow] [many]
 
 large: a join on a column of few values outgrows the memory of a node alone, then of two nodes. It is suspended, also after a kill, and
 everything else goes on until it is dropped. slow: a view that takes minutes over new rows is built again beside the others, which have
 theirs within seconds; meanwhile it can be dropped, and the node stops when it is asked to.
+wide: a view keeps next to nothing, but one batch of its texts would take gigabytes.
 many: dropping a thousand views takes less of the processor than creating them.
 """
 
@@ -86,6 +87,19 @@ def large(folder, count):
     print(f"bad views: with {count} node{'s' * (count > 1)}, a view that outgrew their memory was suspended alone")
 
 
+def wide(folder):
+    member, = started(folder, 1, "--memory", "256MB")
+    try:
+        member.sql(TABLE)
+        token = push(member, 8_000)
+        status, message = refusal(member, "CREATE MATERIALIZED VIEW long AS SELECT sum(length(repeat(id::text, 120000))) FROM sales")
+        check(status == 413 and "suspended" in message, f"CREATE is answered {status}: {message}", member)
+        check(member.sql("SELECT sales FROM total", after=token) == [{"sales": 8_000}], "the other view is wrong", member)
+    finally:
+        member.stop()
+    print("bad views: a view whose batches outgrew the memory was suspended alone")
+
+
 def slow(folder):
     member, = started(folder, 1)
     try:
@@ -122,11 +136,13 @@ def many(folder):
 
 
 def main():
-    wanted = sys.argv[1:] or ["large", "slow", "many"]
+    wanted = sys.argv[1:] or ["large", "wide", "slow", "many"]
     with tempfile.TemporaryDirectory(prefix="dataprism-views-") as folder:
         if "large" in wanted:
             for count in (1, 2):
                 large(os.path.join(folder, str(count)), count)
+        if "wide" in wanted:
+            wide(os.path.join(folder, "wide"))
         if "slow" in wanted:
             slow(os.path.join(folder, "slow"))
         if "many" in wanted:

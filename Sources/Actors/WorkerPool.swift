@@ -1,5 +1,6 @@
 package import Dataflow
 package import Log
+internal import Synchronization
 
 /// The workers of one node in one generation, and what they share.
 package final class WorkerPool: Sendable {
@@ -134,6 +135,7 @@ package final class WorkerPool: Sendable {
     /// Ends all work for good. Waiting steps fail, and the workers release their state. The shards can still answer.
     package func close(_ reason: String) async {
         collector.close(reason)
+        for processor in processors { processor.isEnding.store(true, ordering: .relaxed) }
         let deadline = ContinuousClock.now + Self.haltLimit
         for processor in processors {
             // A busy worker answers once in each of its turns.

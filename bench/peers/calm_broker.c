@@ -15,11 +15,14 @@
 ssize_t send(int socket, const void *bytes, size_t count, int flags) {
     static __thread char last[1024];
     static __thread unsigned repeats;
-    if (count > 8) {
+    // Shorter ones are no answers to a fetch.
+    if (count > 48) {
         size_t size = count - 8 < sizeof last ? count - 8 : sizeof last;
         repeats = memcmp(last, (const char *)bytes + 8, size) ? 0 : repeats + 1;
         memcpy(last, (const char *)bytes + 8, size);
         if (repeats >= 3) poll(NULL, 0, 5);
+    } else if (count > 8) {
+        repeats = 0;
     }
     return sendto(socket, bytes, count, flags, NULL, 0);
 }

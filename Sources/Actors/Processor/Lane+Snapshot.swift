@@ -76,17 +76,17 @@ extension Lane {
     }
 
     /// Before the first step: takes back what the lane's operators and shards kept at the end of an epoch.
-    func restore(_ source: SnapshotSource, from folder: String) throws(SnapshotError) {
+    func restore(_ source: SnapshotSource, from folder: String, isOver: () -> Bool) throws(SnapshotError) {
         if let only = source.only {
             return try worker.restore(tables: only.tables) { (tables) throws(SnapshotError) in
-                try load(tables, source, from: folder)
+                try load(tables, source, from: folder, nil, isOver)
             }
         }
         let inherited = inherit(source)
         for shard in shards.all { shard.assumeIsolated { $0.resume(at: source.epoch) } }
         let shardTables = shardTables
         try worker.restore(clock: source.clock) { (operators) throws(SnapshotError) in
-            try load(operators + shardTables, source, from: folder, inherited)
+            try load(operators + shardTables, source, from: folder, inherited, isOver)
         }
         for (name, epochs) in source.cuts {
             for epoch in epochs.sorted() { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
@@ -99,7 +99,7 @@ extension Lane {
 
     private func load(
         _ tables: [StateTable], _ source: SnapshotSource, from folder: String,
-        _ inherited: (names: Set<String>, undo: StateUndo)? = nil
+        _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: () -> Bool
     ) throws(SnapshotError) {
         let names = tables.map(\.name)
         let loader = StateLoader(tables, worker: index, workerCount: workerCount, owners: owners)
@@ -110,7 +110,7 @@ extension Lane {
                 if age > 0 { loader.beginFile() }
                 let file = try SnapshotFile(path: "\(folder)/\(file)")
                 try file.checkName()
-                try file.load(names, into: loader)
+                try file.load(names, into: loader, isOver: isOver)
             }
         }
     }

@@ -28,6 +28,8 @@ package actor Processor {
     private var countsAgainAt: Int64 = 0
     /// The generation is over: calls that were under way change nothing, and the next step fails.
     private var isClosed = false
+    /// Tells the same to a restore, which takes no calls until it is done.
+    nonisolated let isEnding = Atomic(false)
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
@@ -65,9 +67,14 @@ package actor Processor {
         return isBusy
     }
 
+    /// Runs work of a lane, so that its views answer for the memory and the traps of it.
+    private func work<Value>(_ lane: Lane, _ body: () -> Value) -> Value {
+        TrapFile.blaming(lane) { lane.worker.countingBatches(body) }
+    }
+
     /// Does one slice of a lane's step. Returns whether there is more to do now.
     private func advance(_ lane: Lane) -> Bool {
-        switch TrapFile.blaming(lane, lane.advance) {
+        switch work(lane, lane.advance) {
         case .idle: return false
         case .busy: return true
         case .finished(let report, let order):
@@ -165,14 +172,14 @@ package actor Processor {
         case .giveUp: break
         case .begin(let plan):
             let lane = lane(plan.lane)
-            TrapFile.blaming(lane) { lane.begin(plan) }
+            work(lane) { lane.begin(plan) }
         case .exchange(let sender, let id, let step, let message, let bytes):
             // After a failure, messages for a closed lane may still arrive.
             guard let lane = lanes.first(where: { $0.id == id }) else {
                 fabric.processed(bytes, from: sender, to: index)
                 return
             }
-            TrapFile.blaming(lane) { lane.receive(message, step: step, bytes: bytes, from: sender) }
+            work(lane) { lane.receive(message, step: step, bytes: bytes, from: sender) }
         case .fetched(let id, let partition, let result):
             lanes.first { $0.id == id }?.receive(result, of: partition)
         }
@@ -275,7 +282,14 @@ package actor Processor {
 
     /// Before the first step of a lane, once everything is installed: takes back what former workers kept.
     func restore(_ source: SnapshotSource, from folder: String) throws(SnapshotError) {
-        if !isClosed { try lane(source.only?.lane ?? .main).restore(source, from: folder) }
+        if isClosed { return }
+        do throws(SnapshotError) {
+            try lane(source.only?.lane ?? .main).restore(source, from: folder) { isEnding.load(ordering: .relaxed) }
+        } catch {
+            // That says nothing about the snapshot.
+            guard isEnding.load(ordering: .relaxed) else { throw error }
+            isClosed = true
+        }
     }
 
     /// Removes the operators, shards and sinks of relations, and stops reading for removed tables.

@@ -76,12 +76,15 @@ package struct SnapshotFile {
     }
 
     /// Gives a worker what the file has for it: the tables in the order of their names' list.
-    package func load(_ tables: [String], into loader: StateLoader) throws(SnapshotError) {
+    package func load(_ tables: [String], into loader: StateLoader, isOver: () -> Bool = { false })
+        throws(SnapshotError)
+    {
         let places = Dictionary(tables.enumerated().map { ($0.element, $0.offset) }) { first, _ in first }
         let wanted = blocks.filter { places[$0.table] != nil && loader.wants($0.table, $0.vnodes) }
             .map { (place: places[$0.table] ?? 0, block: $0) }
             .sorted { ($0.place, $0.block.offset) < ($1.place, $1.block.offset) }
         for (_, block) in wanted {
+            if isOver() { throw SnapshotError(path, "is no longer needed") }
             for rows in try rows(of: block) {
                 do throws(StateError) {
                     try loader.take(

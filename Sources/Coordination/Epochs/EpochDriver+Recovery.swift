@@ -62,7 +62,9 @@ extension ControlHistory {
         guard let assigned = accepted.lastIndex(where: { $0.kind == "assign" }) else { return nil }
         let before = accepted[..<assigned]
         let since = before.lastIndex { $0.kind == "assign" } ?? before.startIndex
-        guard let cause = before[since...].first(where: { causes.contains($0.kind) }) else { return nil }
+        let found = before[since...].filter { causes.contains($0.kind) }
+        // A node that leaves has usually handed its work over before.
+        guard let cause = found.first(where: { $0.kind != "leave" }) ?? found.last else { return nil }
         return RecoveryStep(step: .decide, microseconds: accepted[assigned].time - cause.time)
     }
 }

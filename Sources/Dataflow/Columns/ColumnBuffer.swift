@@ -1,4 +1,4 @@
-/// A block of raw memory that columns share. It is aligned to 64 bytes.
+/// A block of raw memory that columns share. It is aligned to 16 bytes, and to 64 unless it is small.
 ///
 /// Its creator fills it. Once a ``Column`` holds it, it never changes.
 // SAFETY: the memory is written only before the buffer is shared (by the builder that made it) and is
@@ -11,7 +11,8 @@ package final class ColumnBuffer: @unchecked Sendable {
     /// Allocates `capacity` bytes without initialising them.
     package init(capacity: Int) {
         self.capacity = capacity
-        base = UnsafeMutableRawPointer.allocate(byteCount: max(capacity, 1), alignment: 64)
+        // The allocator has no fast path for wider alignments.
+        base = UnsafeMutableRawPointer.allocate(byteCount: max(capacity, 1), alignment: capacity < 1024 ? 16 : 64)
         if capacity >= LargeBuffers.bytesMin { LargeBuffers.note(self) }
     }
 

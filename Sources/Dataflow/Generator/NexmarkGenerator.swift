@@ -140,6 +140,7 @@ package final class NexmarkGenerator: Sendable {
     private func makeAuctions(_ partition: Int, _ offsets: [Int64]) -> Delta {
         let rows = offsets.count
         let numbers = (0..<7).map { _ in ColumnBuffer(capacity: rows * 8) }
+        let bases = numbers.map(\.base)
         var item = NexmarkTextColumn(rows: rows, bytesPerRow: 24)
         var description = NexmarkTextColumn(rows: rows, bytesPerRow: 104)
         var extra = NexmarkTextColumn(rows: rows, bytesPerRow: 600)
@@ -157,15 +158,16 @@ package final class NexmarkGenerator: Sendable {
                 let seller = isHot ? group / Self.hotRounding * Self.hotRounding : person(group, &random)
                 let initial = Self.price(random.next(), prices)
                 let time = eventTime(number)
-                let values = [
-                    Int64(group * Self.auctionsPerGroup + position + Self.firstID), initial,
-                    initial + Self.price(random.next(), prices), time,
-                    time + 1000 + Int64(random.below(Int(max(2 * horizon, 1)))), Int64(seller + Self.firstID),
-                    Int64(Self.firstCategory + random.below(Self.categories)),
-                ]
-                for (index, value) in values.enumerated() {
-                    numbers[index].base.storeBytes(of: value, toByteOffset: row * 8, as: Int64.self)
+                func put(_ column: Int, _ value: Int64) {
+                    bases[column].storeBytes(of: value, toByteOffset: row * 8, as: Int64.self)
                 }
+                put(0, Int64(group * Self.auctionsPerGroup + position + Self.firstID))
+                put(1, initial)
+                put(2, initial + Self.price(random.next(), prices))
+                put(3, time)
+                put(4, time + 1000 + Int64(random.below(Int(max(2 * horizon, 1)))))
+                put(5, Int64(seller + Self.firstID))
+                put(6, Int64(Self.firstCategory + random.below(Self.categories)))
                 let itemLength = 3 + random.below(17)
                 let descriptionLength = 3 + random.below(97)
                 item.append(letters: itemLength, &random)

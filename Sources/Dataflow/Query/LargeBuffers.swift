@@ -1,6 +1,6 @@
 import Glibc
 
-/// Counts the large columns that a query makes while it works on a batch. No operator keeps them yet, but a batch of
+/// Counts the large columns that a query or a view makes while it works on a batch. No operator keeps them yet, but a batch of
 /// long texts can take gigabytes.
 final class LargeBuffers {
     /// Smaller buffers are not counted.
@@ -23,14 +23,14 @@ final class LargeBuffers {
     var byteCount: Int { entries.reduce(0) { $0 + ($1.buffer?.capacity ?? 0) } }
 
     /// Counts the buffers that this thread makes within `body`.
-    func counting(_ body: () throws(QueryError) -> Void) throws(QueryError) {
+    func counting<Value, Failure>(_ body: () throws(Failure) -> Value) throws(Failure) -> Value {
         let before = pthread_getspecific(Self.key)
         pthread_setspecific(Self.key, Unmanaged.passUnretained(self).toOpaque())
         defer {
             pthread_setspecific(Self.key, before)
             entries = []
         }
-        try body()
+        return try body()
     }
 
     @inline(never)

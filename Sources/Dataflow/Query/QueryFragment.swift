@@ -154,7 +154,7 @@ package final class FragmentRunner {
     package var byteCount: Int { collector.bytes }
 
     package func push(_ rows: [Delta]) throws(QueryError) {
-        try large.counting {
+        large.counting {
             for delta in rows {
                 if let worker { worker.push(delta, source: source) } else { collector.consume(delta) }
             }

@@ -25,15 +25,28 @@ package final class RowStore {
         var heapCapacity = 0
         var heapUsed = 0
         var heapDead = 0
+        /// Until then, `valid` is neither written nor read.
         var mayHaveNulls = false
         /// The rows with a wide number, each of which has its own block.
         var wides: Set<Int32> = []
+
+        @inline(__always)
+        func isNull(_ number: Int32) -> Bool { mayHaveNulls && valid[Int(number)] == 0 }
     }
 
     /// Where the heap has a text value.
     private struct TextPlace: BitwiseCopyable {
-        var offset: Int
-        var length: Int
+        // Three halves instead of two words.
+        private var low, high, size: UInt32
+
+        init(offset: Int, length: Int) {
+            (low, high, size) = (
+                UInt32(truncatingIfNeeded: offset), UInt32(truncatingIfNeeded: offset >> 32), UInt32(length)
+            )
+        }
+
+        var offset: Int { Int(high) << 32 | Int(low) }
+        var length: Int { Int(size) }
     }
 
     package init(types: [DataType]) {
@@ -82,7 +95,16 @@ package final class RowStore {
         }
         count += rows.count
         for (index, column) in batch.enumerated() {
-            if column.validity != nil { columns[index].mayHaveNulls = true }
+            let valid = columns[index].valid
+            if column.validity != nil, !columns[index].mayHaveNulls {
+                columns[index].mayHaveNulls = true
+                valid.update(repeating: 1, count: Int(rowEnd))
+            }
+            if columns[index].mayHaveNulls {
+                for position in 0..<rows.count {
+                    valid[Int(numbers[position])] = column.isNull(Int(rows[position])) ? 0 : 1
+                }
+            }
             switch columns[index].type.storage {
             case .uint8: store(index, column, rows, numbers, UInt8.self)
             case .int16: store(index, column, rows, numbers, Int16.self)
@@ -105,19 +127,8 @@ package final class RowStore {
         _: Value.Type
     ) {
         let target = columns[index].values.assumingMemoryBound(to: Value.self)
-        let valid = columns[index].valid
         column.withValues(as: Value.self) { source in
-            guard column.validity != nil else {
-                for position in 0..<rows.count {
-                    let number = Int(numbers[position])
-                    (target[number], valid[number]) = (source[Int(rows[position])], 1)
-                }
-                return
-            }
-            for position in 0..<rows.count {
-                target[Int(numbers[position])] = source[Int(rows[position])]
-                valid[Int(numbers[position])] = column.isNull(Int(rows[position])) ? 0 : 1
-            }
+            for position in 0..<rows.count { target[Int(numbers[position])] = source[Int(rows[position])] }
         }
     }
 
@@ -125,7 +136,7 @@ package final class RowStore {
     private func keepWides(_ index: Int, _ numbers: UnsafeMutablePointer<Int32>, _ count: Int) {
         let values = columns[index].values.assumingMemoryBound(to: Decimal.self)
         for number in UnsafeBufferPointer(start: numbers, count: count) where values[Int(number)].isWide {
-            guard columns[index].valid[Int(number)] != 0 else {
+            guard !columns[index].isNull(number) else {
                 values[Int(number)] = Decimal(0)
                 continue
             }
@@ -152,7 +163,6 @@ package final class RowStore {
             for row in rows { needed += Int(offsets[Int(row) + 1] - offsets[Int(row)]) }
             reserveHeap(index, needed)
             let places = columns[index].values.assumingMemoryBound(to: TextPlace.self)
-            let valid = columns[index].valid
             let heap = columns[index].heap
             var used = columns[index].heapUsed
             for position in 0..<rows.count {
@@ -161,7 +171,6 @@ package final class RowStore {
                 let length = Int(offsets[row + 1]) - start
                 memcpy(heap + used, source + start, length)
                 places[Int(numbers[position])] = TextPlace(offset: used, length: length)
-                valid[Int(numbers[position])] = column.isNull(row) ? 0 : 1
                 used += length
             }
             columns[index].heapUsed = used
@@ -203,7 +212,7 @@ package final class RowStore {
         var used = 0
         for row in 0..<Int(rowEnd) where places[row].length > 0 {
             (heap + used).update(from: columns[index].heap + places[row].offset, count: places[row].length)
-            places[row].offset = used
+            places[row] = TextPlace(offset: used, length: places[row].length)
             used += places[row].length
         }
         StateMemory.free(columns[index].heap, count: columns[index].heapCapacity)
@@ -263,18 +272,18 @@ package final class RowStore {
         }
     }
 
-    package func isNull(column index: Int, row number: Int32) -> Bool { columns[index].valid[Int(number)] == 0 }
+    package func isNull(column index: Int, row number: Int32) -> Bool { columns[index].isNull(number) }
 
     /// A timestamp of a row; for NULL the largest one, which never expires.
     package func timestamp(column index: Int, row number: Int32) -> Int64 {
-        columns[index].valid[Int(number)] == 0
+        columns[index].isNull(number)
             ? .max : columns[index].values.load(fromByteOffset: Int(number) * 8, as: Int64.self)
     }
 
     /// Compares two rows' values in a column by SQL's order; NULL comes last.
     package func compare(column index: Int, _ a: Int32, _ b: Int32) -> Int {
         let storage = columns[index]
-        let (aValid, bValid) = (storage.valid[Int(a)] != 0, storage.valid[Int(b)] != 0)
+        let (aValid, bValid) = (!storage.isNull(a), !storage.isNull(b))
         if !aValid || !bValid { return aValid == bValid ? 0 : aValid ? -1 : 1 }
         switch storage.type.storage {
         case .uint8: return order(storage, a, b, UInt8.self)
@@ -299,7 +308,7 @@ package final class RowStore {
     /// Compares the encodings of values that SQL calls equal but prints differently.
     package func compareEncoding(column index: Int, _ a: Int32, _ b: Int32) -> Int {
         let storage = columns[index]
-        guard storage.valid[Int(a)] != 0, storage.valid[Int(b)] != 0 else { return 0 }
+        guard !storage.isNull(a), !storage.isNull(b) else { return 0 }
         guard storage.type.hasSeveralEncodings else { return 0 }
         return ValueBytes.compareEncodings(storage.type, raw(storage, a), raw(storage, b))
     }

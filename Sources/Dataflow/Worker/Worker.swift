@@ -17,6 +17,7 @@ package final class Worker {
     private var consumers: [OperatorID: [(node: Node, port: Int)]] = [:]
     private let outbox = Outbox()
     private let stop = StopFlag()
+    private let large = LargeBuffers()
     /// Called before each batch that an operator gets and between the parts of long work. It may give relations up or ``end()`` the work, but
     /// not change the graph.
     package var pause: (() -> Void)? {
@@ -467,9 +468,13 @@ package final class Worker {
         }
     }
 
+    /// Within `work`, large batches count as memory of the relations that are at work.
+    package func countingBatches<Value>(_ work: () -> Value) -> Value { large.counting(work) }
+
     /// The memory of the operators for each relation that needs their rows. Shared memory counts for each of them.
     package var bytesByRelation: [String: Int] {
         var bytes: [String: Int] = [:]
+        for name in relationsAtWork { bytes[name] = large.byteCount }
         for node in nodes.values where !node.stop.isSet {
             let own = node.operation.stateBytes
             if own > 0 { for name in node.readers { bytes[name, default: 0] += own } }

@@ -27,6 +27,7 @@ extension SnapshotCommand {
 
         func run() async throws {
             guard access(file, F_OK) != 0 else { throw CommandFailure("\(file) exists already; name a new file") }
+            guard file != "-" else { throw CommandFailure("a snapshot cannot go to standard output; name a file") }
             let part = file + ".part"
             unlink(part)
             let target = try ArchiveFile(part, O_WRONLY | O_CREAT | O_EXCL)
@@ -84,10 +85,13 @@ extension SnapshotCommand {
             if flags.json {
                 return print(json: ["epoch": JSON(outcome.epoch), "lost": .array(outcome.lost.map { JSON($0) })])
             }
-            print("the snapshot of epoch \(outcome.epoch) is there")
-            for epoch in outcome.lost {
-                print("that of epoch \(epoch) lacks files; if they are lost, run: dataprism snapshot delete \(epoch)")
+            print("the snapshot of epoch \(outcome.epoch) is checked and kept")
+            guard !outcome.lost.isEmpty else { return }
+            for epoch in outcome.lost { print("that of epoch \(epoch) lacks files in the place that was used") }
+            if offline {
+                print("if you did not expect that, check that --snapshots is what the nodes have, and import again")
             }
+            print("delete such a snapshot only if `dataprism snapshot verify` on a running node fails, too")
         }
 
         private func send(_ source: ArchiveFile) async throws -> SnapshotImport.Outcome {

@@ -112,7 +112,8 @@ struct SnapshotCommand: AsyncParsableCommand {
             guard let answer = try await SnapshotArgument.post(path, flags) else { return }
             let text =
                 "\(answer["files"] ?? "") files with \(answer["rows"] ?? "") rows, \(answer["bytes"] ?? "") bytes"
-                + (answer["views"].map { "; a replay gives the same rows of \($0) views" } ?? "")
+                + (answer["views"].map { "; a replay gives the same rows of \($0) view\("\($0)" == "1" ? "" : "s")" }
+                    ?? "")
             print(TableText.printable("ok: " + text))
         }
     }

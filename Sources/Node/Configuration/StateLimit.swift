@@ -31,6 +31,11 @@ struct StateLimit: Sendable, Equatable {
     func apply(folder: String, _ logger: Logger) {
         var space = statvfs()
         let free = statvfs(folder, &space) == 0 ? Int(space.f_bavail) * Int(space.f_frsize) : 0
+        if let disk, disk > free {
+            logger.warning(
+                "--state-disk is more than the disk has free, so state may take the log's room",
+                metadata: ["free": "\(free >> 20) MB"])
+        }
         let files = StateDisk.shared
         files.open(StateDisk.Limits(folder: folder, memory: memory, disk: disk ?? free / 2))
         Thread.detachNewThread {
