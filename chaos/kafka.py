@@ -28,6 +28,7 @@ from node import free_port
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 VENV = os.path.join(ROOT, ".build", "kafka-venv")
+CALM = os.path.join(VENV, "calm_broker.so")
 # For clients of others, which would tell of every broker that a test stops.
 QUIET = logging.getLogger("librdkafka")
 QUIET.addHandler(logging.NullHandler())
@@ -51,6 +52,9 @@ def install():
                                ("noida-db", next(f for f in found if f.endswith("/noida_db/noida-db")))]:
                 os.symlink(path, os.path.join(libraries + ".new", link))
             os.rename(libraries + ".new", libraries)
+        source = os.path.join(ROOT, "chaos", "calm_broker.c")
+        if not os.path.exists(CALM) or os.path.getmtime(CALM) < os.path.getmtime(source):
+            subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", CALM, source], check=True)
     return libraries
 
 
@@ -68,9 +72,10 @@ class Broker:
         return f"{self.host}:{self.port}"
 
     def start(self):
+        preload = [] if os.environ.get("PLAIN_BROKER") else ["env", f"LD_PRELOAD={CALM}"]
         with open(self.folder + ".out", "a") as out:
             self.process = subprocess.Popen(
-                self.inside([os.path.join(install(), "noida-db"), "start", "--only", "kafka", "--host", self.host,
+                self.inside([*preload, os.path.join(install(), "noida-db"), "start", "--only", "kafka", "--host", self.host,
                              "--kafka-port", str(self.port), "--data-dir", self.folder]), stdout=out, stderr=out,
                 start_new_session=True)
         end = time.monotonic() + 60

@@ -34,7 +34,10 @@ int main(int argc, char **argv) {
     if (produces) {
         for (long i = 0; i < count; i++) {
             char record[128];
-            int length = snprintf(record, sizeof record, "{\"id\":%ld,\"k\":%ld,\"name\":\"event %ld\",\"price\":%ld.25}", i, i % 1000, i, i % 977);
+            int length = snprintf(record, sizeof record, "{\"id\":%ld,\"k\":%ld,\"price\":%ld.25,\"name\":\"event %ld", i, i % 1000, i % 977, i);
+            memset(record + length, 'x', (size_t)(98 - length));
+            memcpy(record + 98, "\"}", 2);
+            length = 100;
             while (rd_kafka_produce(topic, (int32_t)(i % partitions), RD_KAFKA_MSG_F_COPY, record, (size_t)length, NULL, 0, NULL) != 0) {
                 if (rd_kafka_last_error() != RD_KAFKA_RESP_ERR__QUEUE_FULL) fail("produce", rd_kafka_err2str(rd_kafka_last_error()));
                 rd_kafka_poll(client, 10);

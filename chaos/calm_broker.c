@@ -1,9 +1,10 @@
-// Preloaded into the tests' broker while it is measured. It removes two habits that Kafka does not have, each of which takes a core:
+// Preloaded into the tests' broker. It removes two habits that Kafka does not have, each of which takes a core:
 // - It answers an empty fetch at once, whatever fetch.wait.max.ms says, so a waiting reader asks thousands of times a second.
-// - After any write, it saves all its topics again.
+// - After any write, it saves all its topics again. Only NO_AUTOSAVE ends that, for benchmarks.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <poll.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
@@ -29,7 +30,7 @@ ssize_t send(int socket, const void *bytes, size_t count, int flags) {
 
 int clock_nanosleep(clockid_t clock, int flags, const struct timespec *time, struct timespec *rest) {
     char name[16];
-    while (prctl(PR_GET_NAME, name) == 0 && !strcmp(name, "autosave")) pause();
+    while (getenv("NO_AUTOSAVE") && prctl(PR_GET_NAME, name) == 0 && !strcmp(name, "autosave")) pause();
     return syscall(SYS_clock_nanosleep, clock, flags, time, rest) ? errno : 0;
 }
 
