@@ -12,18 +12,16 @@
 #include <time.h>
 #include <unistd.h>
 
-// Each connection has its own thread. An answer is held back if, behind its length and number, it is like the three before.
+// Each connection has its own thread. An answer is held back if, behind its length and number, it has the bytes of the three before.
+// Their order does not count, because clients rotate their partitions. Very short and long answers are no empty fetches.
 ssize_t send(int socket, const void *bytes, size_t count, int flags) {
-    static __thread char last[1024];
-    static __thread unsigned repeats;
-    // Shorter ones are no answers to a fetch.
-    if (count > 48) {
-        size_t size = count - 8 < sizeof last ? count - 8 : sizeof last;
-        repeats = memcmp(last, (const char *)bytes + 8, size) ? 0 : repeats + 1;
-        memcpy(last, (const char *)bytes + 8, size);
+    static __thread size_t last, repeats;
+    if (count > 8) {
+        size_t sum = 0;
+        for (size_t at = 8; count > 48 && count < 8192 && at < count; at++) sum += 256 + ((const unsigned char *)bytes)[at];
+        repeats = sum && sum == last ? repeats + 1 : 0;
+        last = sum;
         if (repeats >= 3) poll(NULL, 0, 5);
-    } else if (count > 8) {
-        repeats = 0;
     }
     return sendto(socket, bytes, count, flags, NULL, 0);
 }
