@@ -5,6 +5,7 @@ They wait for events, not for times. Nodes that they leave down are started by t
 
 import contextlib
 import json
+import os
 import random
 import signal
 import time
@@ -69,12 +70,20 @@ class Fault:
         """
         system, witness = self.system, self.others[0]
 
+        logged = os.path.getsize(witness.log_path)
+
         def is_held_up():
+            # From the witness's own log: its answers may wait for the victim, or tell only that it is not ready.
+            with open(witness.log_path, "rb") as log:
+                log.seek(max(0, logged - 8192))
+                return self.victim.is_paused() and b"for too long (pid %d)" % self.victim.process.pid in log.read()
+
+        def has_trouble():
             return not system.broker and self.victim.is_paused() and json.loads(
                 witness.request("GET", "/readyz")[2]).get("trouble")
 
         def happens(what, test):
-            return system.require(f"{what} {self.victim.name}", lambda: test() or is_held_up()) is True
+            return system.require(f"{what} {self.victim.name}", lambda: "held" if is_held_up() else test() or has_trouble()) is True
 
         if not happens("the removal of", lambda: self.victim.name not in self.owners(witness)):
             return None
