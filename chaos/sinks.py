@@ -194,7 +194,7 @@ class Several:
 
     def kill(self):
         name = []
-        until("a status", 60, lambda: bool(name.append(self.any().cluster()["coordinator"]) or name[-1]))
+        until("a status", 60, lambda: bool(name.append(self.any().cluster().get("coordinator")) or name[-1]))
         self.victim = next(member for member in self.members if member.name == name[-1])
         self.victim.kill()
 
