@@ -109,7 +109,7 @@ class Live:
         return next((m["incarnation"] for m in (member or self.alive[0]).cluster()["members"] if m["name"] == name), None)
 
     def coordinator(self):
-        name = until("a coordinator", 60, lambda: self.alive[0].cluster()["coordinator"])
+        name = until("a coordinator", 60, lambda: self.alive[0].cluster().get("coordinator"))
         return next(m for m in self.members if m.name == name)
 
     def fail(self, message):
