@@ -69,9 +69,11 @@ extension Lane {
     /// Writes on, for about a millisecond; whether there is more to do at once.
     func writeOn() -> Bool {
         guard let (state, queue) = snapshot, !queue.isFull else { return false }
-        if state.advance() { return true }
+        let end = MonotonicClock.nanoseconds + 1_000_000
+        while state.advance() { if MonotonicClock.nanoseconds >= end { return true } }
         snapshot = nil
-        queue.end()
+        queue.end(growth: min(1, Double(max(state.keyCount - savedKeys, 0)) / Double(max(state.rowCount, 1))))
+        savedKeys = state.keyCount
         return false
     }
 

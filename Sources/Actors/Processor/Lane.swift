@@ -42,6 +42,8 @@ final class Lane {
     private var waitingBytes = 0
     /// What is being written of the state at the end of an earlier step.
     var snapshot: (state: StateSnapshot, queue: SnapshotQueue)?
+    /// The keys that the last snapshot stands for.
+    var savedKeys = 0
     /// Where the state goes when the generation ends. nil on a node that is alone for good.
     var former: FormerWorkers.Place?
     /// The ways back to the last two snapshots, the older one first. The newer one may never be committed.

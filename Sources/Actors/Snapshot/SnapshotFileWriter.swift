@@ -13,18 +13,21 @@ package final class SnapshotFileWriter {
     /// Rows that wait for more of their kind, in the order in which they began.
     private var open: [(key: Key, bytes: [UInt8], vnodes: ClosedRange<Int>)] = []
     private var places: [Key: Int] = [:]
+    private var openBytes = 0
+    private var syncedSize = 0
 
     private struct Key: Hashable {
         var table: String
         var kind: StateBlock.Kind
         var list: Int
-        /// Rows of all vnodes get frames of their own, so that readers can pass over most of the others.
-        var isMixed: Bool
+        /// Each band of vnodes has frames of its own, so that readers can pass over the others. nil for a mix.
+        var band: Int?
     }
 
-    /// Bytes of a frame before it is compressed. Larger ones are smaller together, but a worker that wants a few vnodes
-    /// reads more.
-    private static let frameBytes = 256 << 10
+    /// Bytes of a frame before it is compressed, and of all frames that wait for more.
+    private static let (frameBytes, openBytesMax) = (64 << 10, 4 << 20)
+    /// Bytes go to the disk in steps of this size. The log's syncs may have to wait for such a step.
+    private static let unsyncedBytesMax = 2 << 20
 
     package init(path: String, owner: SnapshotFile.Owner) throws(SnapshotError) {
         (self.path, self.owner) = (path, owner)
@@ -45,8 +48,8 @@ package final class SnapshotFileWriter {
     private static func hidden(_ path: String) -> String { path + hiddenEnding }
 
     package func add(_ block: StateBlock) throws(SnapshotError) {
-        let key = Key(
-            table: block.table, kind: block.kind, list: block.list, isMixed: block.vnodes == StateBlock.allVNodes)
+        let band = block.vnodes.count > StateBlock.bandVNodes ? nil : block.vnodes.lowerBound
+        let key = Key(table: block.table, kind: block.kind, list: block.list, band: band)
         let place = places[key] ?? open.count
         if place == open.count {
             open.append((key, [], block.vnodes))
@@ -55,7 +58,10 @@ package final class SnapshotFileWriter {
         let vnodes = open[place].vnodes
         open[place].vnodes =
             min(vnodes.lowerBound, block.vnodes.lowerBound)...max(vnodes.upperBound, block.vnodes.upperBound)
-        DeltaCodec.encode(block.rows, to: &open[place].bytes)
+        openBytes -= open[place].bytes.count
+        DeltaCodec.encode(block.rows, packs: true, to: &open[place].bytes)
+        openBytes += open[place].bytes.count
+        if openBytes > Self.openBytesMax { return try writeOpen() }
         guard open[place].bytes.count >= Self.frameBytes else { return }
         // Its place is taken by the last one.
         let full = open[place]
@@ -73,12 +79,20 @@ package final class SnapshotFileWriter {
                 table: rows.key.table, kind: rows.key.kind, list: rows.key.list, vnodes: rows.vnodes, offset: size,
                 length: frame.count, checksum: SnapshotFile.checksum(frame)))
         try write(frame)
+        openBytes -= rows.bytes.count
+        guard size - syncedSize >= Self.unsyncedBytesMax else { return }
+        guard fdatasync(descriptor) == 0 else { throw SnapshotError(path, "cannot be synced", errno) }
+        syncedSize = size
+    }
+
+    private func writeOpen() throws(SnapshotError) {
+        for rows in open { try write(rows) }
+        (open, places) = ([], [:])
     }
 
     /// Gives the file its name. All of it is on the disk then.
     package func finish() throws(SnapshotError) {
-        for rows in open { try write(rows) }
-        open = []
+        try writeOpen()
         var bytes: [UInt8] = []
         for delta in SnapshotFile.index(owner, blocks) { DeltaCodec.encode(delta, to: &bytes) }
         let index = SnapshotFile.frame(bytes)

@@ -11,6 +11,8 @@ package struct SnapshotPart: Hashable, Sendable, Codable {
     package var worker: Int
     package var file: String
     package var bytes: Int
+    /// About so many of them replace nothing in earlier files.
+    package var grown: Int?
 
     package init(worker: Int, file: String, bytes: Int) { (self.worker, self.file, self.bytes) = (worker, file, bytes) }
 }

@@ -13,6 +13,7 @@ final class SnapshotQueue: Sendable {
         var bytes = 0
         /// The worker has put everything in.
         var isEnded = false
+        var growth = 0.0
         /// The worker is gone, and with it what it has not put in.
         var isCut = false
         /// Nobody takes anything out: what comes until the end is dropped.
@@ -55,8 +56,11 @@ final class SnapshotQueue: Sendable {
 
     var isFull: Bool { state.withLock { $0.bytes >= Self.bytesMax } }
 
-    func end() {
-        state.withLock { $0.isEnded = true }
+    /// At the end: the share of the rows by which the state has grown. The others replace earlier ones.
+    var growth: Double { state.withLock { $0.growth } }
+
+    func end(growth: Double) {
+        state.withLock { ($0.isEnded, $0.growth) = (true, growth) }
         bell.ring()
     }
 

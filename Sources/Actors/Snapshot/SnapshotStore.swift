@@ -38,7 +38,9 @@ package actor SnapshotStore {
             }
             try writer.finish()
             try await upload(owner.file)
-            return .success(SnapshotPart(worker: owner.worker, file: owner.file, bytes: writer.size))
+            var part = SnapshotPart(worker: owner.worker, file: owner.file, bytes: writer.size)
+            part.grown = Int(Double(writer.size) * queue.growth)
+            return .success(part)
         } catch {
             // The worker goes on, and what it still has to put out is dropped.
             queue.abandon(number)

@@ -44,8 +44,8 @@ extension EpochDriver {
         turn.effects.append(.save(manifest, content))
     }
 
-    mutating func saved(_ bytes: Int?, _ turn: inout Turn) {
-        snapshots.end(bytes: bytes)
+    mutating func saved(_ bytes: Int?, grown: Int, _ turn: inout Turn) {
+        snapshots.end(bytes: bytes, grown: grown)
         // Somebody has asked for a later one meanwhile.
         if snapshots.isWanted { wantSnapshot(&turn) }
     }

@@ -43,7 +43,8 @@ package struct EpochDriver: Sendable {
         /// A file topic can no longer be read.
         case stopped(topic: String, StoppedSource)
         /// The snapshot that was to be written is in the control log, with so many bytes. nil if that failed.
-        case saved(bytes: Int?)
+        /// `grown` of them replace nothing that was written before.
+        case saved(bytes: Int?, grown: Int = 0)
         /// An operator wants a snapshot now.
         case wanted
     }
@@ -348,7 +349,7 @@ package struct EpochDriver: Sendable {
             // A source that cannot be read affects only the relations that read it.
             if lane != .main, error.code == .sourceFailed { return buildFailed(lane, error, &turn) }
             end(error, &turn)
-        case .saved(let bytes): saved(bytes, &turn)
+        case .saved(let bytes, let grown): saved(bytes, grown: grown, &turn)
         case .accepted, .stopped, .wanted: break
         }
     }

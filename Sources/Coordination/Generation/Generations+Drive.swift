@@ -68,7 +68,7 @@ extension Generations {
                 lane = target
                 return .done(lane, try await carryOut(command, lane, part.group))
             case .save(let manifest, let content):
-                return .saved(bytes: await node.snapshots.save(manifest, content, part))
+                return await node.snapshots.save(manifest, content, part)
             case .committed, .caughtUp, .publish, .finish, .hurry, .sourceStopped, .buildFailed, .heldUp,
                 .unreported, .end:
                 preconditionFailure("\(effect) is done at once")

@@ -14,7 +14,7 @@ struct SnapshotClock: Sendable {
     private(set) var epoch: Int64?
     /// The epochs whose files the newest snapshot needs, its own first.
     private(set) var files: [Int64] = []
-    /// What was written for the last whole snapshot, and for those that add to it.
+    /// About what a whole snapshot would take, and what the files have beyond that.
     private var bytes = (whole: 0, more: 0)
     private var next = Instant(microseconds: 0)
     /// When one may begin because of a change.
@@ -45,7 +45,7 @@ struct SnapshotClock: Sendable {
     }
 
     /// The snapshot is in the control log, with so many bytes. nil if it failed: then the next one is whole.
-    mutating func end(bytes written: Int?) {
+    mutating func end(bytes written: Int?, grown: Int) {
         epoch = nil
         guard let written else {
             failures += 1
@@ -53,6 +53,6 @@ struct SnapshotClock: Sendable {
             return
         }
         failures = 0
-        if files.count == 1 { bytes = (written, 0) } else { bytes.more += written }
+        bytes = files.count == 1 ? (written, 0) : (bytes.whole + grown, bytes.more + written - grown)
     }
 }

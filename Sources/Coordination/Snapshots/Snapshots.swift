@@ -191,11 +191,10 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
 
     // MARK: Writing
 
-    /// Has all workers write what they put out, and the control log take the manifest. Returns the bytes written, or nil
-    /// if that failed.
-    func save(_ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part) async -> Int? {
+    /// Has all workers write what they put out, and the control log take the manifest. Returns how that went.
+    func save(_ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part) async -> EpochDriver.Event {
         do throws(CoordinationError) {
-            let manifest = try await write(draft, content, part)
+            let (manifest, grown) = try await write(draft, content, part)
             let kept = state.snapshots + [manifest]
             let record = ControlRecord.Snapshot(
                 made: manifest, gone: SnapshotManifest.expired(kept, retention: state.retention),
@@ -205,21 +204,21 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             finish(manifest.epoch)
             await collect(upTo: manifest.term)
             await shorten()
-            return manifest.bytes
+            return .saved(bytes: manifest.bytes, grown: grown)
         } catch {
-            guard !Task.isCancelled else { return nil }
+            guard !Task.isCancelled else { return .saved(bytes: nil) }
             unwritten = draft.epoch
             context.logger.error(
                 "a snapshot was not written; the next one is tried later",
                 metadata: ["epoch": "\(draft.epoch)", "error": "\(error.message)"])
             end(error)
-            return nil
+            return .saved(bytes: nil)
         }
     }
 
     private func write(
         _ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part
-    ) async throws(CoordinationError) -> SnapshotManifest {
+    ) async throws(CoordinationError) -> (SnapshotManifest, grown: Int) {
         guard let store else { preconditionFailure("without a folder, no snapshot begins") }
         var (manifest, content) = (draft, content)
         let run = run
@@ -246,7 +245,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         }
         manifest.bytes = text.utf8.count + written.reduce(0) { $0 + $1.bytes }
         manifest.time = WallClock.microseconds
-        return manifest
+        return (manifest, written.reduce(0) { $0 + ($1.grown ?? 0) })
     }
 
     /// Deletes files that no kept snapshot names. This generation writes none now. A later one may: its files stay, since

@@ -66,6 +66,9 @@ class AggregateState {
         }
     }
 
+    /// The state of these slots will be written soon.
+    func prefetch(_ slots: UnsafeBufferPointer<Int32>) {}
+
     /// Writes a slot's state, or reads it.
     func pass(_ slot: Int32, _ bytes: inout StateBytes) { preconditionFailure("\(Self.self) is kept as rows") }
 }
@@ -97,6 +100,7 @@ final class CountState: AggregateState {
     }
 
     override func clear(_ slot: Int32) { counts[Int(slot)] = 0 }
+    override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { counts.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&counts[Int(slot)]) }
     override var byteCount: Int { counts.capacity * 8 }
 }
@@ -198,6 +202,7 @@ final class IntegerSumState: AggregateState {
     }
 
     override func clear(_ slot: Int32) { accumulators[Int(slot)] = Accumulator() }
+    override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { accumulators.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&accumulators[Int(slot)]) }
     override var byteCount: Int { accumulators.capacity * MemoryLayout<Accumulator>.stride }
 }
@@ -332,6 +337,7 @@ final class NumericSumState: AggregateState {
         rests[slot] = nil
     }
 
+    override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { parts.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) {
         parts[Int(slot)].pass(&bytes)
         bytes.pass(&others[slot], empty: []) { $1.pass(&$0, empty: Part()) { $0.pass(&$1) } }
@@ -402,6 +408,7 @@ final class DoubleSumState: AggregateState {
     }
 
     override func clear(_ slot: Int32) { accumulators[Int(slot)] = Accumulator() }
+    override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { accumulators.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) {
         bytes.pass(&accumulators[Int(slot)].count)
         accumulators[Int(slot)].sum.pass(&bytes)
@@ -493,6 +500,7 @@ final class IntervalSumState: AggregateState {
     }
 
     override func clear(_ slot: Int32) { accumulators[Int(slot)] = Accumulator() }
+    override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { accumulators.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&accumulators[Int(slot)]) }
     override var byteCount: Int { accumulators.capacity * MemoryLayout<Accumulator>.stride }
 }

@@ -73,6 +73,7 @@ final class DoubleMomentState: AggregateState {
     }
 
     override func clear(_ slot: Int32) { accumulators[Int(slot)] = Accumulator() }
+    override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { accumulators.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) {
         bytes.pass(&accumulators[Int(slot)].count)
         accumulators[Int(slot)].sum.pass(&bytes)
@@ -202,6 +203,7 @@ final class RegressionState: AggregateState {
     }
 
     override func clear(_ slot: Int32) { accumulators[Int(slot)] = Accumulator() }
+    override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { accumulators.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) {
         bytes.pass(&accumulators[Int(slot)].count)
         accumulators[Int(slot)].x.pass(&bytes)

@@ -94,6 +94,7 @@ private final class AppendOnlyExtremeState<Value: OrderedValue>: AggregateState 
 
     override func clear(_ slot: Int32) { isSet[Int(slot)] = false }
 
+    override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { best.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) {
         bytes.pass(&isSet[Int(slot)])
         if isSet[Int(slot)] { bytes.pass(&best[Int(slot)]) }

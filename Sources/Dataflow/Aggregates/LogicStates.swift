@@ -45,6 +45,7 @@ final class BooleanState: AggregateState {
     }
 
     override func clear(_ slot: Int32) { counts[Int(slot)] = Counts() }
+    override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { counts.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&counts[Int(slot)]) }
     override var byteCount: Int { counts.capacity * MemoryLayout<Counts>.stride }
 }

@@ -194,6 +194,7 @@ final class MomentState: AggregateState {
         rests[slot] = nil
     }
 
+    override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { parts.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) {
         parts[Int(slot)].pass(&bytes)
         bytes.pass(&others[slot], empty: []) { $1.pass(&$0, empty: Part()) { $0.pass(&$1) } }

@@ -1,4 +1,4 @@
-/// Deltas as bytes, for exchange between nodes.
+/// Deltas as bytes, for exchange between nodes and for snapshots.
 ///
 /// All numbers are little-endian, as the machines that this runs on have them:
 /// ```
@@ -8,34 +8,61 @@
 ///         if flagged (2), the blocks of wide numerics follow all values, each behind its length: u32
 ///     text and similar types: offsets: u32 × (rows + 1) | bytes
 /// ```
+/// Snapshots have version 2. There, a column with flag 4 has its values as ``BytePlanes``. For `bytea`, their common
+/// length comes first: u8.
+///
 /// The reader checks everything: a length that does not fit, an unknown type or descending offsets are errors, never
 /// traps.
 package enum DeltaCodec {
     static let version: UInt8 = 1
+    private static let packedVersion: UInt8 = 2
     /// The most columns of one delta. A table has at most 1 600, and a join's row has those of two tables.
     private static let columnsMax = 65_535
     private static let decimalBytes = 20
 
-    /// Appends a delta's bytes.
-    package static func encode(_ delta: Delta, to bytes: inout [UInt8]) {
+    /// Appends a delta's bytes. With `packs`, they are of version 2.
+    package static func encode(_ delta: Delta, packs: Bool = false, to bytes: inout [UInt8]) {
         precondition(delta.columns.count <= columnsMax && delta.count <= UInt32.max)
-        let needed = bytes.count + delta.byteCount + 16 * (delta.columns.count + 1)
+        let needed = bytes.count + (packs ? 0 : delta.byteCount) + 16 * (delta.columns.count + 1)
         // This at least doubles the capacity, so that earlier bytes are rarely copied, however many deltas follow.
         if needed > bytes.capacity { bytes.reserveCapacity(max(needed, 2 * bytes.capacity)) }
-        bytes.append(version)
+        bytes.append(packs ? packedVersion : version)
         bytes.append(delta.weights == nil ? 0 : 1)
         append(UInt16(delta.columns.count), to: &bytes)
         append(UInt32(delta.count), to: &bytes)
         if let weights = delta.weights { append(weights.values.base, delta.count * 8, to: &bytes) }
-        for column in delta.columns { encode(column, to: &bytes) }
+        for column in delta.columns { encode(column, width: packs ? packedWidth(column) : nil, to: &bytes) }
     }
 
-    private static func encode(_ column: Column, to bytes: inout [UInt8]) {
+    /// The bytes of each value, if the column suits ``BytePlanes``. Texts compress better as they are.
+    private static func packedWidth(_ column: Column) -> Int? {
+        guard BytePlanes.counts.contains(column.count), column.wides == nil else { return nil }
+        switch column.type.storage {
+        case .decimal: return decimalBytes
+        case .bytes:
+            guard column.type == .bytea else { return nil }
+            return column.withText { offsets, _ in
+                let width = Int(offsets[1])
+                let isEven = (0..<column.count + 1).allSatisfy { Int(offsets[$0]) == $0 &* width }
+                return isEven && BytePlanes.widths.contains(width) ? width : nil
+            }
+        default: return column.type.storage.stride
+        }
+    }
+
+    private static func encode(_ column: Column, width: Int?, to bytes: inout [UInt8]) {
         let name = column.type.name.utf8
         bytes.append(UInt8(name.count))
         bytes.append(contentsOf: name)
-        bytes.append((column.validity == nil ? 0 : 1) | (column.wides == nil ? 0 : 2))
+        bytes.append((column.validity == nil ? 0 : 1) | (column.wides == nil ? 0 : 2) | (width == nil ? 0 : 4))
         if let validity = column.validity { append(validity.words.base, (column.count + 63) / 64 * 8, to: &bytes) }
+        if let width {
+            if column.bytes != nil { bytes.append(UInt8(width)) }
+            let stride = column.bytes == nil ? column.type.storage.stride : width
+            return withExtendedLifetime(column.bytes ?? column.values) {
+                BytePlanes.pack($0.base, count: column.count, width: width, stride: stride, to: &bytes)
+            }
+        }
         switch column.type.storage {
         case .bytes:
             column.withText { offsets, heap in
@@ -73,7 +100,8 @@ package enum DeltaCodec {
         _ bytes: UnsafeRawBufferPointer, at position: inout Int
     ) throws(DeltaCodecError) -> Delta {
         var reader = Reader(bytes: bytes, position: position)
-        guard try reader.number(UInt8.self) == version else { throw DeltaCodecError("it has another version") }
+        let found = try reader.number(UInt8.self)
+        guard found == version || found == packedVersion else { throw DeltaCodecError("it has another version") }
         let flags = try reader.number(UInt8.self)
         let columnCount = Int(try reader.number(UInt16.self))
         let rowCount = Int(try reader.number(UInt32.self))
@@ -119,7 +147,15 @@ package enum DeltaCodec {
             let words = try reader.slice((count + 63) / 64 * 8)
             validity = Validity(uninitialized: count) { UnsafeMutableRawBufferPointer($0).copyMemory(from: words) }
         }
+        let isPacked = flags & 4 != 0
         switch type.storage {
+        case .bytes where isPacked:
+            let width = Int(try reader.number(UInt8.self))
+            let heap = try reader.values(count, width: width, isPacked: true)
+            let offsets = ColumnBuffer(capacity: (count + 1) * 4)
+            let values = offsets.base.assumingMemoryBound(to: UInt32.self)
+            for row in 0...count { values[row] = UInt32(row * width) }
+            return Column(type: type, count: count, validity: validity, values: offsets, bytes: heap)
         case .bytes:
             let offsets = try reader.buffer((count + 1) * 4)
             let values = offsets.base.assumingMemoryBound(to: UInt32.self)
@@ -130,7 +166,9 @@ package enum DeltaCodec {
             let heap = try reader.buffer(Int(values[count]))
             return Column(type: type, count: count, validity: validity, values: offsets, bytes: heap)
         case .decimal:
-            let source = try reader.slice(count * decimalBytes)
+            let values = try reader.values(count, width: decimalBytes, isPacked: isPacked)
+            defer { withExtendedLifetime(values) {} }
+            let source = UnsafeRawPointer(values.base)
             // Wide numbers refer to the reader's bytes until the column has its own copies.
             var blocks: [Int: UnsafeRawPointer] = [:]
             for row in 0..<count {
@@ -161,7 +199,7 @@ package enum DeltaCodec {
             }
             return blocks.isEmpty ? column : column.owningWides()
         default:
-            let values = try reader.buffer(count * type.storage.stride)
+            let values = try reader.values(count, width: type.storage.stride, isPacked: isPacked)
             return Column(type: type, count: count, validity: validity, values: values, bytes: nil)
         }
     }
@@ -186,6 +224,17 @@ package enum DeltaCodec {
 
         mutating func text(_ count: Int) throws(DeltaCodecError) -> String {
             String(decoding: try slice(count), as: UTF8.self)
+        }
+
+        mutating func values(_ count: Int, width: Int, isPacked: Bool) throws(DeltaCodecError) -> ColumnBuffer {
+            guard isPacked else { return try buffer(count * width) }
+            let first = try slice(width)
+            let places = try slice(Int(try number(UInt8.self)))
+            guard BytePlanes.counts.contains(count), places.allSatisfy({ $0 < width }) else {
+                throw DeltaCodecError("\(count) values of \(width) bytes are not packed like this")
+            }
+            return BytePlanes.unpack(
+                first: first, places: places, planes: try slice(places.count * count), count: count)
         }
 
         mutating func buffer(_ count: Int) throws(DeltaCodecError) -> ColumnBuffer {

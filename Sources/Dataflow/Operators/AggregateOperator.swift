@@ -404,16 +404,11 @@ final class AggregateOperator: Operator {
     /// The groups with their sums and counts as bytes; then, in a list for each, what is kept as rows.
     private func write(_ slots: UnsafeBufferPointer<Int32>, _ body: (Int, Delta) -> Void) {
         let (columns, states) = (keys.decode(slots), states)
-        let builder = ColumnBuilder(type: .bytea, capacity: slots.count)
-        var bytes = StateBytes()
-        let passed = states.filter { !$0.isKeptAsRows }
-        for slot in slots {
-            bytes.removeAll()
-            bytes.pass(&groups[Int(slot)].count)
-            for state in passed { state.pass(slot, &bytes) }
-            bytes.bytes.withUnsafeBufferPointer { builder.append(utf8: $0) }
-        }
-        body(0, Delta(columns: columns + [builder.finish()], count: slots.count))
+        let passed = passedStates
+        groups.prefetch(slots)
+        for state in states { state.prefetch(slots) }
+        let sums = StateBytes.column(slots) { pass($0, passed, &$1) }
+        body(0, Delta(columns: columns + [sums], count: slots.count))
         for (index, state) in states.enumerated() where state.isKeptAsRows {
             state.rows(slots) { places, rows in
                 body(
@@ -423,6 +418,17 @@ final class AggregateOperator: Operator {
                         count: rows.count))
             }
         }
+    }
+
+    /// The states that are kept as bytes. The operator holds them, so no references are counted for each group.
+    private var passedStates: [Unmanaged<AggregateState>] {
+        states.filter { !$0.isKeptAsRows }.map { .passUnretained($0) }
+    }
+
+    @inline(__always)
+    private func pass(_ slot: Int32, _ states: [Unmanaged<AggregateState>], _ bytes: inout StateBytes) {
+        bytes.pass(&groups[Int(slot)].count)
+        for state in states { state._withUnsafeGuaranteedRef { $0.pass(slot, &bytes) } }
     }
 
     private func read(_ rows: Delta, _ list: Int) throws(StateError) {
@@ -443,12 +449,12 @@ final class AggregateOperator: Operator {
         }
         globalRowDue = false
         var isForeign = false
-        let (passed, sums) = (states.filter { !$0.isKeptAsRows }, rows.columns[width])
-        for (row, slot) in slots.enumerated() {
-            sums.withRaw(row) { source in
-                var bytes = StateBytes(reading: source)
-                bytes.pass(&groups[Int(slot)].count)
-                for state in passed { state.pass(slot, &bytes) }
+        let passed = passedStates
+        rows.columns[width].withText { offsets, sums in
+            for (row, slot) in slots.enumerated() {
+                let (start, end) = (Int(offsets[row]), Int(offsets[row + 1]))
+                var bytes = StateBytes(reading: UnsafeRawBufferPointer(start: sums + start, count: end - start))
+                pass(slot, passed, &bytes)
                 isForeign = isForeign || bytes.isForeign
             }
         }

@@ -301,14 +301,8 @@ final class DistinctFilter {
         var table = StateTable(
             keys: values, key: Array(types.indices), types: types + [.bytea],
             write: { [self] slots, body in
-                let builder = ColumnBuilder(type: .bytea, capacity: slots.count)
-                var bytes = StateBytes()
-                for slot in slots {
-                    bytes.removeAll()
-                    pass(Int(slot), &bytes)
-                    bytes.bytes.withUnsafeBufferPointer { builder.append(utf8: $0) }
-                }
-                body(0, Delta(columns: Self.named(slots, values, groups) + [builder.finish()], count: slots.count))
+                let counts = StateBytes.column(slots) { pass(Int($0), &$1) }
+                body(0, Delta(columns: Self.named(slots, values, groups) + [counts], count: slots.count))
             }, read: { [self] (rows, _) throws(StateError) in try read(rows, groups) })
         table.isKeyedByColumns = false
         table.decode = { Self.named($0, values, groups) }

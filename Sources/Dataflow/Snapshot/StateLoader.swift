@@ -109,7 +109,7 @@ package final class StateLoader {
             guard block.rows.columns.prefix(count).map(\.type) == Array(types.prefix(count)) else {
                 throw StateError("rows of \(block.table) have other columns")
             }
-            let own = placed(entry, block.rows)
+            let own = placed(entry, block.rows, of: block.vnodes)
             if own.count < block.rows.count, !entry.isPlacedByKey, entry.table.keys != nil {
                 // Older files say nothing of these keys any more, even if all their rows go to other workers.
                 entry.goneHere.append(entry.table.key.map { block.rows.columns[$0] })
@@ -122,7 +122,7 @@ package final class StateLoader {
     }
 
     /// The rows that are for this worker.
-    private func placed(_ entry: Entry, _ rows: Delta) -> Delta {
+    private func placed(_ entry: Entry, _ rows: Delta, of vnodes: ClosedRange<Int>) -> Delta {
         guard !isSame || entry.missing != nil else { return rows }
         switch entry.table.place {
         case .anywhere, .everywhere, .unmovable, .nowhere: return rows
@@ -131,11 +131,12 @@ package final class StateLoader {
                 rows.kept { owners[Int(vnodes[$0])] == Int32(worker) }
             }
         case .columns(let columns):
+            let wanted = entry.missing ?? owners.map { $0 == Int32(worker) }
+            guard wanted[vnodes].contains(false) else { return rows }
             let encoder =
                 entry.placed ?? KeyEncoder(types: columns.map { rows.columns[$0].type }, equality: .sql)
             entry.placed = encoder
             let keys = encoder.encode(columns.map { rows.columns[$0] }, count: rows.count)
-            let wanted = entry.missing ?? owners.map { $0 == Int32(worker) }
             return withExtendedLifetime(keys) { rows.kept { wanted[VNode.of(hash: keys.hashes[$0])] } }
         }
     }

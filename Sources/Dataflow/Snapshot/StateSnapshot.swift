@@ -1,12 +1,16 @@
 /// Writes what a worker's tables keep at one barrier, a little at a time, while they go on changing.
 ///
 /// A key that is about to change is written first (``KeyTable/willChange(_:)``), so that all rows are those of the
-/// barrier. The others come by vnode, table by table. On the worker's thread.
+/// barrier. The others come table by table, in runs of neighbouring slots that fit into the processor's cache. Each run
+/// is sorted into bands of vnodes. On the worker's thread.
 package final class StateSnapshot {
     private let put: (StateBlock) -> Void
     private var parts: [Part] = []
     private var next = 0
     private(set) var isOver = false
+    /// The keys that the tables had at the barrier, and the rows that have been put out.
+    package private(set) var keyCount = 0
+    package private(set) var rowCount = 0
 
     /// One table, and how far it is written.
     private final class Part {
@@ -18,20 +22,22 @@ package final class StateSnapshot {
         /// Slots below this have been looked at, up to `end`.
         var seen: Int32 = 0
         let end: Int32
-        /// What was found, by vnode; those below `vnode` are written.
-        var found: [[Int32]]
-        var vnode = 0
+        /// The run's slots by band, and how many of them are left. Bands below `band` are written.
+        var found: [[Int32]] = []
+        var left = 0
+        var band: Int?
         let isSorted: Bool
 
         init(_ table: StateTable, _ keys: KeyTable) {
             (self.table, self.keys, end) = (table, keys, keys.slotEnd)
             isSorted = table.placeInKey != nil
-            found = Array(repeating: [], count: isSorted ? VNode.count : 1)
         }
     }
 
     /// Slots that are looked at, and keys that are written, in one go.
-    private static let (slotsMax, keysMax) = (Int32(1 << 16), 1024)
+    private static let (slotsMax, keysMax) = (Int32(1 << 14), 1024)
+    /// The keys of a run, and those from which on a band has blocks of its own.
+    private static let (runKeys, bandKeysMin) = (1 << 15, 256)
 
     /// Between two epochs. `worker` is the number of the worker; `put` is called by ``advance()`` and whenever a table
     /// changes.
@@ -47,6 +53,7 @@ package final class StateSnapshot {
             let part = Part(table, keys)
             part.gone = keys.beginSnapshot { [unowned self] slots in self.write(table, slots) }
             parts.append(part)
+            keyCount += keys.count
         }
     }
 
@@ -63,14 +70,22 @@ package final class StateSnapshot {
     ) {
         DecimalScratch.scoped {
             table.write(slots) { list, rows in
+                rowCount += rows.count
                 put(StateBlock(table: table.name, kind: .rows, list: list, vnodes: vnodes, rows: rows))
             }
         }
     }
 
-    /// Writes on for about a millisecond; false once all is written.
+    /// Writes on a little; false once all is written.
     package func advance() -> Bool {
         guard next < parts.count else {
+            // Only now: a table may name its keys by those of another.
+            if let part = parts.last(where: { $0.gone.count > Self.slotsMax }) {
+                let count = Int(Self.slotsMax)
+                part.keys.release(part.gone.suffix(count))
+                part.gone.removeLast(count)
+                return true
+            }
             end()
             return false
         }
@@ -85,40 +100,51 @@ package final class StateSnapshot {
             let columns = names.withUnsafeBufferPointer { part.table.decode($0) }
             put(StateBlock(table: part.table.name, kind: .gone, rows: Delta(columns: columns, count: names.count)))
             part.named += names.count
-        } else if part.seen < part.end {
+            rowCount += names.count
+        } else if part.seen < part.end, part.band == nil, part.left < Self.runKeys {
             let slots = part.keys.unwrittenSlots(in: part.seen..<min(part.seen + Self.slotsMax, part.end))
             sort(slots, part)
             part.seen += Self.slotsMax
-        } else if part.vnode < part.found.count {
+        } else if part.left > 0 {
             writeNext(part)
         } else {
+            part.found = []
             return false
         }
         return true
     }
 
     private func sort(_ slots: [Int32], _ part: Part) {
+        guard !slots.isEmpty else { return }
+        if part.found.isEmpty { part.found = Array(repeating: [], count: VNode.count / StateBlock.bandVNodes) }
+        part.left += slots.count
         guard part.isSorted else { return part.found[0] += slots }
-        part.table.forVNodes(of: slots) { part.found[$1].append($0) }
+        let table = part.table
+        part.found.withUnsafeMutableBufferPointer { found in
+            table.forVNodes(of: slots) { found[$1 / StateBlock.bandVNodes].append($0) }
+        }
     }
 
-    /// Writes keys of one vnode, or of several that have few.
+    /// Writes keys of one band, or of several that have few.
     private func writeNext(_ part: Part) {
-        let first = part.vnode
-        var slots: [Int32] = []
-        while part.vnode < part.found.count {
-            let room = Self.keysMax - slots.count
-            if part.found[part.vnode].count > room {
-                // As an array, the suffix would be found by going through all slots.
-                slots += part.found[part.vnode].suffix(room) as ArraySlice
-                part.found[part.vnode].removeLast(room)
-                break
-            }
-            slots += part.found[part.vnode]
-            part.found[part.vnode] = []
-            part.vnode += 1
+        var first = part.band ?? 0
+        while part.found[first].isEmpty { first += 1 }
+        var (slots, last): ([Int32], Int) = ([], first)
+        for band in first..<part.found.count {
+            let count = part.found[band].count
+            if band > first, max(slots.count, count) >= Self.bandKeysMin { break }
+            guard count > 0 else { continue }
+            // A large band is cut into equal blocks.
+            let share = count / ((count - 1) / Self.keysMax + 1)
+            // As an array, the suffix would be found by going through all slots.
+            slots += part.found[band].suffix(share) as ArraySlice
+            part.found[band].removeLast(share)
+            last = band
         }
-        let vnodes = part.isSorted ? first...min(part.vnode, VNode.count - 1) : StateBlock.allVNodes
+        part.left -= slots.count
+        part.band = part.left > 0 ? last : nil
+        let width = StateBlock.bandVNodes
+        let vnodes = part.isSorted ? first * width...(last + 1) * width - 1 : StateBlock.allVNodes
         let taken = part.keys.take(slots)
         if !taken.isEmpty { taken.withUnsafeBufferPointer { write(part.table, $0, vnodes: vnodes) } }
     }
@@ -126,7 +152,10 @@ package final class StateSnapshot {
     private func end() {
         guard !isOver else { return }
         isOver = true
-        for part in parts { part.keys.endSnapshot(told: part.gone) }
+        for part in parts {
+            part.keys.endSnapshot()
+            part.keys.release(part.gone[...])
+        }
         parts = []
     }
 

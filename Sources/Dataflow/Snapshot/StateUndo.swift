@@ -58,9 +58,13 @@ package final class StateUndo {
             }
         }
         guard table.place != .everywhere, zip(held, own).contains(where: { $0 && !$1 }) else { return }
-        var leaving: [Int32] = []
-        table.forVNodes(of: keys.liveSlots()) { slot, vnode in if !own[vnode] { leaving.append(slot) } }
-        dropAll(leaving)
+        // In runs that stay in the processor's cache.
+        for start in stride(from: 0, to: keys.slotEnd, by: Delta.rowsMax) {
+            var leaving: [Int32] = []
+            let slots = keys.liveSlots(in: start..<start + Int32(Delta.rowsMax))
+            table.forVNodes(of: slots) { slot, vnode in if !own[vnode] { leaving.append(slot) } }
+            dropAll(leaving)
+        }
     }
 }
 

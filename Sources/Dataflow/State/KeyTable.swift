@@ -65,6 +65,7 @@ package final class KeyTable {
     private var snapshotMark: UInt32 = 0
     /// Slots of removed keys that a snapshot has. Their bytes stay until the next one has said that they are gone.
     private var gone: [Int32] = []
+    private var goneBytes = 0
     /// So many may wait in any case; else as many as there are keys.
     private static let goneMin = 1 << 16
     /// Other tables know keys by their slots. So only the owner of all of them may forget snapshots.
@@ -101,6 +102,7 @@ package final class KeyTable {
             other.arenaCapacity, other.arenaUsed, other.arenaDead, other.wides
         )
         (changeMark, gone, chain, isUnsaved) = (other.changeMark, other.gone, other.chain, other.isUnsaved)
+        goneBytes = other.goneBytes
         let (end, hasSpans) = (Int(other.slotEnd), other.stride == nil)
         table = StateMemory.copy(other.table, used: mask + 1, count: mask + 1, isHot: true)
         entries = StateMemory.copy(other.entries, used: end, count: entryCapacity)
@@ -319,6 +321,7 @@ package final class KeyTable {
         count -= 1
         guard entry.savedIn == chain else { return free(slot) }
         gone.append(slot)
+        if stride == nil { goneBytes += spans[Int(slot)].length }
         if hasMostlyGone, !isReferredTo { forgetSnapshots() }
     }
 
@@ -360,6 +363,7 @@ package final class KeyTable {
     /// All slots in use, or those in a range; ascending.
     package func liveSlots(in range: Range<Int32>? = nil) -> [Int32] {
         let range = range.map { $0.clamped(to: 0..<slotEnd) } ?? 0..<slotEnd
+        if range.count <= 2 * count { return Self.select(range) { entries[Int($0)].isLive } }
         var slots: [Int32] = []
         slots.reserveCapacity(min(count, range.count))
         for slot in range where entries[Int(slot)].isLive { slots.append(slot) }
@@ -391,15 +395,29 @@ package final class KeyTable {
     func beginSnapshot(writeNow: @escaping (UnsafeBufferPointer<Int32>) -> Void) -> [Int32] {
         precondition(snapshotMark == 0, "two snapshots of one table at once")
         (snapshotMark, self.writeNow) = (advanceMark() - 1, writeNow)
-        defer { gone = [] }
+        defer { (gone, goneBytes) = ([], 0) }
         return gone
     }
 
     /// Slots of a range that are still to be written.
     func unwrittenSlots(in range: Range<Int32>) -> [Int32] {
-        range.clamped(to: 0..<slotEnd).filter { isUnwritten($0) }
+        Self.select(range.clamped(to: 0..<slotEnd)) { isUnwritten($0) }
     }
 
+    /// Like `filter`, but with one allocation.
+    @inline(__always)
+    private static func select(_ slots: some Collection<Int32>, _ isKept: (Int32) -> Bool) -> [Int32] {
+        [Int32](unsafeUninitializedCapacity: slots.count) { kept, total in
+            var count = 0
+            for slot in slots {
+                kept[count] = slot
+                count &+= isKept(slot) ? 1 : 0
+            }
+            total = count
+        }
+    }
+
+    @inline(__always)
     private func isUnwritten(_ slot: Int32) -> Bool {
         let entry = entries[Int(slot)]
         return entry.isLive && (entry.changed == 0 ? entry.savedIn != chain : entry.changed <= snapshotMark)
@@ -409,14 +427,13 @@ package final class KeyTable {
     private func isHeld(_ slot: Int32) -> Bool { entries[Int(slot)].isLive || entries[Int(slot)].savedIn == chain }
 
     /// Those of the slots that are still to be written, each once. They count as written from now on.
-    func take(_ slots: some Sequence<Int32>) -> [Int32] {
-        var taken: [Int32] = []
-        for slot in slots where slot >= 0 && isUnwritten(slot) {
+    func take(_ slots: some Collection<Int32>) -> [Int32] {
+        Self.select(slots) { slot in
+            guard slot >= 0, isUnwritten(slot) else { return false }
             entries[Int(slot)].changed = 0
             entries[Int(slot)].savedIn = chain
-            taken.append(slot)
+            return true
         }
-        return taken
     }
 
     /// What is kept of these keys is about to change; −1 stands for none.
@@ -432,19 +449,21 @@ package final class KeyTable {
         if writeNow != nil { liveSlots().withUnsafeBufferPointer { willChange($0) } }
     }
 
-    /// The snapshot has all that it is about, `told` among it.
-    func endSnapshot(told: [Int32]) {
-        (snapshotMark, writeNow, isUnsaved) = (0, nil, false)
-        for slot in told { free(slot) }
-    }
+    /// The snapshot has said that these keys are gone, so their slots can be used again.
+    func release(_ told: ArraySlice<Int32>) { for slot in told { free(slot) } }
+
+    /// The snapshot has all that it is about.
+    func endSnapshot() { (snapshotMark, writeNow, isUnsaved) = (0, nil, false) }
 
     /// No snapshot counts any more: the next one begins anew. It takes no longer the more keys there are.
     func forgetSnapshots() {
         precondition(snapshotMark == 0, "a snapshot is being written")
         guard !isUnsaved else { return }
         isUnsaved = true
-        for slot in gone { free(slot) }
-        gone = []
+        // With another chain, nothing holds their bytes.
+        freeSlots += gone
+        arenaDead += goneBytes
+        (gone, goneBytes) = ([], 0)
         chain &+= 1
         guard chain == 0 else { return }
         chain = 1

@@ -1,3 +1,5 @@
+internal import CXXHash
+
 /// One element for each slot of a table, in ``StateMemory``. It grows without a copy, and may lie on disk.
 ///
 /// Elements move as bytes, so they must hold no weak reference.
@@ -34,6 +36,10 @@ struct StateArray<Element>: ~Copyable {
         precondition(UInt(bitPattern: index) < UInt(bitPattern: count), "there is no such slot")
         return base + index
     }
+
+    /// These elements will be read soon.
+    @inline(__always)
+    func prefetch(_ slots: UnsafeBufferPointer<Int32>) { for slot in slots { cache_prefetch(base + Int(slot)) } }
 
     /// Lends the elements to a loop, without checks of bounds.
     @inline(__always)

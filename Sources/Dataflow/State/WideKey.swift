@@ -37,21 +37,28 @@ extension EncodedKeys {
 
 extension Decimal {
     /// Reads the 17 bytes of a key.
+    @inline(__always)
     init(key: UnsafeRawPointer, _ wides: [WideKey: ColumnBuffer]) {
-        let low = key.loadUnaligned(as: UInt64.self)
-        let high = key.loadUnaligned(fromByteOffset: 8, as: Int64.self)
         let scale = key.load(fromByteOffset: 16, as: UInt8.self)
-        switch scale {
-        case PackedDecimal.plainMark:
-            let mark = Int32(bitPattern: UInt32(truncatingIfNeeded: low))
-            let sign: Int128 = mark == Mark.negativeInfinity ? -1 : 1
-            self.init(mantissa: mark < 0 ? sign * Self.formBase : 0, scale: mark)
-        case PackedDecimal.wideMark:
-            guard let block = wides[WideKey(low: low, high: UInt64(bitPattern: high))] else {
+        if scale == PackedDecimal.plainMark || scale == PackedDecimal.wideMark {
+            self.init(markedKey: key, isWide: scale == PackedDecimal.wideMark, wides)
+        } else {
+            self.init(mantissa: key.loadUnaligned(as: Int128.self), scale: Int32(scale))
+        }
+    }
+
+    @inline(never)
+    private init(markedKey key: UnsafeRawPointer, isWide: Bool, _ wides: [WideKey: ColumnBuffer]) {
+        let (low, high) = key.loadUnaligned(as: (UInt64, UInt64).self)
+        if isWide {
+            guard let block = wides[WideKey(low: low, high: high)] else {
                 preconditionFailure("a key's wide number is not kept")
             }
             self.init(wideAt: block.base)
-        default: self.init(mantissa: Int128(high) << 64 | Int128(low), scale: Int32(scale))
+        } else {
+            let mark = Int32(bitPattern: UInt32(truncatingIfNeeded: low))
+            let sign: Int128 = mark == Mark.negativeInfinity ? -1 : 1
+            self.init(mantissa: mark < 0 ? sign * Self.formBase : 0, scale: mark)
         }
     }
 }

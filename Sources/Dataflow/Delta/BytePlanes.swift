@@ -1,0 +1,69 @@
+/// Values of one width, without the bytes that are the same in all of them.
+///
+/// ```
+/// the first value | count: u8 | the places of the bytes that vary: u8 × count | for each place, that byte of all values
+/// ```
+/// Most bytes of counts, sums and times do not vary. Leaving them out is much faster than compressing them.
+enum BytePlanes {
+    /// With fewer values, it saves nothing. The upper limit bounds the memory that a few bytes can ask of a reader.
+    static let counts = 16...(1 << 16)
+    static let widths = 1...255
+
+    /// Appends `count` values of `width` bytes, which begin `stride` bytes apart.
+    static func pack(_ values: UnsafeRawPointer, count: Int, width: Int, stride: Int, to bytes: inout [UInt8]) {
+        let places =
+            width >= 8
+            ? varying(UInt64.self, values, count, width, stride) : varying(UInt8.self, values, count, width, stride)
+        bytes.append(contentsOf: UnsafeRawBufferPointer(start: values, count: width))
+        bytes.append(UInt8(places.count))
+        bytes.append(contentsOf: places)
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: count) { plane in
+            for place in places {
+                let source = values.assumingMemoryBound(to: UInt8.self) + Int(place)
+                for row in 0..<count { plane[row] = source[row &* stride] }
+                bytes.append(contentsOf: UnsafeBufferPointer(plane))
+            }
+        }
+    }
+
+    @inline(__always)
+    private static func varying<Word: FixedWidthInteger & BitwiseCopyable>(
+        _: Word.Type, _ values: UnsafeRawPointer, _ count: Int, _ width: Int, _ stride: Int
+    ) -> [UInt8] {
+        let size = MemoryLayout<Word>.size
+        var places: [UInt8] = []
+        for next in Swift.stride(from: 0, to: width, by: size) {
+            // The last word may overlap the one before it.
+            let start = min(next, width - size)
+            let words = values + start
+            let first = words.loadUnaligned(as: Word.self)
+            var changed: Word = 0
+            for row in 0..<count {
+                changed |= words.loadUnaligned(fromByteOffset: row &* stride, as: Word.self) ^ first
+            }
+            for place in next..<start + size where (changed >> (8 * (place - start))) & 0xFF != 0 {
+                places.append(UInt8(place))
+            }
+        }
+        return places
+    }
+
+    /// The values, with nothing between them. All places must lie within `first`.
+    static func unpack(
+        first: UnsafeRawBufferPointer, places: UnsafeRawBufferPointer, planes: UnsafeRawBufferPointer, count: Int
+    ) -> ColumnBuffer {
+        let (width, size) = (first.count, first.count * count)
+        let values = ColumnBuffer(capacity: size)
+        UnsafeMutableRawBufferPointer(start: values.base, count: width).copyMemory(from: first)
+        var filled = width
+        while filled < size {
+            (values.base + filled).copyMemory(from: values.base, byteCount: min(filled, size - filled))
+            filled *= 2
+        }
+        for (index, place) in places.enumerated() {
+            let (target, start) = (values.base.assumingMemoryBound(to: UInt8.self) + Int(place), index * count)
+            for row in 0..<count { target[row &* width] = planes[start &+ row] }
+        }
+        return values
+    }
+}
