@@ -50,13 +50,13 @@ def in_turn(keys):
     return f"(_offset * 2 + _partition) % {keys}"
 
 
-def fill(node, records, key, *extra):
+def fill(node, records, key, *extra, watch=lambda: None):
     """Returns the seconds until a view has all records."""
     node.workers, node.extra = 2, list(extra)
     node.start().wait_ready()
     began = time.monotonic()
     node.sql(PIPELINE.format(records=records, key=key))
-    timed(lambda: get(node, "/status")["sources"]["bid"]["counters"]["read"] >= records or time.sleep(0.1))
+    timed(lambda: get(node, "/status")["sources"]["bid"]["counters"]["read"] >= records or watch() or time.sleep(0.1))
     return time.monotonic() - began
 
 
@@ -119,16 +119,27 @@ def text(times):
     return ", ".join(f"{name} {seconds:.2f}" for name, seconds in times.items())
 
 
+def one_fill(records, key, *extra):
+    """Returns the seconds, and how many snapshots were finished in them."""
+    epochs = set()
+    with tempfile.TemporaryDirectory() as folder, members(folder, "a") as (node,):
+        def watch():
+            epochs.update(line["epoch"] for line in get(node, "/admin/v1/snapshots")["snapshots"])
+
+        return fill(node, records, key, *extra, watch=watch), len(epochs)
+
+
 def cost(_, arguments):
-    for name, key in (("bids by auction", "auction"), ("each record changes another key", in_turn(arguments.keys))):
-        ratios = []
-        for _ in range(3):
-            seconds = []
-            for extra in (["--snapshots", "none"], ["--snapshot-interval", "1"]):
-                with tempfile.TemporaryDirectory() as folder, members(folder, "a") as (node,):
-                    seconds.append(fill(node, arguments.records // (2 if key == "auction" else 5), key, *extra))
-            ratios.append(seconds[0] / seconds[1])
-        show(f"speed with a snapshot each second, {name}", " ".join(f"{ratio:.2f}" for ratio in sorted(ratios)))
+    ways = [("--snapshots", "none"), ("--snapshot-interval", "1")]
+    for name, key, part in (("bids by auction", "auction", 2), ("each record changes another key", in_turn(arguments.keys), 5)):
+        ratios, rates = [], []
+        for number in range(arguments.rounds):
+            found = {way: one_fill(arguments.records // part, key, *way) for way in (ways[::-1] if number % 2 else ways)}
+            (without, _), (seconds, count) = (found[way] for way in ways)
+            ratios.append(without / seconds)
+            rates.append(count / seconds)
+        show(f"speed with snapshots, {name}",
+             f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f}), {statistics.median(rates):.1f} a second")
 
 
 def replay(nodes, arguments):
@@ -181,7 +192,7 @@ def failure(nodes, arguments):
 def move(nodes, arguments):
     a = three(nodes, arguments.keys // 2)[0]
     with loaded(a, arguments.keys // 2) as load:
-        for name, change, after in (("joins", nodes[3].start, nodes), ("leaves", nodes[3].stop, nodes[:3])) * 2:
+        for name, change, after in (("joins", nodes[3].start, nodes), ("leaves", nodes[3].stop, nodes[:3])) * arguments.rounds:
             order(a, "snapshots/create")
             time.sleep(3)
             load.pause()
@@ -197,6 +208,7 @@ def main():
     parser.add_argument("--records", type=int, default=100_000_000)
     parser.add_argument("--keys", type=int, default=10_000_000)
     parser.add_argument("--kills", type=int, default=5)
+    parser.add_argument("--rounds", type=int, default=7, help="of cost and move")
     arguments = parser.parse_args()
     for name in arguments.parts or parts:
         with tempfile.TemporaryDirectory() as folder, members(folder, "abcd") as nodes:

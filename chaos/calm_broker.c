@@ -1,6 +1,6 @@
 // Preloaded into the tests' broker. It removes two habits that Kafka does not have, each of which takes a core:
 // - It answers an empty fetch at once, whatever fetch.wait.max.ms says, so a waiting reader asks thousands of times a second.
-// - After any write, it saves all its topics again. Only NO_AUTOSAVE ends that, for benchmarks.
+// - After any write, it saves all its topics again. Only NO_AUTOSAVE ends that, for brokers that start only once.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <poll.h>

@@ -561,6 +561,28 @@ import Testing
         #expect(bench.saves.last?.manifest.frontier == frontier(30).token)
     }
 
+    @Test func stateThatOnlyGrowsIsNotWrittenAgain() {
+        var bench = Bench(snapshotInterval: 1)
+        bench.deploy([table, Fixture.view("v", id: 2, of: table)])
+        bench.open()
+        for grown in [100, 100, 100, 0, 0, 0, 0] {
+            bench.handle(.saved(bytes: 100, grown: grown))
+            bench.append(5)
+        }
+        #expect(bench.saves.map(\.manifest.files.count) == [1, 2, 3, 4, 5, 6, 7, 1])
+    }
+
+    @Test func onlyTheSnapshotOfAMovePreparesIt() {
+        var bench = Bench(snapshotInterval: 1_000_000)
+        bench.deploy([table, Fixture.view("v", id: 2, of: table)])
+        bench.open()
+        for event in [EpochDriver.Event.moving, .wanted] {
+            bench.handle(.saved(bytes: 10))
+            bench.handle(event)
+        }
+        #expect(bench.plans.compactMap(\.snapshot).map(\.isBeforeMove) == [nil, true, nil])
+    }
+
     @Test func anOperatorsSnapshotNeedsNoInput() {
         var bench = Bench(snapshotInterval: 1_000_000)
         bench.deploy([table, Fixture.view("v", id: 2, of: table)])

@@ -120,6 +120,7 @@ class System:
         if log == "kafka":
             host = self.broker_host = self.host()
             self.broker = kafka.Broker(str(self.folder / "broker"), host=host.address, inside=host.inside)
+            os.environ["NO_AUTOSAVE"] = "1"  # It is never started again, and saving gets slower with every record.
             self.broker.start()
             self.log = f"kafka://{self.broker.address}/chaos"
         self.is_cluster = nodes > 1

@@ -38,8 +38,16 @@ extension Lane {
         snapshot = (StateSnapshot(tables, worker: index) { queue.put($0) }, queue)
         guard former != nil else { return }
         undos = undos.suffix(1)
-        undos.append(StateUndo(tables, of: worker))
+        let undo = StateUndo(tables, of: worker)
+        undos.append(undo)
+        spare = nil
+        guard order.isBeforeMove == true else { return }
+        let copied = shards.views.filter { undo.covers("\(ShardSet.Kind.views.rawValue)/\($0.key)") }.values
+        spare = (SpareMemory(copied.flatMap { $0.assumeIsolated { $0.blockSizes } }), .now + Self.spareLimit)
     }
+
+    /// Less than a move waits for its snapshot.
+    private static let spareLimit = Duration.milliseconds(550)
 
     /// Leaves the state to the next generation. No operator may be at work.
     func leave() {
@@ -48,7 +56,8 @@ extension Lane {
         snapshot = nil
         for undo in undos { undo.end() }
         let views = shards.views.mapValues { $0.assumeIsolated { $0.finalRows } }
-        former.leave(FormerWorkers.State(worker: worker, views: views, undos: undos))
+        former.leave(FormerWorkers.State(worker: worker, views: views, undos: undos, spare: spare?.memory))
+        spare = nil
     }
 
     /// Takes over the former worker's tables, as far as they can go back to the snapshot.
@@ -60,7 +69,9 @@ extension Lane {
         for (view, place) in worker.outletPlaces {
             let name = "\(ShardSet.Kind.views.rawValue)/\(view)"
             guard let rows = state.views[view], let shard = shards.views[view] else { continue }
-            if shard.inherit(rows, name: name, place: place, undo, on: worker) { names.insert(name) }
+            if shard.inherit(rows, name: name, place: place, undo, on: worker, spare: state.spare) {
+                names.insert(name)
+            }
         }
         former?.count(tables: names.count)
         return (names, undo)
@@ -71,6 +82,7 @@ extension Lane {
         guard let (state, queue) = snapshot, !queue.isFull else { return false }
         let end = MonotonicClock.nanoseconds + 1_000_000
         while state.advance() { if MonotonicClock.nanoseconds >= end { return true } }
+        if let spare, .now < spare.until, spare.memory.advance() { return true }
         snapshot = nil
         queue.end(growth: min(1, Double(max(state.keyCount - savedKeys, 0)) / Double(max(state.rowCount, 1))))
         savedKeys = state.keyCount

@@ -44,6 +44,9 @@ final class Lane {
     var snapshot: (state: StateSnapshot, queue: SnapshotQueue)?
     /// The keys that the last snapshot stands for.
     var savedKeys = 0
+    /// Memory for the copies of views that a move makes, and until when its snapshot may wait for it. If no move comes,
+    /// the next snapshot frees it.
+    var spare: (memory: SpareMemory, until: ContinuousClock.Instant)?
     /// Where the state goes when the generation ends. nil on a node that is alone for good.
     var former: FormerWorkers.Place?
     /// The ways back to the last two snapshots, the older one first. The newer one may never be committed.

@@ -196,7 +196,8 @@ package struct SnapshotFile {
     static func frame(_ bytes: [UInt8]) -> [UInt8] {
         let context = ZSTD_createCCtx()
         defer { ZSTD_freeCCtx(context) }
-        ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, 1)
+        // Packed numbers are mostly noise, and this level passes over noise quickly.
+        ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, -1)
         let bound = ZSTD_compressBound(bytes.count)
         return [UInt8](unsafeUninitializedCapacity: bound) { target, count in
             count = bytes.withUnsafeBytes {

@@ -2,6 +2,8 @@
 package struct SnapshotOrder: Hashable, Sendable, Codable {
     /// Nothing that was written before counts.
     package var isWhole: Bool
+    /// A join or a drain follows.
+    package var isBeforeMove: Bool?
 
     package init(isWhole: Bool) { self.isWhole = isWhole }
 }

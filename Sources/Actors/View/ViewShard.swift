@@ -92,12 +92,16 @@ package actor ViewShard {
     }
 
     var finalRows: Rows { Rows(table: table) }
+    var blockSizes: [SpareMemory.Size] { table.blockSizes }
 
-    /// On the shard's thread: see ``ViewTable/inherit(_:name:place:_:on:)``.
-    nonisolated func inherit(_ former: Rows, name: String, place: StatePlace, _ undo: StateUndo, on worker: Worker)
+    /// On the shard's thread: see ``ViewTable/inherit(_:name:place:_:on:spare:)``.
+    nonisolated func inherit(
+        _ former: Rows, name: String, place: StatePlace, _ undo: StateUndo, on worker: Worker, spare: SpareMemory?
+    )
         -> Bool
     {
-        assumeIsolated { $0.finalRows }.table.inherit(former.table, name: name, place: place, undo, on: worker)
+        assumeIsolated { $0.finalRows }.table.inherit(
+            former.table, name: name, place: place, undo, on: worker, spare: spare)
     }
 
     /// Before the first epoch: what a snapshot has are the rows at the end of this one.

@@ -17,5 +17,11 @@ void *memory_remap(void *mapping, size_t old_size, size_t size);
 /// Gives the free pages of all heaps back to the kernel, except for those that they keep at their ends.
 void memory_give_back(void);
 
+/// Brings a small value into the cache. A processor may drop a prefetch when it has many, but not a read.
+static inline void memory_touch(const void *value, size_t size) {
+    (void)((const volatile char *)value)[0];
+    (void)((const volatile char *)value)[size - 1];
+}
+
 /// Where the part begins first; NULL if it does not occur. The time does not grow with the part's length.
 const void *memory_find(const void *bytes, size_t size, const void *part, size_t part_size);

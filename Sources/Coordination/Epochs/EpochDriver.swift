@@ -47,6 +47,8 @@ package struct EpochDriver: Sendable {
         case saved(bytes: Int?, grown: Int = 0)
         /// An operator wants a snapshot now.
         case wanted
+        /// A join or a drain waits for a snapshot.
+        case moving
     }
 
     package enum Effect: Sendable, Equatable {
@@ -319,6 +321,9 @@ package struct EpochDriver: Sendable {
         case .accepted(let change): accepted(change, &turn)
         case .stopped(let topic, let source): stop(topic, source, &turn)
         case .wanted: wantSnapshot(&turn)
+        case .moving:
+            snapshots.isBeforeMove = true
+            wantSnapshot(&turn)
         default:
             if case .over = phase { return [] }
             proceed(event, &turn)
@@ -350,7 +355,7 @@ package struct EpochDriver: Sendable {
             if lane != .main, error.code == .sourceFailed { return buildFailed(lane, error, &turn) }
             end(error, &turn)
         case .saved(let bytes, let grown): saved(bytes, grown: grown, &turn)
-        case .accepted, .stopped, .wanted: break
+        case .accepted, .stopped, .wanted, .moving: break
         }
     }
 

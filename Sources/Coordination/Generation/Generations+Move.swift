@@ -18,7 +18,7 @@ extension Generations {
                 cluster.isCurrent($0) && (next.contains($0) || cluster.life($0.incarnation)?.isDraining == true)
             })
         else { return }
-        tellDriver(.wanted)
+        tellDriver(.moving)
         let deadline = ContinuousClock.now + Self.moveLimit
         while state.snapshots.last?.epoch == last?.epoch, .now < deadline {
             do { try await Task.sleep(for: Self.moveInterval) } catch { return }

@@ -10,6 +10,8 @@ struct SnapshotClock: Sendable {
     var isDue = false
     /// An operator waits for one.
     var isWanted = false
+    /// A join or a drain waits for one.
+    var isBeforeMove = false
     /// The epoch whose state is being written. nil if none is.
     private(set) var epoch: Int64?
     /// The epochs whose files the newest snapshot needs, its own first.
@@ -41,7 +43,9 @@ struct SnapshotClock: Sendable {
         // So that at most twice the state is written, and read by a start.
         if files.count >= Self.filesMax || bytes.more > bytes.whole { files = [] }
         files.insert(epoch, at: 0)
-        return SnapshotOrder(isWhole: files.count == 1)
+        var order = SnapshotOrder(isWhole: files.count == 1)
+        if isBeforeMove { (order.isBeforeMove, isBeforeMove) = (true, false) }
+        return order
     }
 
     /// The snapshot is in the control log, with so many bytes. nil if it failed: then the next one is whole.

@@ -122,7 +122,7 @@ package struct StateBlock: Sendable {
 
     package static let allVNodes = 0...VNode.count - 1
     /// So many neighbouring vnodes are a band. Their rows are written together.
-    package static let bandVNodes = 4
+    package static let bandVNodes = 8
 }
 
 extension RowStore {

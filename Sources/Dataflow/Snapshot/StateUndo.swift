@@ -29,6 +29,9 @@ package final class StateUndo {
         for undo in undos.values { undo.table.keys?.end(undo) }
     }
 
+    /// Whether a table of this kind can go back at all.
+    package func covers(_ table: String) -> Bool { undos[table] != nil }
+
     /// Whether a table of the former worker can go back, and then take the place of a new one.
     func restores(_ former: StateTable, as new: StateTable) -> Bool {
         guard let undo = undos[new.name] else { return false }

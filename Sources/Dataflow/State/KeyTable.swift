@@ -79,6 +79,8 @@ package final class KeyTable {
     /// The ways back to earlier barriers, the oldest first, and all their bits.
     private var undos: [KeyUndo] = []
     private var undoBits: UInt8 = 0
+    /// Keys that the present batch has added. The undos learn of them at its end.
+    private var newSlots: [Int32] = []
 
     package init(encoder: KeyEncoder) {
         self.encoder = encoder
@@ -94,7 +96,7 @@ package final class KeyTable {
     }
 
     /// A table with the same keys in the same slots. It only reads the other one.
-    init(copying other: KeyTable) {
+    init(copying other: KeyTable, into spare: SpareMemory?) {
         precondition(other.snapshotMark == 0 && other.undos.isEmpty, "the table is still in use")
         (encoder, stride, count, slotEnd) = (other.encoder, other.stride, other.count, other.slotEnd)
         (mask, occupied, entryCapacity, freeSlots) = (other.mask, other.occupied, other.entryCapacity, other.freeSlots)
@@ -104,11 +106,22 @@ package final class KeyTable {
         (changeMark, gone, chain, isUnsaved) = (other.changeMark, other.gone, other.chain, other.isUnsaved)
         goneBytes = other.goneBytes
         let (end, hasSpans) = (Int(other.slotEnd), other.stride == nil)
-        table = StateMemory.copy(other.table, used: mask + 1, count: mask + 1, isHot: true)
-        entries = StateMemory.copy(other.entries, used: end, count: entryCapacity)
-        spans = StateMemory.copy(other.spans, used: hasSpans ? end : 0, count: hasSpans ? entryCapacity : 1)
+        table = StateMemory.copy(other.table, used: mask + 1, count: mask + 1, into: spare, isHot: true)
+        entries = StateMemory.copy(other.entries, used: end, count: entryCapacity, into: spare)
+        spans = StateMemory.copy(
+            other.spans, used: hasSpans ? end : 0, count: hasSpans ? entryCapacity : 1, into: spare)
         arena = StateMemory.copy(
-            other.arena, used: other.stride.map { $0 * end } ?? other.arenaUsed, count: arenaCapacity)
+            other.arena, used: other.stride.map { $0 * end } ?? other.arenaUsed, count: arenaCapacity, into: spare)
+    }
+
+    /// The blocks that a copy takes.
+    var blockSizes: [SpareMemory.Size] {
+        let (places, end) = ((mask + 1) * MemoryLayout<Place>.stride, Int(slotEnd))
+        let (entry, span) = (MemoryLayout<Entry>.stride, stride == nil ? MemoryLayout<Span>.stride : 0)
+        return [
+            (places, places), (entryCapacity * entry, end * entry), (entryCapacity * span, end * span),
+            (arenaCapacity, stride.map { $0 * end } ?? arenaUsed),
+        ]
     }
 
     deinit {
@@ -498,12 +511,15 @@ package final class KeyTable {
 
     private func remember(_ slots: UnsafeBufferPointer<Int32>) {
         let undos = undos
+        for undo in undos { undo.slots += newSlots }
+        newSlots.removeAll(keepingCapacity: true)
         // A key that is as it was at an older barrier was so at the later ones, too.
         for (index, undo) in undos.enumerated() {
-            var first: [Int32] = []
-            for slot in slots where slot >= 0 && entries[Int(slot)].undoBits & undo.bit == 0 {
-                entries[Int(slot)].undoBits = undoBits
-                first.append(slot)
+            let (entries, bit, all) = (entries, undo.bit, undoBits)
+            let first = Self.select(slots) { slot in
+                guard slot >= 0, entries[Int(slot)].undoBits & bit == 0 else { return false }
+                entries[Int(slot)].undoBits = all
+                return true
             }
             guard !first.isEmpty else { continue }
             let rows = undo.rows(of: first)
@@ -527,7 +543,7 @@ package final class KeyTable {
             if Int(slotEnd) > entryCapacity { growEntries() }
         }
         entries[Int(slot)] = Entry(hash: hash, changed: changeMark, isLive: true, undoBits: undoBits)
-        if undoBits != 0 { for undo in undos { undo.slots.append(slot) } }
+        if undoBits != 0 { newSlots.append(slot) }
         if let stride {
             (arena + Int(slot) * stride).update(from: key, count: stride)
             return slot

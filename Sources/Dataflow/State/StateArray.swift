@@ -1,4 +1,4 @@
-internal import CXXHash
+internal import CMalloc
 
 /// One element for each slot of a table, in ``StateMemory``. It grows without a copy, and may lie on disk.
 ///
@@ -11,6 +11,13 @@ struct StateArray<Element>: ~Copyable {
     deinit {
         base.deinitialize(count: count)
         StateMemory.freeRaw(base, bytes: capacity * MemoryLayout<Element>.stride)
+    }
+
+    /// Takes the elements of another array in place of its own.
+    mutating func copy(_ other: borrowing StateArray, into spare: SpareMemory?) where Element: BitwiseCopyable {
+        StateMemory.free(base, count: capacity)
+        (count, capacity) = (other.count, other.capacity)
+        base = StateMemory.copy(other.base, used: count, count: capacity, into: spare)
     }
 
     /// Adds copies of `empty` until there are `end` elements.
@@ -37,9 +44,11 @@ struct StateArray<Element>: ~Copyable {
         return base + index
     }
 
-    /// These elements will be read soon.
+    /// These elements will be read soon. The processor waits for many of them at once here.
     @inline(__always)
-    func prefetch(_ slots: UnsafeBufferPointer<Int32>) { for slot in slots { cache_prefetch(base + Int(slot)) } }
+    func prefetch(_ slots: UnsafeBufferPointer<Int32>) {
+        for slot in slots { memory_touch(base + Int(slot), MemoryLayout<Element>.size) }
+    }
 
     /// Lends the elements to a loop, without checks of bounds.
     @inline(__always)

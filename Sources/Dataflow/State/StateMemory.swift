@@ -8,10 +8,10 @@ import Glibc
 /// exceed the budget of a ``StateDisk`` are mappings of files.
 enum StateMemory {
     /// Blocks of at least this size are separate mappings.
-    private static let mappedBytesMin = 4 << 20
+    static let mappedBytesMin = 4 << 20
     /// How much free memory the allocator keeps at the end of a thread's heap instead of giving it back to the kernel.
     private static let keptBytesMax: Int32 = 1 << 20
-    private static let pageBytes = 4096
+    static let pageBytes = 4096
 
     /// Set once for the process. Otherwise the allocator would change both limits whenever a block is freed.
     private static let isTuned: Bool = memory_set_limits(Int32(mappedBytesMin), keptBytesMax) == 1
@@ -29,9 +29,11 @@ enum StateMemory {
 
     /// A block for `count` elements that begins with the first `used` ones of another.
     static func copy<Element: BitwiseCopyable>(
-        _ block: UnsafeMutablePointer<Element>, used: Int, count: Int, isHot: Bool = false
+        _ block: UnsafeMutablePointer<Element>, used: Int, count: Int, into spare: SpareMemory?, isHot: Bool = false
     ) -> UnsafeMutablePointer<Element> {
-        let copy = allocate(count, of: Element.self, isHot: isHot)
+        let copy =
+            spare?.take(bytes: count * MemoryLayout<Element>.stride)?.assumingMemoryBound(to: Element.self)
+            ?? allocate(count, of: Element.self, isHot: isHot)
         copy.update(from: block, count: used)
         return copy
     }

@@ -208,18 +208,23 @@ package final class ViewTable {
         return table
     }
 
+    /// The blocks that an heir takes.
+    package var blockSizes: [SpareMemory.Size] { rows.blockSizes + [(weights.capacity * 8, weights.count * 8)] }
+
     /// Before the first epoch: takes the rows that a former table had at a snapshot, if `undo` leads there. They are
     /// copied, because queries read the former table until this one has caught up.
-    package func inherit(_ former: ViewTable, name: String, place: StatePlace, _ undo: StateUndo, on worker: Worker)
+    package func inherit(
+        _ former: ViewTable, name: String, place: StatePlace, _ undo: StateUndo, on worker: Worker,
+        spare: SpareMemory? = nil
+    )
         -> Bool
     {
         guard undo.restores(former.stateTable(name: name, place: place), as: stateTable(name: name, place: place))
         else {
             return false
         }
-        (rows, rowTotal) = (KeyTable(copying: former.rows), former.rowTotal)
-        weights.grow(to: former.weights.count, with: 0)
-        weights.withElements { own in former.weights.withElements { _ = own.update(fromContentsOf: $0) } }
+        (rows, rowTotal) = (KeyTable(copying: former.rows, into: spare), former.rowTotal)
+        weights.copy(former.weights, into: spare)
         undo.restore(stateTable(name: name, place: place), own: worker.ownVNodes)
         return true
     }

@@ -98,6 +98,37 @@ import Testing
         #expect(table.rowCount == count)
     }
 
+    /// A table that grows after its blocks were set aside must not be copied into blocks that are too small.
+    @Test(arguments: [0, 20_000]) func aCopyUsesSpareMemoryThatFits(_ added: Int64) {
+        let (table, worker) = (ViewTable(types: Self.types, key: [0]), Worker(index: 0, workerCount: 1))
+        Self.put(0..<260_000, 1, into: table)
+        let undo = StateUndo([table.stateTable(name: "v", place: .columns([0]))], of: worker)
+        let spare = SpareMemory(table.blockSizes)
+        while spare.advance() {}
+        #expect(spare.count > 1)
+        Self.put(260_000..<260_000 + added, 1, into: table)
+        undo.end()
+        let copy = ViewTable(types: Self.types, key: [0])
+        #expect(copy.inherit(table, name: "v", place: .columns([0]), undo, on: worker, spare: spare))
+        #expect((spare.count == 0) == (added == 0))
+        Self.put(0..<260_000, -1, into: copy)
+        #expect(copy.rows(asOf: 1).isEmpty && table.rowCount == 260_000 + Int(added))
+    }
+
+    /// More keys than one run has, and more gone ones than are freed at once.
+    @Test(arguments: [false, true]) func slotsOfGoneKeysAreUsedAgain(_ isWhole: Bool) {
+        let table = ViewTable(types: Self.types, key: [0])
+        Self.put(0..<100_000, 1, into: table)
+        #expect(Self.count(Self.write(table), .rows) == 100_000)
+        Self.put(0..<40_000, -1, into: table)
+        if isWhole { table.stateTable(name: "v", place: .anywhere).forgetSnapshots() }
+        #expect(Self.count(Self.write(table), .gone) == (isWhole ? 0 : 40_000))
+        Self.put(100_000..<140_000, 1, into: table)
+        #expect(table.slotEnd == 100_000 && Self.count(Self.write(table), .rows) == 40_000)
+        Self.put(40_000..<140_000, -1, into: table)
+        #expect(table.rows(asOf: 1).isEmpty)
+    }
+
     /// The bug: a key's new row belongs to another worker, and its old row comes back from an older file.
     @Test func aRowThatMovesDoesNotComeBack() throws {
         // Rows lie by their text, and are kept by their number.

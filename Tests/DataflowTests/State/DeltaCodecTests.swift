@@ -11,11 +11,11 @@ import Testing
         return Values.delta(rows, types, weights: weights)
     }
 
-    @Test(arguments: 0..<40) func whatIsReadBackIsTheSame(seed: Int) throws {
+    @Test(arguments: 0..<40, [false, true]) func whatIsReadBackIsTheSame(seed: Int, packs: Bool) throws {
         var rng = EngineRandom(seed: UInt64(seed))
         let deltas = (0..<5).map { _ in randomDelta(&rng) }
         var bytes: [UInt8] = []
-        for delta in deltas { DeltaCodec.encode(delta, to: &bytes) }
+        for delta in deltas { DeltaCodec.encode(delta, packs: packs, to: &bytes) }
         let read = try DeltaCodec.decodeAll(bytes)
         #expect(read.count == deltas.count)
         for (mine, theirs) in zip(read, deltas) {
@@ -32,7 +32,7 @@ import Testing
     @Test(arguments: 0..<10) func aCutIsAnError(seed: Int) {
         var rng = EngineRandom(seed: UInt64(1_000 + seed))
         var bytes: [UInt8] = []
-        DeltaCodec.encode(randomDelta(&rng, rowsMax: 10), to: &bytes)
+        DeltaCodec.encode(randomDelta(&rng, rowsMax: 17), packs: seed % 2 == 0, to: &bytes)
         for length in 1..<max(1, bytes.count) {
             #expect(throws: DeltaCodecError.self) { try DeltaCodec.decodeAll(Array(bytes[..<length])) }
         }
@@ -42,7 +42,7 @@ import Testing
     @Test(arguments: 0..<10) func aChangedByteIsNoTrap(seed: Int) {
         var rng = EngineRandom(seed: UInt64(2_000 + seed))
         var bytes: [UInt8] = []
-        DeltaCodec.encode(randomDelta(&rng, rowsMax: 10), to: &bytes)
+        DeltaCodec.encode(randomDelta(&rng, rowsMax: 17), packs: seed % 2 == 0, to: &bytes)
         for position in bytes.indices {
             var damaged = bytes
             damaged[position] ^= UInt8(1 << rng.below(8))
@@ -77,6 +77,29 @@ import Testing
                 #expect(!error.message.isEmpty)
             }
         }
+    }
+
+    /// The bug: a byte that varies in one row only, or behind a value's last whole word, is taken for a constant.
+    @Test(arguments: [1, 7, 8, 9, 20, 255, 256]) func everyByteMayBeTheOneThatVaries(width: Int) throws {
+        for place in 0..<width {
+            var values = Array(repeating: [UInt8](repeating: 7, count: width), count: 16)
+            values[15 - place % 16][place] = 0x87
+            var bytes: [UInt8] = []
+            DeltaCodec.encode(Values.delta(values.map { [.bytea($0)] }, [.bytea]), packs: true, to: &bytes)
+            let column = try DeltaCodec.decodeAll(bytes)[0].columns[0]
+            #expect(values.indices.map { column.datum(at: $0) } == values.map { .bytea($0) })
+            #expect((bytes.count < width + 40) == (width < 256))
+        }
+    }
+
+    /// The bytes of version 2, for ever.
+    @Test func thePackedFormatStays() {
+        var bytes: [UInt8] = []
+        DeltaCodec.encode(Values.delta((0..<16).map { [.bigint($0 << 8 | 5)] }, [.bigint]), packs: true, to: &bytes)
+        let parts: [[UInt8]] = [
+            [2, 0, 1, 0, 16, 0, 0, 0, 6], Array("bigint".utf8), [4, 5, 0, 0, 0, 0, 0, 0, 0, 1, 1], Array(0..<16),
+        ]
+        #expect(bytes == Array(parts.joined()))
     }
 
     /// The bytes of version 1, for ever.
