@@ -29,6 +29,11 @@ CREATE SOURCE bid WITH (connector = 'generator', kind = 'bid', count = '{records
 CREATE MATERIALIZED VIEW sums AS SELECT k, count(*) AS n, sum(price) AS total
 FROM (SELECT {key} AS k, price FROM bid UNION ALL SELECT k, price FROM events) t GROUP BY k;
 """
+BIDS = "CREATE SOURCE bid WITH (connector = 'generator', kind = 'bid', count = '{records}', rate = '0', partitions = '2');"
+TOP = BIDS + """CREATE MATERIALIZED VIEW best AS SELECT * FROM (SELECT auction, bidder, price,
+row_number() OVER (PARTITION BY {key} ORDER BY price DESC) AS place FROM bid) t WHERE place <= 3;"""
+JOIN = BIDS + """CREATE SOURCE auction WITH (connector = 'generator', kind = 'auction', count = '1000000', rate = '0', partitions = '2');
+CREATE MATERIALIZED VIEW sums AS SELECT category, sum(price) AS total FROM bid JOIN auction ON id = {key} GROUP BY 1;"""
 SECONDS_MAX = 300
 
 
@@ -50,12 +55,12 @@ def in_turn(keys):
     return f"(_offset * 2 + _partition) % {keys}"
 
 
-def fill(node, records, key, *extra, watch=lambda: None):
+def fill(node, records, key, *extra, watch=lambda: None, pipeline=PIPELINE):
     """Returns the seconds until a view has all records."""
     node.workers, node.extra = 2, list(extra)
     node.start().wait_ready()
     began = time.monotonic()
-    node.sql(PIPELINE.format(records=records, key=key))
+    node.sql(pipeline.format(records=records, key=key))
     timed(lambda: get(node, "/status")["sources"]["bid"]["counters"]["read"] >= records or watch() or time.sleep(0.1))
     return time.monotonic() - began
 
@@ -119,22 +124,26 @@ def text(times):
     return ", ".join(f"{name} {seconds:.2f}" for name, seconds in times.items())
 
 
-def one_fill(records, key, *extra):
+def one_fill(pipeline, records, key, *extra):
     """Returns the seconds, and how many snapshots were finished in them."""
     epochs = set()
     with tempfile.TemporaryDirectory() as folder, members(folder, "a") as (node,):
         def watch():
             epochs.update(line["epoch"] for line in get(node, "/admin/v1/snapshots")["snapshots"])
 
-        return fill(node, records, key, *extra, watch=watch), len(epochs)
+        return fill(node, records, key, *extra, watch=watch, pipeline=pipeline), len(epochs)
 
 
 def cost(_, arguments):
     ways = [("--snapshots", "none"), ("--snapshot-interval", "1")]
-    for name, key, part in (("bids by auction", "auction", 2), ("each record changes another key", in_turn(arguments.keys), 5)):
+    for name, pipeline, key, part in (
+        ("sums of 100 000 keys in turn", PIPELINE, in_turn(100_000), 5), ("sums by auction", PIPELINE, "auction", 2),
+        ("the best three bids of each auction", TOP, "auction", 4), ("a join that keeps every bid", JOIN, "bid.auction", 3),
+        ("each record changes another key", PIPELINE, in_turn(arguments.keys), 5),
+    ):
         ratios, rates = [], []
         for number in range(arguments.rounds):
-            found = {way: one_fill(arguments.records // part, key, *way) for way in (ways[::-1] if number % 2 else ways)}
+            found = {way: one_fill(pipeline, arguments.records // part, key, *way) for way in (ways[::-1] if number % 2 else ways)}
             (without, _), (seconds, count) = (found[way] for way in ways)
             ratios.append(without / seconds)
             rates.append(count / seconds)

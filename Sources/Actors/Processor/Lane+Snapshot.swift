@@ -6,6 +6,7 @@ extension Lane {
     /// written.
     private var stateTables: [StateTable] { worker.stateTables + shardTables }
 
+    /// Those of views come first.
     private var shardTables: [StateTable] {
         let places = worker.outletPlaces
         var tables: [StateTable] = []
@@ -90,7 +91,9 @@ extension Lane {
     }
 
     /// Before the first step: takes back what the lane's operators and shards kept at the end of an epoch.
-    func restore(_ source: SnapshotSource, from folder: String, isOver: () -> Bool) throws(SnapshotError) {
+    func restore(_ source: SnapshotSource, from folder: String, isOver: @escaping @Sendable () -> Bool)
+        throws(SnapshotError)
+    {
         if let only = source.only {
             return try worker.restore(tables: only.tables) { (tables) throws(SnapshotError) in
                 try load(tables, source, from: folder, nil, isOver)
@@ -98,9 +101,15 @@ extension Lane {
         }
         let inherited = inherit(source)
         for shard in shards.all { shard.assumeIsolated { $0.resume(at: source.epoch) } }
+        // The rows of views are often half of the state, and no operator touches them now.
         let shardTables = shardTables
+        let (views, others) = (Array(shardTables[..<shards.views.count]), shardTables[shards.views.count...])
         try worker.restore(clock: source.clock) { (operators) throws(SnapshotError) in
-            try load(operators + shardTables, source, from: folder, inherited, isOver)
+            try SecondThread.run { () throws(SnapshotError) in
+                try load(views, source, from: folder, inherited, isOver)
+            } beside: { () throws(SnapshotError) in
+                try load(operators + others, source, from: folder, inherited, isOver)
+            }
         }
         for (name, epochs) in source.cuts {
             for epoch in epochs.sorted() { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }

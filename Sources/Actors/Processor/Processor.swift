@@ -25,6 +25,8 @@ package actor Processor {
     private nonisolated let turn = Turn()
     /// The main lane is at work further down on this thread's stack.
     private var isMainWorking = false
+    /// Another thread fills the views, so no job may look at them.
+    private var isRestoring = false
     private var countsAgainAt: Int64 = 0
     /// The generation is over: calls that were under way change nothing, and the next step fails.
     private var isClosed = false
@@ -91,7 +93,7 @@ package actor Processor {
     /// So a view that is slow to build holds up nobody, even if one batch of its rows takes minutes.
     private func interrupt(_ id: LaneID) {
         // Its work goes to its end, or nearly, after the lane was closed.
-        guard let lane = lanes.first(where: { $0.id == id }) else { return }
+        guard !isRestoring, let lane = lanes.first(where: { $0.id == id }) else { return }
         let wasMainWorking = isMainWorking
         if id == .main { isMainWorking = true }
         lane.worker.interrupted {
@@ -283,8 +285,12 @@ package actor Processor {
     /// Before the first step of a lane, once everything is installed: takes back what former workers kept.
     func restore(_ source: SnapshotSource, from folder: String) throws(SnapshotError) {
         if isClosed { return }
+        isRestoring = true
+        defer { isRestoring = false }
         do throws(SnapshotError) {
-            try lane(source.only?.lane ?? .main).restore(source, from: folder) { isEnding.load(ordering: .relaxed) }
+            try lane(source.only?.lane ?? .main).restore(source, from: folder) {
+                self.isEnding.load(ordering: .relaxed)
+            }
         } catch {
             // That says nothing about the snapshot.
             guard isEnding.load(ordering: .relaxed) else { throw error }

@@ -192,12 +192,11 @@ package struct SnapshotFile {
 
     // MARK: frames
 
-    /// The bytes as a frame.
-    static func frame(_ bytes: [UInt8]) -> [UInt8] {
+    /// The bytes as a frame. Packed numbers are mostly noise, so without text a hasty search finds nearly as much.
+    static func frame(_ bytes: [UInt8], hasText: Bool = true) -> [UInt8] {
         let context = ZSTD_createCCtx()
         defer { ZSTD_freeCCtx(context) }
-        // Packed numbers are mostly noise, and this level passes over noise quickly.
-        ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, -1)
+        ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, hasText ? -1 : -20)
         let bound = ZSTD_compressBound(bytes.count)
         return [UInt8](unsafeUninitializedCapacity: bound) { target, count in
             count = bytes.withUnsafeBytes {

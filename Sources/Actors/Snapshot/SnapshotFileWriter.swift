@@ -22,6 +22,7 @@ package final class SnapshotFileWriter {
         var list: Int
         /// Each band of vnodes has frames of its own, so that readers can pass over the others. nil for a mix.
         var band: Int?
+        var hasText: Bool
     }
 
     /// Bytes of a frame before it is compressed, and of all frames that wait for more.
@@ -49,7 +50,8 @@ package final class SnapshotFileWriter {
 
     package func add(_ block: StateBlock) throws(SnapshotError) {
         let band = block.vnodes.count > StateBlock.bandVNodes ? nil : block.vnodes.lowerBound
-        let key = Key(table: block.table, kind: block.kind, list: block.list, band: band)
+        let hasText = block.rows.columns.contains { $0.type.storage == .bytes && $0.type != .bytea }
+        let key = Key(table: block.table, kind: block.kind, list: block.list, band: band, hasText: hasText)
         let place = places[key] ?? open.count
         if place == open.count {
             open.append((key, [], block.vnodes))
@@ -73,7 +75,7 @@ package final class SnapshotFileWriter {
     }
 
     private func write(_ rows: (key: Key, bytes: [UInt8], vnodes: ClosedRange<Int>)) throws(SnapshotError) {
-        let frame = SnapshotFile.frame(rows.bytes)
+        let frame = SnapshotFile.frame(rows.bytes, hasText: rows.key.hasText)
         blocks.append(
             SnapshotFile.Block(
                 table: rows.key.table, kind: rows.key.kind, list: rows.key.list, vnodes: rows.vnodes, offset: size,

@@ -1,3 +1,4 @@
+internal import CMalloc
 internal import CXXHash
 
 /// Rows indexed by key: what a join keeps of one side. Each key has a chain of rows with weights.
@@ -476,7 +477,8 @@ final class Arrangement {
             keys: keys, key: key, types: types,
             write: { [self] slots, body in
                 rows.batches { add in
-                    for slot in slots {
+                    for (index, slot) in slots.enumerated() {
+                        if index % Self.chainsMax == 0 { prefetchChains(slots[index...].prefix(Self.chainsMax)) }
                         var current = heads[Int(slot)]
                         while current >= 0 {
                             add(current, links[Int(current)].weight)
@@ -489,6 +491,29 @@ final class Arrangement {
                     body(0, delta)
                 }
             }, read: { [self] (rows, _) throws(StateError) in try read(rows) })
+    }
+
+    /// So many chains are brought into the cache at once, and so many links of each.
+    private static var chainsMax: Int { 64 }
+
+    /// Follows chains side by side. One after the other, each link would wait for memory alone.
+    private func prefetchChains(_ slots: Slice<UnsafeBufferPointer<Int32>>) {
+        withUnsafeTemporaryAllocation(of: Int32.self, capacity: Self.chainsMax) { ends in
+            var count = 0
+            for slot in slots where heads[Int(slot)] >= 0 {
+                ends[count] = heads[Int(slot)]
+                count += 1
+            }
+            for _ in 0..<Self.chainsMax where count > 1 {
+                for index in 0..<count { memory_touch(links + Int(ends[index]), MemoryLayout<Link>.size) }
+                var left = 0
+                for index in 0..<count {
+                    ends[left] = links[Int(ends[index])].next
+                    left &+= ends[left] >= 0 ? 1 : 0
+                }
+                count = left
+            }
+        }
     }
 
     private func read(_ rows: Delta) throws(StateError) {
