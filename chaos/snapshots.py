@@ -118,6 +118,17 @@ def damage(folder, epoch, rng):
     return way
 
 
+def heal(node, folder, rng):
+    """After a failed check, the next snapshot needs none of the damaged files."""
+    epoch = order(node, "snapshots/create")["epoch"]
+    damage(folder, epoch, rng)
+    status, _, body = node.request("POST", f"/admin/v1/snapshots/{epoch}/verify", timeout=120)
+    if status == 200 or "snapshot create" not in str(body):
+        sys.exit(f"snapshots: the check of a damaged snapshot answers {status}: {body}")
+    epoch = until("a snapshot", 120, lambda: order(node, "snapshots/create"))["epoch"]
+    order(node, f"snapshots/{epoch}/verify")
+
+
 def count(path, text):
     with open(path, encoding="utf-8", errors="replace") as log:
         return log.read().count(text)
@@ -193,6 +204,8 @@ def together(folder, rounds, rng):
                     load.check(member, f"{len(running)} nodes, round {number}")
                 print(f"  {load.next_id} events right on {len(running)} nodes", flush=True)
             load.push(running[-1], rng.randint(5, 30))
+            for member in running:
+                heal(member, os.path.join(folder, "log", "snapshots"), rng)
             order(running[-1], "snapshots/create")
             load.push(running[0], rng.randint(1, 10))
             for member in running:

@@ -20,7 +20,7 @@ import Testing
         return .deploy(deploy)
     }
 
-    private static func join(_ name: String, wire: Int) throws -> ControlRecord {
+    static func join(_ name: String, wire: Int) throws -> ControlRecord {
         let description = NodeDescription(
             cluster: Endpoint(host: "127.0.0.1", port: 1), workers: 1, wire: WireVersions(lowest: 1, highest: wire))
         return .cluster(

@@ -35,7 +35,7 @@ extension Lane {
         snapshot?.state.giveUp()
         snapshot = nil
         if order.isWhole { for table in tables { table.forgetSnapshots() } }
-        queue.begin()
+        queue.begin(packs: order.packs == true)
         snapshot = (StateSnapshot(tables, worker: index) { queue.put($0) }, queue)
         guard former != nil else { return }
         undos = undos.suffix(1)

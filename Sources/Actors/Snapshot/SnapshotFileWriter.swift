@@ -5,6 +5,7 @@ internal import Glibc
 package final class SnapshotFileWriter {
     private let path: String
     private let owner: SnapshotFile.Owner
+    private let packs: Bool
     private let descriptor: Int32
     private var blocks: [SnapshotFile.Block] = []
     /// Bytes written.
@@ -30,8 +31,8 @@ package final class SnapshotFileWriter {
     /// Bytes go to the disk in steps of this size. The log's syncs may have to wait for such a step.
     private static let unsyncedBytesMax = 2 << 20
 
-    package init(path: String, owner: SnapshotFile.Owner) throws(SnapshotError) {
-        (self.path, self.owner) = (path, owner)
+    package init(path: String, owner: SnapshotFile.Owner, packs: Bool = true) throws(SnapshotError) {
+        (self.path, self.owner, self.packs) = (path, owner, packs)
         let hidden = Self.hidden(path)
         descriptor = Glibc.open(hidden, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard descriptor >= 0 else { throw SnapshotError(hidden, "cannot be made", errno) }
@@ -61,7 +62,7 @@ package final class SnapshotFileWriter {
         open[place].vnodes =
             min(vnodes.lowerBound, block.vnodes.lowerBound)...max(vnodes.upperBound, block.vnodes.upperBound)
         openBytes -= open[place].bytes.count
-        DeltaCodec.encode(block.rows, packs: true, to: &open[place].bytes)
+        DeltaCodec.encode(block.rows, packs: packs, to: &open[place].bytes)
         openBytes += open[place].bytes.count
         if openBytes > Self.openBytesMax { return try writeOpen() }
         guard open[place].bytes.count >= Self.frameBytes else { return }
@@ -75,7 +76,7 @@ package final class SnapshotFileWriter {
     }
 
     private func write(_ rows: (key: Key, bytes: [UInt8], vnodes: ClosedRange<Int>)) throws(SnapshotError) {
-        let frame = SnapshotFile.frame(rows.bytes, hasText: rows.key.hasText)
+        let frame = SnapshotFile.frame(rows.bytes, hasText: rows.key.hasText || !packs)
         blocks.append(
             SnapshotFile.Block(
                 table: rows.key.table, kind: rows.key.kind, list: rows.key.list, vnodes: rows.vnodes, offset: size,

@@ -4,6 +4,8 @@ package struct SnapshotOrder: Hashable, Sendable, Codable {
     package var isWhole: Bool
     /// A join or a drain follows.
     package var isBeforeMove: Bool?
+    /// All members can read packed columns.
+    package var packs: Bool?
 
     package init(isWhole: Bool) { self.isWhole = isWhole }
 }

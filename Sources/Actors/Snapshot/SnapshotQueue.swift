@@ -9,6 +9,7 @@ final class SnapshotQueue: Sendable {
     private struct State {
         /// Counts snapshots. Whoever still reads an earlier one gets nothing more.
         var number = 0
+        var packs = false
         var blocks: [StateBlock] = []
         var bytes = 0
         /// The worker has put everything in.
@@ -35,13 +36,14 @@ final class SnapshotQueue: Sendable {
     init(wake: @escaping @Sendable () -> Void) { self.wake = wake }
 
     /// Another snapshot begins.
-    func begin() {
-        state.withLock { $0 = State(number: $0.number + 1) }
+    func begin(packs: Bool) {
+        state.withLock { $0 = State(number: $0.number + 1, packs: packs) }
         bell.ring()
     }
 
     /// The number of the snapshot that is being put in.
     var number: Int { state.withLock { $0.number } }
+    var packs: Bool { state.withLock { $0.packs } }
 
     func put(_ block: StateBlock) {
         state.withLock { state in

@@ -31,7 +31,7 @@ package actor SnapshotStore {
         let number = queue.number
         do throws(SnapshotError) {
             try makeFolder()
-            let writer = try SnapshotFileWriter(path: path(owner.file), owner: owner)
+            let writer = try SnapshotFileWriter(path: path(owner.file), owner: owner, packs: queue.packs)
             while let blocks = await queue.next(number) { for block in blocks { try writer.add(block) } }
             if let problem = Task.isCancelled ? "the node is stopping" : queue.problem(number) {
                 throw SnapshotError("the snapshot of epoch \(owner.epoch) was given up: \(problem)")
@@ -55,7 +55,7 @@ package actor SnapshotStore {
     package func write(_ text: String, run: String, epoch: Int64) async throws(SnapshotError) {
         try makeFolder()
         let owner = SnapshotFile.Owner(run: run, epoch: epoch, worker: -1)
-        let writer = try SnapshotFileWriter(path: path(owner.file), owner: owner)
+        let writer = try SnapshotFileWriter(path: path(owner.file), owner: owner, packs: false)
         try writer.add(
             StateBlock(table: Self.textTable, kind: .rows, rows: SnapshotFile.delta([.text], [[.text(text)]])))
         try writer.finish()

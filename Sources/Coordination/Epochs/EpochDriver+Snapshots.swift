@@ -25,7 +25,9 @@ extension EpochDriver {
     /// What the step of the epoch that begins does for a snapshot.
     mutating func beginSnapshot(_ turn: Turn) -> SnapshotOrder? {
         guard let interval = settings.snapshotInterval, turn.fold.readsSnapshots else { return nil }
-        return snapshots.order(clock.epoch, now: turn.now, interval: interval)
+        var order = snapshots.order(clock.epoch, now: turn.now, interval: interval)
+        order?.packs = turn.fold.readsPackedSnapshots
+        return order
     }
 
     /// An epoch is committed. If the workers are putting out its state, it is written now.

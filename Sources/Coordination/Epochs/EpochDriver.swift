@@ -49,6 +49,8 @@ package struct EpochDriver: Sendable {
         case wanted
         /// A join or a drain waits for a snapshot.
         case moving
+        /// A file that the newest snapshot needs is damaged.
+        case damaged
     }
 
     package enum Effect: Sendable, Equatable {
@@ -321,6 +323,7 @@ package struct EpochDriver: Sendable {
         case .accepted(let change): accepted(change, &turn)
         case .stopped(let topic, let source): stop(topic, source, &turn)
         case .wanted: wantSnapshot(&turn)
+        case .damaged: snapshots.isDamaged = true
         case .moving:
             snapshots.isBeforeMove = true
             wantSnapshot(&turn)
@@ -355,7 +358,7 @@ package struct EpochDriver: Sendable {
             if lane != .main, error.code == .sourceFailed { return buildFailed(lane, error, &turn) }
             end(error, &turn)
         case .saved(let bytes, let grown): saved(bytes, grown: grown, &turn)
-        case .accepted, .stopped, .wanted, .moving: break
+        case .accepted, .stopped, .wanted, .moving, .damaged: break
         }
     }
 

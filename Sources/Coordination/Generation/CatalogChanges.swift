@@ -12,6 +12,8 @@ package struct ChangeRequest: Sendable, Hashable, Codable {
     package var resumes: [String]?
     /// Whether a snapshot is wanted instead of a change. nil if not.
     package var snapshot: Bool?
+    /// Whether it only tells that the newest snapshot is damaged. nil if not.
+    package var isDamaged: Bool?
     /// The node that the client asked, as its life. nil if that is the driver itself.
     package var askedOf: Incarnation?
 
@@ -65,8 +67,11 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
 
     func change(_ request: ChangeRequest) async throws(CoordinationError) -> ChangeAnswer {
         guard node.generations.leads else { throw node.served.catchingUp }
+        if request.isDamaged == true { node.generations.tellDriver(.damaged) }
         let version =
-            if request.snapshot == true {
+            if request.isDamaged == true {
+                state.version
+            } else if request.snapshot == true {
                 try await node.snapshots.make()
             } else if request.resumes != nil {
                 try await resume(request)
@@ -129,6 +134,14 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
         request.snapshot = true
         if let epoch = try await forward(request) { return epoch }
         return try await node.snapshots.make()
+    }
+
+    /// Tells the driver, so that its next snapshot is whole.
+    func reportDamagedSnapshot() async throws(CoordinationError) {
+        guard state.readsPackedSnapshots else { throw CoordinationError(.refused, "a node runs an older build") }
+        var request = ChangeRequest(after: -1, askedOf: node.seat.own?.incarnation)
+        request.isDamaged = true
+        if try await forward(request) == nil { _ = try await change(request) }
     }
 
     /// Builds suspended views again.

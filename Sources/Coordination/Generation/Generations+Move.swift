@@ -12,7 +12,8 @@ extension Generations {
         let (cluster, last) = (state.cluster, state.snapshots.last)
         guard let part, part.leads, part.generation == next.generation - 1, driver.isCaughtUp,
             driver.settings.snapshotInterval != nil, state.readsSnapshots, !state.catalog.relations.isEmpty,
-            last?.frontier != driver.committed.frontier.token, let nodes = cluster.assignment?.nodes,
+            last?.frontier != driver.committed.frontier.token || driver.snapshots.isDamaged,
+            let nodes = cluster.assignment?.nodes,
             nodes != next.nodes,
             nodes.allSatisfy({
                 cluster.isCurrent($0) && (next.contains($0) || cluster.life($0.incarnation)?.isDraining == true)

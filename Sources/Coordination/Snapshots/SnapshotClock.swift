@@ -12,6 +12,8 @@ struct SnapshotClock: Sendable {
     var isWanted = false
     /// A join or a drain waits for one.
     var isBeforeMove = false
+    /// One of the files was found damaged, so nothing more is added to them.
+    var isDamaged = false
     /// The epoch whose state is being written. nil if none is.
     private(set) var epoch: Int64?
     /// The epochs whose files the newest snapshot needs, its own first.
@@ -41,7 +43,8 @@ struct SnapshotClock: Sendable {
         next = now + interval << min(failures, Self.delayMost)
         soon = now + Self.changeInterval
         // So that at most twice the state is written, and read by a start.
-        if files.count >= Self.filesMax || bytes.more > bytes.whole { files = [] }
+        if files.count >= Self.filesMax || bytes.more > bytes.whole || isDamaged { files = [] }
+        isDamaged = false
         files.insert(epoch, at: 0)
         var order = SnapshotOrder(isWhole: files.count == 1)
         if isBeforeMove { (order.isBeforeMove, isBeforeMove) = (true, false) }

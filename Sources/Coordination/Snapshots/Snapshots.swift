@@ -307,7 +307,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     func makeLast() async {
         let driver = node.generations.driver
         guard context.configuration.snapshots?.interval != nil, node.generations.leads, driver.isCaughtUp,
-            state.snapshots.last?.frontier != driver.committed.frontier.token
+            state.snapshots.last?.frontier != driver.committed.frontier.token || driver.snapshots.isDamaged
         else { return }
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
@@ -359,6 +359,8 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         do throws(SnapshotError) {
             (check.rows, check.bytes) = try await store.verify(files)
         } catch {
+            context.logger.error("a snapshot is damaged", metadata: ["epoch": "\(epoch)", "error": "\(error.message)"])
+            if state.snapshots.last?.allFiles.contains(where: files.contains) == true { await reportDamage() }
             throw CoordinationError(.sourceFailed, error.message)
         }
         guard replays else { return check }
@@ -373,6 +375,15 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         try await replay.run(lane: LaneID(.min))
         check.views = replay.views.count
         return check
+    }
+
+    private func reportDamage() async {
+        do throws(CoordinationError) {
+            try await node.changes.reportDamagedSnapshot()
+        } catch {
+            context.logger.warning(
+                "the next snapshot may add to a damaged one; verify it", metadata: ["error": "\(error.message)"])
+        }
     }
 
     /// A snapshot is no longer kept. Its files go, unless others need them.

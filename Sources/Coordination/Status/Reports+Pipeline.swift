@@ -120,9 +120,11 @@ extension Reports {
     private func sourceStatus() -> [String: PipelineStatus.Source] {
         var sources: [String: PipelineStatus.Source] = [:]
         let watermarks = driver.reports.watermarks(state)
+        // What a snapshot covers is no lag, even while it is being loaded.
+        let restored = driver.origin?.frontier ?? Frontier()
         for topic in state.orderedTopics {
             let lag = topic.partitions.reduce(Int64(0)) {
-                $0 + max(0, (driver.ends[$1] ?? 0) - driver.committed.frontier[$1])
+                $0 + max(0, (driver.ends[$1] ?? 0) - max(driver.committed.frontier[$1], restored[$1]))
             }
             for table in topic.tables {
                 let name = table.schema.name

@@ -217,7 +217,11 @@ struct AdminRoutes {
         do throws(CoordinationError) {
             found = try await coordinator.verifySnapshot(epoch, replays: replays)
         } catch {
-            throw Failure(error)
+            var failure = SessionError(error)
+            if error.code == .sourceFailed {
+                failure.hint = "Keep the nodes running. Run `dataprism snapshot create`, and verify the new snapshot."
+            }
+            throw Failure(failure)
         }
         return try Response(encoding: found)
     }
