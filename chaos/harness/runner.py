@@ -43,7 +43,7 @@ def inject(options, system, clients):
         print(f"chaos: not possible here: {', '.join(left_out)}")
     if not names:
         return
-    steps = schedule.steps(options.seed, names, options.nodes, system.features(), options.hold)
+    steps = schedule.steps(options.seed, names, options.nodes, system.features(), options.hold, options.point)
     end, decided = time.monotonic() + (options.duration or float("inf")), -1
     count = options.faults or (None if options.duration else len(names))
     for number, step in enumerate(itertools.islice(steps, count), 1):

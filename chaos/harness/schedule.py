@@ -15,7 +15,7 @@ def possible(names, features):
     return [name for name in names if NEMESES[name][1] <= features]
 
 
-def steps(seed, names, nodes, features, hold):
+def steps(seed, names, nodes, features, hold, only=None):
     rng = random.Random(f"{seed}/schedule")
     points = [f"{point}.{when}" for point, need in POINTS.items() if need in features | {None}
               for when in ("before", "after")]
@@ -25,7 +25,7 @@ def steps(seed, names, nodes, features, hold):
     for name in rounds(names, rng):
         step = {"nemesis": name, "role": rng.randrange(nodes), "seconds": round(rng.uniform(0.1, 1) * hold, 1),
                 "seed": rng.getrandbits(32)}
-        yield step | ({"point": next(turns[name])} if name in turns else {})
+        yield step | ({"point": only or next(turns[name])} if name in turns else {})
 
 
 def describe(step):

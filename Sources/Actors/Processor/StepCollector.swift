@@ -1,7 +1,7 @@
 internal import Synchronization
 
 /// Collects the reports of all workers about a lane's step, for the task that waits for them.
-final class StepCollector: Sendable {
+package final class StepCollector: Sendable {
     private struct Pending {
         var reports: [StepReport] = []
         var failure: StepFailure?
@@ -18,23 +18,31 @@ final class StepCollector: Sendable {
     private let workerCount: Int
     private let state = Mutex(State())
 
-    init(workerCount: Int) {
+    package init(workerCount: Int) {
         self.workerCount = workerCount
     }
 
     /// Calls `begin` and waits until every worker has reported. A lane runs one step at a time.
-    func collect(_ lane: LaneID, begin: () -> Void) async throws(StepFailure) -> [StepReport] {
-        let result = await withCheckedContinuation { continuation in
-            let closed = state.withLock { state -> String? in
-                precondition(state.pending[lane] == nil, "lane \(lane.rawValue) runs two steps at once")
-                if state.closed == nil { state.pending[lane] = Pending(missing: workerCount, waiter: continuation) }
-                return state.closed
-            }
-            if let closed {
-                continuation.resume(returning: .failure(StepFailure(partition: nil, message: closed)))
-            } else {
-                begin()
-            }
+    ///
+    /// Cancelling fails the step. If another node never began it, the workers would wait for its barriers for ever.
+    package func collect(_ lane: LaneID, begin: () -> Void) async throws(StepFailure) -> [StepReport] {
+        let cancelled = "the step was given up"
+        let result = await withTaskCancellationHandler {
+            await withCheckedContinuation { continuation in
+                let closed = state.withLock { state -> String? in
+                    precondition(state.pending[lane] == nil, "lane \(lane.rawValue) runs two steps at once")
+                    let closed = state.closed ?? (Task.isCancelled ? cancelled : nil)
+                    if closed == nil { state.pending[lane] = Pending(missing: workerCount, waiter: continuation) }
+                    return closed
+                }
+                if let closed {
+                    continuation.resume(returning: .failure(StepFailure(partition: nil, message: closed)))
+                } else {
+                    begin()
+                }
+            } as Result<[StepReport], StepFailure>
+        } onCancel: {
+            report(lane, .failure(StepFailure(partition: nil, message: cancelled)))
         }
         return try result.get().sorted { $0.worker < $1.worker }
     }

@@ -146,9 +146,6 @@ internal import Logging
         let room = context.configuration.memory.share(.queries)
         defer { room.set(0) }
         repeat {
-            if Task.isCancelled {
-                throw CoordinationError(.timeout, "the tables' records were not replayed in time")
-            }
             try await runStep(&read, on: pool, to: frontier)
             var bytes = 0
             for name in read.names.values {
@@ -194,6 +191,9 @@ internal import Logging
         do throws(StepFailure) {
             reports = try await pool.run(plan)
         } catch {
+            if Task.isCancelled {
+                throw CoordinationError(.timeout, "the tables' records were not replayed in time")
+            }
             throw CoordinationError(.sourceFailed, "\(error)")
         }
         for report in reports {

@@ -120,7 +120,6 @@ struct SnapshotReplay: Sendable {
         var (position, reports, step) = (position, SourceReports(), Int64(0))
         var isLast = false
         while !isLast {
-            if Task.isCancelled { throw CoordinationError(.timeout, "nobody waits for the comparison any more") }
             step += 1
             var bounds: [TopicPartition: SourceBound] = [:]
             for (partition, from) in position {
@@ -137,6 +136,7 @@ struct SnapshotReplay: Sendable {
             do throws(StepFailure) {
                 done = try await pool.run(plan)
             } catch {
+                if Task.isCancelled { throw CoordinationError(.timeout, "nobody waits for the comparison any more") }
                 throw CoordinationError(.sourceFailed, "\(error)")
             }
             if let failure = done.lazy.flatMap(\.failures.values).first(where: \.isShort) {
