@@ -50,8 +50,15 @@ struct Dataprism: AsyncParsableCommand {
             // Either wrong arguments, which the message repeats, or something that was asked for, such as --help.
             let (message, code) = (fullMessage(for: error), exitCode(for: error))
             if !message.isEmpty { if code.isSuccess { print(message) } else { complain(message) } }
-            Foundation.exit(code.rawValue)
+            end(code.rawValue)
         }
+        end(0)
+    }
+
+    /// Skips the exit handlers of libraries. They free memory that librdkafka's threads may still use.
+    private static func end(_ code: Int32) -> Never {
+        fflush(nil)
+        _exit(code)
     }
 
     /// Reports a failure, as JSON if that was asked for.
@@ -60,7 +67,7 @@ struct Dataprism: AsyncParsableCommand {
             CommandLine.arguments.contains("--json")
             ? json ?? (["message": JSON(message)] as JSON).text : "dataprism: \(message)"
         complain(line)
-        Foundation.exit(code)
+        end(code)
     }
 }
 

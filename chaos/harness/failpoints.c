@@ -185,3 +185,6 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     time->tv_sec += clock_shift;
     return 0;
 }
+
+/* Exit handlers race with a node's threads, and crash it now and then. This one does so every time. */
+__attribute__((destructor)) static void refuse_exit_handlers(void) { abort(); }
