@@ -581,6 +581,22 @@ import Testing
         #expect(bench.plans.last?.snapshot?.packs == (wire == 4))
     }
 
+    /// The bug: the epoch has its number already, so the request waits for a later one, which never comes.
+    @Test func aRequestWhileAnEpochBeginsIsAnswered() {
+        var bench = Bench(snapshotInterval: 1_000_000)
+        bench.deploy([table, Fixture.view("v", id: 2, of: table)])
+        bench.open()
+        bench.handle(.saved(bytes: 10))
+        bench.holds = { if case .fix = $0 { true } else { false } }
+        bench.append(5)
+        let begun = bench.driver.begunSnapshot
+        bench.handle(.wanted)
+        bench.holds = { _ in false }
+        bench.release { if case .fix = $0 { true } else { false } }
+        bench.handle(.saved(bytes: 10))
+        #expect(bench.saves.dropFirst().contains { $0.manifest.epoch > begun })
+    }
+
     @Test func onlyTheSnapshotOfAMovePreparesIt() {
         var bench = Bench(snapshotInterval: 1_000_000)
         bench.deploy([table, Fixture.view("v", id: 2, of: table)])

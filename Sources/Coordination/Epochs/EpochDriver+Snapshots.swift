@@ -5,6 +5,9 @@ internal import Log
 /// Snapshots of the main lane, while its epochs go on. The state at the end of an epoch's step is written in the
 /// background. It counts once the epoch is committed and the control log has the manifest.
 extension EpochDriver {
+    /// The epoch of the snapshot that has begun already. The next later one answers a request that comes now.
+    package var begunSnapshot: Int64 { snapshots.epoch ?? .min }
+
     mutating func wantSnapshot(_ turn: inout Turn) {
         snapshots.isWanted = true
         isForced = true

@@ -12,9 +12,7 @@ extension Generations {
         let (cluster, last) = (state.cluster, state.snapshots.last)
         guard let part, part.leads, part.generation == next.generation - 1, driver.isCaughtUp,
             driver.settings.snapshotInterval != nil, state.readsSnapshots, !state.catalog.relations.isEmpty,
-            last?.frontier != driver.committed.frontier.token || driver.snapshots.isDamaged,
-            let nodes = cluster.assignment?.nodes,
-            nodes != next.nodes,
+            node.snapshots.isBehind, let nodes = cluster.assignment?.nodes, nodes != next.nodes,
             nodes.allSatisfy({
                 cluster.isCurrent($0) && (next.contains($0) || cluster.life($0.incarnation)?.isDraining == true)
             })

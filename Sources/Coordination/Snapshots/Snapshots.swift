@@ -281,6 +281,12 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
 
     var isFailing: Bool { unwritten > state.snapshots.last?.epoch ?? -1 }
 
+    /// Whether a start needs more than the newest snapshot can give.
+    var isBehind: Bool {
+        let driver = node.generations.driver
+        return state.snapshots.last?.frontier != driver.committed.frontier.token || driver.snapshots.isDamaged
+    }
+
     /// Makes a snapshot now, on the node that drives the epochs. Returns its epoch.
     func make() async throws(CoordinationError) -> Int64 {
         guard context.configuration.snapshots?.interval != nil else {
@@ -291,7 +297,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         guard state.readsSnapshots else {
             throw CoordinationError(.refused, "a node runs a build that cannot read snapshots: upgrade that node first")
         }
-        let after = node.generations.driver.clock.epoch
+        let after = node.generations.driver.begunSnapshot
         let result = await withCheckedContinuation { continuation in
             waiters.append((after, continuation))
             node.generations.tellDriver(.wanted)
@@ -307,7 +313,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     func makeLast() async {
         let driver = node.generations.driver
         guard context.configuration.snapshots?.interval != nil, node.generations.leads, driver.isCaughtUp,
-            state.snapshots.last?.frontier != driver.committed.frontier.token || driver.snapshots.isDamaged
+            isBehind
         else { return }
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
