@@ -70,6 +70,17 @@ import Testing
         }
     }
 
+    /// No frame is full, but together they exceed the writer's memory.
+    @Test func framesThatAreWrittenEarlyKeepTheirRows() throws {
+        try Self.withFolder { folder in
+            let (writer, rows) = (try SnapshotFileWriter(path: "\(folder)/a", owner: Self.owner), Self.delta(0..<3000))
+            for table in 0..<200 { try writer.add(StateBlock(table: "\(table)", kind: .rows, rows: rows)) }
+            #expect(writer.size > 100_000)
+            try writer.finish()
+            #expect(try SnapshotFile(path: "\(folder)/a").verify() == 600_000)
+        }
+    }
+
     /// Each byte of a file that is otherwise right, and each length that it might be cut to.
     @Test func noDamageIsReadAsState() throws {
         try Self.withFolder { folder in

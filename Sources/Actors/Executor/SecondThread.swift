@@ -1,9 +1,9 @@
 internal import Glibc
 
 /// Lets a worker use another core for a moment. The shared pool is too small for work that does not yield.
-enum SecondThread {
+package enum SecondThread {
     /// Runs `other` on a new thread and `own` on this one, and waits for both. They must not change the same things.
-    static func run<Failure>(
+    package static func run<Failure>(
         _ other: () throws(Failure) -> Void, beside own: () throws(Failure) -> Void
     ) throws(Failure) {
         var otherFailure: Failure?

@@ -47,7 +47,7 @@ extension Lane {
         spare = (SpareMemory(copied.flatMap { $0.assumeIsolated { $0.blockSizes } }), .now + Self.spareLimit)
     }
 
-    /// Less than a move waits for its snapshot.
+    /// A move waits 750 ms for its snapshot. This leaves time to finish it.
     private static let spareLimit = Duration.milliseconds(550)
 
     /// Leaves the state to the next generation. No operator may be at work.

@@ -192,7 +192,7 @@ package struct SnapshotFile {
 
     // MARK: frames
 
-    /// The bytes as a frame. Packed numbers are mostly noise, so without text a hasty search finds nearly as much.
+    /// The bytes as a frame. Packed numbers hardly compress, so frames without text get a faster level.
     static func frame(_ bytes: [UInt8], hasText: Bool = true) -> [UInt8] {
         let context = ZSTD_createCCtx()
         defer { ZSTD_freeCCtx(context) }
