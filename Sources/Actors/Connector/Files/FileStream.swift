@@ -188,12 +188,13 @@ final class FileStream {
         guard named.st_ino == status.st_ino, named.st_dev == status.st_dev else {
             throw changed("has been replaced by another file")
         }
+        if try isUnchanged() { return }
+        // The file may have been cut during the comparison, so its size is read after it.
+        guard fstat(descriptor, &status) == 0 else { throw failure("look at") }
         guard Int64(status.st_size) >= taken else {
             throw changed("has been truncated to \(status.st_size) bytes, after \(taken) bytes were read")
         }
-        guard try isUnchanged() else {
-            throw changed("has changed: its first \(taken) bytes differ from those read before")
-        }
+        throw changed("has changed: its first \(taken) bytes differ from those read before")
     }
 
     private func bytes(at offset: Int64, count: Int) throws(ConnectorError) -> [UInt8] {
