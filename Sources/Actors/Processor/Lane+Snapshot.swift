@@ -36,7 +36,7 @@ extension Lane {
         snapshot = nil
         if order.isWhole { for table in tables { table.forgetSnapshots() } }
         queue.begin(packs: order.packs == true)
-        snapshot = (StateSnapshot(tables, worker: index) { queue.put($0) }, queue)
+        snapshot = (StateSnapshot(tables, worker: index, addsRows: order.packs == true) { queue.put($0) }, queue)
         guard former != nil else { return }
         undos = undos.suffix(1)
         let undo = StateUndo(tables, of: worker)
@@ -85,8 +85,8 @@ extension Lane {
         while state.advance() { if MonotonicClock.nanoseconds >= end { return true } }
         if let spare, .now < spare.until, spare.memory.advance() { return true }
         snapshot = nil
-        queue.end(growth: min(1, Double(max(state.keyCount - savedKeys, 0)) / Double(max(state.rowCount, 1))))
-        savedKeys = state.keyCount
+        queue.end(growth: min(1, Double(max(state.keptCount - savedRows, 0)) / Double(max(state.rowCount, 1))))
+        savedRows = state.keptCount
         return false
     }
 

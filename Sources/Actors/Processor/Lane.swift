@@ -42,8 +42,8 @@ final class Lane {
     private var waitingBytes = 0
     /// What is being written of the state at the end of an earlier step.
     var snapshot: (state: StateSnapshot, queue: SnapshotQueue)?
-    /// The keys that the last snapshot stands for.
-    var savedKeys = 0
+    /// The rows that the last snapshot stands for.
+    var savedRows = 0
     /// Memory for the copies of views that a move makes, and until when its snapshot may wait for it. If no move comes,
     /// the next snapshot frees it.
     var spare: (memory: SpareMemory, until: ContinuousClock.Instant)?

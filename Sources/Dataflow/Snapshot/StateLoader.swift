@@ -103,18 +103,18 @@ package final class StateLoader {
         switch block.kind {
         case .whole: entry.isWholeHere = true
         case .gone: entry.goneHere.append(block.rows.columns)
-        case .rows:
+        case .rows, .added:
             let types = entry.table.types
             let count = block.list == 0 ? types.count : entry.table.key.count
             guard block.rows.columns.prefix(count).map(\.type) == Array(types.prefix(count)) else {
                 throw StateError("rows of \(block.table) have other columns")
             }
             let own = placed(entry, block.rows, of: block.vnodes)
-            if own.count < block.rows.count, !entry.isPlacedByKey, entry.table.keys != nil {
+            if block.kind == .rows, own.count < block.rows.count, !entry.isPlacedByKey, entry.table.keys != nil {
                 // Older files say nothing of these keys any more, even if all their rows go to other workers.
                 entry.goneHere.append(entry.table.key.map { block.rows.columns[$0] })
             }
-            guard let rows = older(entry, own), rows.count > 0 else { return }
+            guard let rows = block.kind == .added ? own : older(entry, own), rows.count > 0 else { return }
             let scratch = DecimalScratch.count
             defer { DecimalScratch.release(to: scratch) }
             try entry.table.read(rows, block.list)

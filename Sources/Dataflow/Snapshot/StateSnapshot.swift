@@ -8,8 +8,9 @@ package final class StateSnapshot {
     private var parts: [Part] = []
     private var next = 0
     private(set) var isOver = false
-    /// The keys that the tables had at the barrier, and the rows that have been put out.
-    package private(set) var keyCount = 0
+    private let addsRows: Bool
+    /// The rows that the tables had at the barrier, and those that have been put out.
+    package private(set) var keptCount = 0
     package private(set) var rowCount = 0
 
     /// One table, and how far it is written.
@@ -22,6 +23,8 @@ package final class StateSnapshot {
         /// Slots below this have been looked at, up to `end`.
         var seen: Int32 = 0
         let end: Int32
+        /// Of a growing table: the eras of its new rows. The numbers of these rows take the place of slots.
+        var eras: ClosedRange<UInt32>?
         /// The run's slots by band, and how many of them are left. Bands below `band` are written.
         var found: [[Int32]] = []
         var left = 0
@@ -29,7 +32,7 @@ package final class StateSnapshot {
         let isSorted: Bool
 
         init(_ table: StateTable, _ keys: KeyTable) {
-            (self.table, self.keys, end) = (table, keys, keys.slotEnd)
+            (self.table, self.keys, end) = (table, keys, table.growing?.rows.rowEnd ?? keys.slotEnd)
             isSorted = table.placeInKey != nil
         }
     }
@@ -40,20 +43,28 @@ package final class StateSnapshot {
     private static let (runKeys, bandKeysMin) = (1 << 15, 256)
 
     /// Between two epochs. `worker` is the number of the worker; `put` is called by ``advance()`` and whenever a table
-    /// changes.
-    package init(_ tables: [StateTable], worker: Int, put: @escaping (StateBlock) -> Void) {
-        self.put = put
+    /// changes. Without `addsRows`, growing tables are written whole, as builds without ``StateBlock/Kind/added`` need it.
+    package init(_ tables: [StateTable], worker: Int, addsRows: Bool = true, put: @escaping (StateBlock) -> Void) {
+        (self.put, self.addsRows) = (put, addsRows)
         for table in tables where table.place != .nowhere && (table.place != .everywhere || worker == 0) {
             guard let keys = table.keys else {
                 begin(table)
                 [].withUnsafeBufferPointer { write(table, $0) }
                 continue
             }
-            if keys.isUnsaved { begin(table) }
             let part = Part(table, keys)
-            part.gone = keys.beginSnapshot { [unowned self] slots in self.write(table, slots) }
             parts.append(part)
-            keyCount += keys.count
+            keptCount += table.store?.count ?? keys.count
+            guard let growth = table.growing?.growth else {
+                if keys.isUnsaved { begin(table) }
+                part.gone = keys.beginSnapshot { [unowned self] slots in self.write(table, slots) }
+                continue
+            }
+            if !addsRows { growth.forgetSnapshots() }
+            if growth.savedEra == 0 { begin(table) }
+            (part.eras, part.seen) = growth.beginSnapshot()
+            if !addsRows { growth.forgetSnapshots() }
+            growth.writeRest = { [unowned self, unowned part] in while self.advance(part) {} }
         }
     }
 
@@ -102,8 +113,13 @@ package final class StateSnapshot {
             part.named += names.count
             rowCount += names.count
         } else if part.seen < part.end, part.band == nil, part.left < Self.runKeys {
-            let slots = part.keys.unwrittenSlots(in: part.seen..<min(part.seen + Self.slotsMax, part.end))
-            sort(slots, part)
+            let range = part.seen..<min(part.seen + Self.slotsMax, part.end)
+            if let eras = part.eras, let (numbers, slots) = part.table.growing?.added(in: range, eras: eras) {
+                sort(numbers, by: slots, part)
+            } else {
+                let slots = part.keys.unwrittenSlots(in: range)
+                sort(slots, by: slots, part)
+            }
             part.seen += Self.slotsMax
         } else if part.left > 0 {
             writeNext(part)
@@ -114,14 +130,19 @@ package final class StateSnapshot {
         return true
     }
 
-    private func sort(_ slots: [Int32], _ part: Part) {
+    /// Puts each number into the band of the key whose slot is at the same place.
+    private func sort(_ numbers: [Int32], by slots: [Int32], _ part: Part) {
         guard !slots.isEmpty else { return }
         if part.found.isEmpty { part.found = Array(repeating: [], count: VNode.count / StateBlock.bandVNodes) }
         part.left += slots.count
-        guard part.isSorted else { return part.found[0] += slots }
+        guard part.isSorted else { return part.found[0] += numbers }
         let table = part.table
         part.found.withUnsafeMutableBufferPointer { found in
-            table.forVNodes(of: slots) { found[$1 / StateBlock.bandVNodes].append($0) }
+            var place = 0
+            table.forVNodes(of: slots) { _, vnode in
+                found[vnode / StateBlock.bandVNodes].append(numbers[place])
+                place += 1
+            }
         }
     }
 
@@ -145,6 +166,11 @@ package final class StateSnapshot {
         part.band = part.left > 0 ? last : nil
         let width = StateBlock.bandVNodes
         let vnodes = part.isSorted ? first * width...(last + 1) * width - 1 : StateBlock.allVNodes
+        if let side = part.table.growing {
+            rowCount += slots.count
+            let rows = slots.withUnsafeBufferPointer { side.added($0) }
+            return put(StateBlock(table: part.table.name, kind: addsRows ? .added : .rows, vnodes: vnodes, rows: rows))
+        }
         let taken = part.keys.take(slots)
         if !taken.isEmpty { taken.withUnsafeBufferPointer { write(part.table, $0, vnodes: vnodes) } }
     }
@@ -153,6 +179,8 @@ package final class StateSnapshot {
         guard !isOver else { return }
         isOver = true
         for part in parts {
+            part.table.growing?.growth?.writeRest = nil
+            guard part.eras == nil else { continue }
             part.keys.endSnapshot()
             part.keys.release(part.gone[...])
         }

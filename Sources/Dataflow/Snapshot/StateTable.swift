@@ -27,6 +27,10 @@ package struct StateTable: @unchecked Sendable {
     var isKeyedByColumns = true
     /// Forgets a key with all that is kept of it, and tells nobody. Without this, the table has no ``StateUndo``.
     var drop: ((_ slot: Int32) -> Void)?
+    /// Has the rows, if a key may have several.
+    var store: RowStore?
+    /// The side of a join, as long as rows have only been added to it.
+    var growing: Arrangement?
 
     init(
         keys: KeyTable?, key: [Int], types: [DataType],
@@ -59,7 +63,7 @@ package struct StateTable: @unchecked Sendable {
             write: { slots, body in
                 rows.batches({ add in for slot in slots { list(Int(slot), add) } }, { body(0, $1) })
             }, read: { rows, _ in operation.takeBack(rows) })
-        self.drop = drop
+        (self.drop, store) = (drop, rows)
     }
 
     /// Where the columns that place a row are among those of its key. nil if the key does not tell the vnode.
@@ -87,7 +91,10 @@ package struct StateTable: @unchecked Sendable {
     }
 
     /// Nothing of it counts as written any more.
-    package func forgetSnapshots() { keys?.forgetSnapshots() }
+    package func forgetSnapshots() {
+        keys?.forgetSnapshots()
+        growing?.growth?.forgetSnapshots()
+    }
 }
 
 /// Rows that are not the table's.
@@ -107,6 +114,11 @@ package struct StateBlock: Sendable {
         case gone = 1
         /// There are no rows: what older snapshots say of the table does not count.
         case whole = 2
+        /// Rows besides those that older snapshots have of their keys. Back to the last ``whole``, the table has no
+        /// other kinds.
+        case added = 3
+
+        package var hasRows: Bool { self == .rows || self == .added }
     }
 
     package var table: String

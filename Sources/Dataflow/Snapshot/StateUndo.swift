@@ -15,7 +15,8 @@ package final class StateUndo {
         held = worker.ownVNodes
         for table in tables where table.drop != nil && (table.place == .everywhere || table.placeInKey != nil) {
             let undo = KeyUndo(table)
-            table.keys?.begin(undo)
+            undo.era = table.growing?.growth?.endEra()
+            if undo.era == nil { table.keys?.begin(undo) }
             undos[table.name] = undo
         }
     }
@@ -36,6 +37,7 @@ package final class StateUndo {
     func restores(_ former: StateTable, as new: StateTable) -> Bool {
         guard let undo = undos[new.name] else { return false }
         return !undo.isGivenUp && undo.table.keys === former.keys && undo.table.place == new.place
+            && (undo.era == nil || former.growing != nil)
     }
 
     /// Takes that table or its copy back to the snapshot, and drops the vnodes that are not `own`.
@@ -49,7 +51,8 @@ package final class StateUndo {
                 drop(slot)
             }
         }
-        keys.forgetSnapshots()
+        table.forgetSnapshots()
+        if let era = undo.era { table.growing?.drop(after: era) }
         dropAll(undo.slots)
         for (list, rows) in undo.before {
             let scratch = DecimalScratch.count
@@ -76,6 +79,8 @@ final class KeyUndo {
     typealias Rows = [(list: Int, rows: Delta)]
 
     let table: StateTable
+    /// Of a growing table: the last era before the barrier. Later rows are all that has changed.
+    var era: UInt32?
     /// Marks the table's keys that it knows.
     var bit: UInt8 = 0
     /// The slots of changed and new keys.

@@ -1,4 +1,3 @@
-internal import CMalloc
 internal import CXXHash
 
 /// Rows indexed by key: what a join keeps of one side. Each key has a chain of rows with weights.
@@ -6,16 +5,16 @@ final class Arrangement {
     let rows: RowStore
     let encoded = EncodedKeys()
     let types: [DataType]
-    private let key: [Int]
+    let key: [Int]
     /// Columns of the key that must not be NULL.
     private let strict: [Int]
     private let expiry: Expiry?
-    private let keys: KeyTable
+    let keys: KeyTable
     /// The first row of each key slot's chain; −1 for none.
-    private var heads: UnsafeMutablePointer<Int32>
+    private(set) var heads: UnsafeMutablePointer<Int32>
     private var headCapacity = 64
     /// For each row, the next and previous row of its chain (−1 for none), its key's slot and its weight.
-    private var links: UnsafeMutablePointer<Link>
+    private(set) var links: UnsafeMutablePointer<Link>
     private var linkCapacity = 64
     /// Rows by their full contents. Insertions do not need this, so it is built when the first retraction comes.
     private var index: (table: KeyTable, rowOfSlot: ContiguousArray<Int32>, slotOfRow: ContiguousArray<Int32>)?
@@ -23,17 +22,19 @@ final class Arrangement {
     /// For a join without keys that compares by order.
     private let ranges: RangeIndex?
     private let rangeColumns: RangeIndex.Columns?
+    /// nil once a stored row has changed or gone, or if rows expire.
+    private(set) var growth: Growth?
 
     /// Whether each row's partners on the other side of a join are counted.
     let isTallied: Bool
-    private var tallies: UnsafeMutablePointer<Tally>
+    private(set) var tallies: UnsafeMutablePointer<Tally>
     /// Rows whose partners have changed since the last ``settle(_:)``. Some may be gone, or be listed twice.
     private var touched: [Int32] = []
 
     /// How many partners a row has on the other side of a join, and whether the output shows it as having one. The row
     /// can change its weight or disappear at any time. Something must be emitted only when `isShown` differs from
     /// ``hasPartner``.
-    private struct Tally: BitwiseCopyable {
+    struct Tally: BitwiseCopyable {
         /// The sum of the partners' weights. It may be negative within an epoch.
         var partners: Int64
         /// The output shows the row as having a partner.
@@ -49,10 +50,12 @@ final class Arrangement {
         var hasPartner: Bool { partners > 0 }
     }
 
-    private struct Link: BitwiseCopyable {
+    struct Link: BitwiseCopyable {
         var next: Int32
         var previous: Int32
         var slot: Int32
+        /// The ``Growth/era`` in which the row came.
+        var era: UInt32 = 0
         var weight: Int64
     }
 
@@ -67,6 +70,7 @@ final class Arrangement {
         self.strict = strict
         self.expiry = expiry
         self.isTallied = isTallied
+        growth = expiry == nil ? Growth() : nil
         tallies = StateMemory.allocate(isTallied ? 64 : 0)
         rows = RowStore(types: types)
         heads = StateMemory.allocate(64)
@@ -203,6 +207,7 @@ final class Arrangement {
         _ spans: ContiguousArray<RangeIndex.Span?>, _ ranges: RangeIndex, until stop: StopFlag?,
         _ body: (UnsafeBufferPointer<Int32>, UnsafeBufferPointer<Int32>, UnsafeBufferPointer<Int64>) -> Void
     ) {
+        if isTallied { endGrowth() }
         if isTallied, keys.isTracked { keys.liveSlots().withUnsafeBufferPointer { willChange($0) } }
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * Delta.rowsMax) { numbers in
             withUnsafeTemporaryAllocation(of: Int64.self, capacity: Delta.rowsMax) { weights in
@@ -271,6 +276,7 @@ final class Arrangement {
         _ numbers: UnsafeMutablePointer<Int32>, _ partners: UnsafeMutablePointer<Int64>?,
         _ shown: UnsafeMutablePointer<UInt8>?
     ) {
+        endGrowth()
         if index == nil { buildIndex() }
         guard let (table, storedRows, storedSlots) = index else { return }
         index = nil
@@ -402,13 +408,14 @@ final class Arrangement {
     /// Links rows of weight 1.
     private func chain(_ numbers: UnsafeMutablePointer<Int32>, _ slots: UnsafeMutablePointer<Int32>, _ count: Int) {
         let (heads, links) = (heads, links)
+        let era = growth?.add(UnsafeBufferPointer(start: numbers, count: count)) ?? 0
         for row in 0..<count {
             if row &+ 8 < count {
                 cache_prefetch(heads + Int(slots[row &+ 8]))
             }
             let (number, slot) = (numbers[row], slots[row])
             let head = heads[Int(slot)]
-            links[Int(number)] = Link(next: head, previous: -1, slot: slot, weight: 1)
+            links[Int(number)] = Link(next: head, previous: -1, slot: slot, era: era, weight: 1)
             if head >= 0 { links[Int(head)].previous = number }
             heads[Int(slot)] = number
         }
@@ -462,69 +469,19 @@ final class Arrangement {
         }
     }
 
-    // MARK: snapshots
+    // MARK: changes and removals
+
+    private func endGrowth() {
+        growth?.writeRest?()
+        growth = nil
+    }
 
     /// Rows of these keys may get or lose partners, or expire, which snapshots must know; −1 stands for no key.
     private func willChange(_ slots: UnsafeBufferPointer<Int32>) {
+        if growth != nil, slots.contains(where: { $0 >= 0 }) { endGrowth() }
         guard keys.isTracked else { return }
         keys.willChange(slots)
         for slot in slots where slot >= 0 { keys.noteChange(slot) }
-    }
-
-    /// The rows by key; of a tallied arrangement each with the number of its partners as a last column.
-    var table: StateTable {
-        StateTable(
-            keys: keys, key: key, types: types,
-            write: { [self] slots, body in
-                rows.batches { add in
-                    for (index, slot) in slots.enumerated() {
-                        if index % Self.chainsMax == 0 { prefetchChains(slots[index...].prefix(Self.chainsMax)) }
-                        var current = heads[Int(slot)]
-                        while current >= 0 {
-                            add(current, links[Int(current)].weight)
-                            current = links[Int(current)].next
-                        }
-                    }
-                } _: { numbers, delta in
-                    var delta = delta
-                    if isTallied { delta.columns.append(Column.bigints(numbers.map { tallies[Int($0)].partners })) }
-                    body(0, delta)
-                }
-            }, read: { [self] (rows, _) throws(StateError) in try read(rows) })
-    }
-
-    /// So many chains are brought into the cache at once, and so many links of each.
-    private static var chainsMax: Int { 64 }
-
-    /// Follows chains side by side. One after the other, each link would wait for memory alone.
-    private func prefetchChains(_ slots: Slice<UnsafeBufferPointer<Int32>>) {
-        withUnsafeTemporaryAllocation(of: Int32.self, capacity: Self.chainsMax) { ends in
-            var count = 0
-            for slot in slots where heads[Int(slot)] >= 0 {
-                ends[count] = heads[Int(slot)]
-                count += 1
-            }
-            for _ in 0..<Self.chainsMax where count > 1 {
-                for index in 0..<count { memory_touch(links + Int(ends[index]), MemoryLayout<Link>.size) }
-                var left = 0
-                for index in 0..<count {
-                    ends[left] = links[Int(ends[index])].next
-                    left &+= ends[left] >= 0 ? 1 : 0
-                }
-                count = left
-            }
-        }
-    }
-
-    private func read(_ rows: Delta) throws(StateError) {
-        encode(rows)
-        guard isTallied else { return add(rows) }
-        guard rows.columns.count == types.count + 1, rows.columns[types.count].type == .bigint else {
-            throw StateError("rows of a join have no partners")
-        }
-        var (rows, shown) = (rows, [UInt8](repeating: 0, count: rows.count))
-        var partners = rows.columns.removeLast().withValues(as: Int64.self) { Array($0) }
-        add(rows, partners: &partners, shown: &shown)
     }
 
     /// Drops the rows whose expiry column is at most `limit`.
@@ -550,6 +507,15 @@ final class Arrangement {
     /// Drops all rows of a key.
     func drop(key slot: Int32) {
         while heads[Int(slot)] >= 0 { remove(heads[Int(slot)]) }
+        removeEmptied()
+    }
+
+    /// Drops the rows that came after an era.
+    func drop(after era: UInt32) {
+        for number in (0..<rows.rowEnd).reversed() where links[Int(number)].weight != 0 && links[Int(number)].era > era
+        {
+            remove(number)
+        }
         removeEmptied()
     }
 

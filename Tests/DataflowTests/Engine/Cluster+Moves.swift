@@ -53,7 +53,7 @@ extension Cluster {
         if moves?.files.isEmpty == true { moves?.files = workers.map { _ in [] } }
         for (index, file) in files.enumerated() {
             moves?.files[index].insert(file.blocks, at: 0)
-            moves?.rowsWritten += file.blocks.reduce(0) { $0 + ($1.kind == .rows ? $1.rows.count : 0) }
+            moves?.rowsWritten += file.blocks.reduce(0) { $0 + ($1.kind.hasRows ? $1.rows.count : 0) }
         }
         if isMoving {
             move(to: rng.pick([1, 2, 3, 4, 7]), before)

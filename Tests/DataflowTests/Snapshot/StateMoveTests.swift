@@ -205,6 +205,62 @@ import Testing
         return Dictionary(grouping: blocks.filter { $0.kind == .rows }, by: \.table)
     }
 
+    /// A join of sources 1 and 2 by their first columns.
+    private static func join(_ kind: OperatorKind.Join.Kind) throws -> Cluster {
+        let cluster = Cluster(workers: 1, seed: 1)
+        try cluster.install([
+            node(1, .source(table: "l"), [], types), node(2, .source(table: "r"), [], types),
+            node(3, .exchange(key: [0]), [1], types), node(4, .exchange(key: [0]), [2], types),
+            node(5, .join(.init(kind: kind, leftKeys: [0], rightKeys: [0])), [3, 4], types + types),
+            node(6, .view(.init(name: "v", key: [])), [5], types + types),
+        ])
+        return cluster
+    }
+
+    /// Rows of ten keys.
+    private static func run(_ cluster: Cluster, _ numbers: Range<Int64>, weight: Int64 = 1, source: Int = 1) {
+        cluster.run([OperatorID(source): numbers.map { ([.bigint($0 % 10), .text("row \($0)")], weight) }])
+    }
+
+    /// By keys, each snapshot would have all rows. A build that cannot read added rows gets them so.
+    @Test(arguments: [OperatorKind.Join.Kind.inner, .left]) func aGrowingJoinWritesOnlyItsNewRows(
+        _ kind: OperatorKind.Join.Kind
+    ) throws {
+        let cluster = try Self.join(kind)
+        func write(addsRows: Bool = true, while change: () -> Void = {}) -> [Int] {
+            var blocks: [StateBlock] = []
+            let snapshot = StateSnapshot([cluster.workers[0].stateTables[0]], worker: 0, addsRows: addsRows) {
+                blocks.append($0)
+            }
+            change()
+            while snapshot.advance() {}
+            return [blocks.count { $0.kind == .whole }, Self.count(blocks, .added), Self.count(blocks, .rows)]
+        }
+        Self.run(cluster, 0..<10, source: 2)
+        Self.run(cluster, 0..<1000)
+        #expect(write { Self.run(cluster, 1000..<1020) } == [1, 1000, 0])
+        #expect(write() == [0, 20, 0])
+        #expect(write() == [0, 0, 0])
+        #expect(write(addsRows: false) == [1, 0, 1020])
+        // The first deletion comes before its row is written.
+        #expect(write { Self.run(cluster, 0..<1, weight: -1) } == [1, 1020, 0])
+        #expect(write() == [1, 0, 1019])
+        Self.run(cluster, 1020..<1021)
+        #expect(write() == [0, 0, 102])
+    }
+
+    /// By keys, the way back would need a copy of all rows, and be given up.
+    @Test(arguments: [false, true]) func aGrowingJoinGoesBackUnlessItHasLostRows(_ losesRows: Bool) throws {
+        let (cluster, heir) = (try Self.join(.inner), try Self.join(.inner))
+        Self.run(cluster, 0..<40_000)
+        let undo = StateUndo(cluster.workers[0].stateTables, of: cluster.workers[0])
+        Self.run(cluster, 40_000..<40_100)
+        if losesRows { Self.run(cluster, 0..<1, weight: -1) }
+        undo.end()
+        #expect(heir.workers[0].inherit(cluster.workers[0], undo).isEmpty == losesRows)
+        #expect(Self.count(Self.write(heir.workers[0].stateTables), .added) == (losesRows ? 0 : 40_000))
+    }
+
     /// The bug: one row of a key expires while a snapshot is written, and the snapshot lacks the key's other rows.
     @Test func aKeyKeepsTheRowsThatDoNotExpire() throws {
         let types: [DataType] = [.bigint, .timestamp]

@@ -1,0 +1,115 @@
+internal import CMalloc
+
+/// What snapshots write of one side of a join.
+extension Arrangement {
+    /// Knows the new rows of an arrangement whose stored rows have never changed.
+    ///
+    /// A snapshot writes only these, in the order in which they lie in memory. By keys, it would write all rows of a
+    /// key again for each new one.
+    final class Growth {
+        /// Given to rows from now on. Each barrier that a snapshot or an undo refers to begins another era.
+        private(set) var era: UInt32 = 1
+        /// Snapshots have the rows up to this era. 0 if they have none.
+        private(set) var savedEra: UInt32 = 0
+        /// No later row has a lower number.
+        private var firstUnsaved: Int32 = 0
+        /// Finishes the snapshot that is being written, because stored rows are about to change.
+        var writeRest: (() -> Void)?
+
+        /// Returns the era of these new rows.
+        func add(_ numbers: UnsafeBufferPointer<Int32>) -> UInt32 {
+            firstUnsaved = numbers.reduce(firstUnsaved, min)
+            return era
+        }
+
+        /// Returns the era that has ended.
+        func endEra() -> UInt32 {
+            era += 1
+            return era - 1
+        }
+
+        /// Returns the eras of the rows to write, and the number from which on they lie.
+        func beginSnapshot() -> (eras: ClosedRange<UInt32>, first: Int32) {
+            let found = (savedEra + 1...endEra(), firstUnsaved)
+            (savedEra, firstUnsaved) = (found.0.upperBound, .max)
+            return found
+        }
+
+        func forgetSnapshots() { (savedEra, firstUnsaved) = (0, 0) }
+    }
+
+    /// The rows by key; of a tallied arrangement each with the number of its partners as a last column.
+    var table: StateTable {
+        var table = StateTable(
+            keys: keys, key: key, types: types,
+            write: { [self] slots, body in
+                rows.batches { add in
+                    for (index, slot) in slots.enumerated() {
+                        if index % Self.chainsMax == 0 { prefetchChains(slots[index...].prefix(Self.chainsMax)) }
+                        var current = heads[Int(slot)]
+                        while current >= 0 {
+                            add(current, links[Int(current)].weight)
+                            current = links[Int(current)].next
+                        }
+                    }
+                } _: { numbers, delta in
+                    body(0, withPartners(delta, numbers))
+                }
+            }, read: { [self] (rows, _) throws(StateError) in try read(rows) })
+        table.store = rows
+        table.growing = growth == nil ? nil : self
+        return table
+    }
+
+    private func withPartners(_ rows: Delta, _ numbers: UnsafeBufferPointer<Int32>) -> Delta {
+        var rows = rows
+        if isTallied { rows.columns.append(Column.bigints(numbers.map { tallies[Int($0)].partners })) }
+        return rows
+    }
+
+    /// The numbers of those rows in a range that came in these eras, and the slots of their keys.
+    func added(in range: Range<Int32>, eras: ClosedRange<UInt32>) -> (numbers: [Int32], slots: [Int32]) {
+        let links = links
+        let numbers = KeyTable.select(range) { links[Int($0)].weight != 0 && eras.contains(links[Int($0)].era) }
+        return (numbers, numbers.map { links[Int($0)].slot })
+    }
+
+    /// Some of those rows.
+    func added(_ numbers: UnsafeBufferPointer<Int32>) -> Delta {
+        withPartners(Delta(columns: rows.gather(numbers), count: numbers.count), numbers)
+    }
+
+    /// So many chains are brought into the cache at once, and so many links of each.
+    private static var chainsMax: Int { 64 }
+
+    /// Follows chains side by side. One after the other, each link would wait for memory alone.
+    private func prefetchChains(_ slots: Slice<UnsafeBufferPointer<Int32>>) {
+        withUnsafeTemporaryAllocation(of: Int32.self, capacity: Self.chainsMax) { ends in
+            var count = 0
+            for slot in slots where heads[Int(slot)] >= 0 {
+                ends[count] = heads[Int(slot)]
+                count += 1
+            }
+            for _ in 0..<Self.chainsMax where count > 1 {
+                for index in 0..<count { memory_touch(links + Int(ends[index]), MemoryLayout<Link>.size) }
+                var left = 0
+                for index in 0..<count {
+                    ends[left] = links[Int(ends[index])].next
+                    left &+= ends[left] >= 0 ? 1 : 0
+                }
+                count = left
+            }
+        }
+    }
+
+    private func read(_ rows: Delta) throws(StateError) {
+        encode(rows)
+        guard isTallied else { return add(rows) }
+        guard rows.columns.count == types.count + 1, rows.columns[types.count].type == .bigint else {
+            throw StateError("rows of a join have no partners")
+        }
+        var (rows, shown) = (rows, [UInt8](repeating: 0, count: rows.count))
+        var partners = rows.columns.removeLast().withValues(as: Int64.self) { Array($0) }
+        add(rows, partners: &partners, shown: &shown)
+    }
+}
