@@ -78,10 +78,14 @@ extension Lane {
         return (names, undo)
     }
 
-    /// Writes on, for about a millisecond; whether there is more to do at once.
-    func writeOn() -> Bool {
+    /// Nanoseconds that ``writeOn(besideWork:)`` takes. Other work pushes a run of keys out of the processor's cache, so
+    /// beside it the turns are long enough for one.
+    private static let writeTimes: (quiet: Int64, busy: Int64) = (1_000_000, 4_000_000)
+
+    /// Writes on a little; whether there is more to do at once.
+    func writeOn(besideWork: Bool) -> Bool {
         guard let (state, queue) = snapshot, !queue.isFull else { return false }
-        let end = MonotonicClock.nanoseconds + 1_000_000
+        let end = MonotonicClock.nanoseconds + (besideWork ? Self.writeTimes.busy : Self.writeTimes.quiet)
         while state.advance() { if MonotonicClock.nanoseconds >= end { return true } }
         if let spare, .now < spare.until, spare.memory.advance() { return true }
         snapshot = nil

@@ -64,7 +64,7 @@ package actor Processor {
             lane.giveUpSlow()
             if advance(lane) { isBusy = true }
         }
-        if let main = lanes.first, main.id == .main, main.writeOn() { isBusy = true }
+        if let main = lanes.first, main.id == .main, main.writeOn(besideWork: isBusy) { isBusy = true }
         countMemory()
         return isBusy
     }

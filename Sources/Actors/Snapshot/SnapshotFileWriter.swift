@@ -17,13 +17,28 @@ package final class SnapshotFileWriter {
     private var openBytes = 0
     private var syncedSize = 0
 
-    private struct Key: Hashable {
+    struct Key: Hashable {
         var table: String
         var kind: StateBlock.Kind
         var list: Int
         /// Each band of vnodes has frames of its own, so that readers can pass over the others. nil for a mix.
         var band: Int?
         var hasText: Bool
+    }
+
+    /// A block as the file has it, before compression.
+    struct Piece {
+        let key: Key
+        let vnodes: ClosedRange<Int>
+        private(set) var bytes: [UInt8] = []
+
+        init(_ block: StateBlock, packs: Bool) {
+            let band = block.vnodes.count > StateBlock.bandVNodes ? nil : block.vnodes.lowerBound
+            let hasText = block.rows.columns.contains { $0.type.storage == .bytes && $0.type != .bytea }
+            key = Key(table: block.table, kind: block.kind, list: block.list, band: band, hasText: hasText)
+            vnodes = block.vnodes
+            DeltaCodec.encode(block.rows, packs: packs, to: &bytes)
+        }
     }
 
     /// Bytes of a frame before it is compressed, and of all frames that wait for more.
@@ -49,10 +64,10 @@ package final class SnapshotFileWriter {
 
     private static func hidden(_ path: String) -> String { path + hiddenEnding }
 
-    package func add(_ block: StateBlock) throws(SnapshotError) {
-        let band = block.vnodes.count > StateBlock.bandVNodes ? nil : block.vnodes.lowerBound
-        let hasText = block.rows.columns.contains { $0.type.storage == .bytes && $0.type != .bytea }
-        let key = Key(table: block.table, kind: block.kind, list: block.list, band: band, hasText: hasText)
+    package func add(_ block: StateBlock) throws(SnapshotError) { try add(Piece(block, packs: packs)) }
+
+    func add(_ block: Piece) throws(SnapshotError) {
+        let key = block.key
         let place = places[key] ?? open.count
         if place == open.count {
             open.append((key, [], block.vnodes))
@@ -61,9 +76,8 @@ package final class SnapshotFileWriter {
         let vnodes = open[place].vnodes
         open[place].vnodes =
             min(vnodes.lowerBound, block.vnodes.lowerBound)...max(vnodes.upperBound, block.vnodes.upperBound)
-        openBytes -= open[place].bytes.count
-        DeltaCodec.encode(block.rows, packs: packs, to: &open[place].bytes)
-        openBytes += open[place].bytes.count
+        open[place].bytes += block.bytes
+        openBytes += block.bytes.count
         if openBytes > Self.openBytesMax { return try writeOpen() }
         guard open[place].bytes.count >= Self.frameBytes else { return }
         // Its place is taken by the last one.

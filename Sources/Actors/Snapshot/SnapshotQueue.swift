@@ -10,7 +10,7 @@ final class SnapshotQueue: Sendable {
         /// Counts snapshots. Whoever still reads an earlier one gets nothing more.
         var number = 0
         var packs = false
-        var blocks: [StateBlock] = []
+        var blocks: [SnapshotFileWriter.Piece] = []
         var bytes = 0
         /// The worker has put everything in.
         var isEnded = false
@@ -29,7 +29,7 @@ final class SnapshotQueue: Sendable {
     private let wake: @Sendable () -> Void
 
     /// Bytes of rows from which on the worker pauses.
-    private static let bytesMax = 32 << 20
+    private static let bytesMax = 16 << 20
     /// Bytes of rows that wait at most.
     private static let bytesMost = 256 << 20
 
@@ -45,11 +45,13 @@ final class SnapshotQueue: Sendable {
     var number: Int { state.withLock { $0.number } }
     var packs: Bool { state.withLock { $0.packs } }
 
+    /// Encodes the rows on the worker's thread: they are in its cache, and their memory serves for the next ones.
     func put(_ block: StateBlock) {
+        let piece = SnapshotFileWriter.Piece(block, packs: packs)
         state.withLock { state in
             guard !state.isAbandoned, !state.isOverfull else { return }
-            state.blocks.append(block)
-            state.bytes += block.rows.byteCount
+            state.blocks.append(piece)
+            state.bytes += piece.bytes.count
             guard state.bytes > Self.bytesMost else { return }
             (state.isOverfull, state.blocks, state.bytes) = (true, [], 0)
         }
@@ -81,9 +83,9 @@ final class SnapshotQueue: Sendable {
     }
 
     /// What has come of a snapshot since the last call; waits for more. nil once that was everything that comes.
-    func next(_ number: Int) async -> [StateBlock]? {
+    func next(_ number: Int) async -> [SnapshotFileWriter.Piece]? {
         while true {
-            let (blocks, isEnded) = state.withLock { state -> ([StateBlock], Bool) in
+            let (blocks, isEnded) = state.withLock { state -> ([SnapshotFileWriter.Piece], Bool) in
                 guard state.number == number else { return ([], true) }
                 defer { (state.blocks, state.bytes) = ([], 0) }
                 return (state.blocks, state.isEnded || state.isOverfull)

@@ -396,6 +396,11 @@ final class AggregateOperator: Operator {
             keys: keys, key: Array(types.indices), types: types + [.bytea],
             write: { [self] in write($0, $1) }, read: { [self] (rows, list) throws(StateError) in try read(rows, list) }
         )
+        groups.prefetch = { [self] slots in
+            keys.prefetch(slots)
+            self.groups.prefetch(slots)
+            for state in states { state.prefetch(slots) }
+        }
         // The row of a total depends on who owns the empty key.
         if distincts.isEmpty, !spec.groupBy.isEmpty { groups.drop = clear }
         return [groups] + distincts.flatMap { $0.filter.tables(of: keys) }
@@ -405,8 +410,6 @@ final class AggregateOperator: Operator {
     private func write(_ slots: UnsafeBufferPointer<Int32>, _ body: (Int, Delta) -> Void) {
         let (columns, states) = (keys.decode(slots), states)
         let passed = passedStates
-        groups.prefetch(slots)
-        for state in states { state.prefetch(slots) }
         let sums = StateBytes.column(slots) { pass($0, passed, &$1) }
         body(0, Delta(columns: columns + [sums], count: slots.count))
         for (index, state) in states.enumerated() where state.isKeptAsRows {

@@ -40,7 +40,7 @@ package final class StateSnapshot {
     /// Slots that are looked at, and keys that are written, in one go.
     private static let (slotsMax, keysMax) = (Int32(1 << 14), 1024)
     /// The keys of a run, and those from which on a band has blocks of its own.
-    private static let (runKeys, bandKeysMin) = (1 << 15, 256)
+    private static let (runKeys, bandKeysMin) = (1 << 14, 256)
 
     /// Between two epochs. `worker` is the number of the worker; `put` is called by ``advance()`` and whenever a table
     /// changes. Without `addsRows`, growing tables are written whole, as builds without ``StateBlock/Kind/added`` need it.
@@ -118,6 +118,8 @@ package final class StateSnapshot {
                 sort(numbers, by: slots, part)
             } else {
                 let slots = part.keys.unwrittenSlots(in: range)
+                // In the order of memory. Band by band, each cache line would be fetched alone.
+                slots.withUnsafeBufferPointer { part.table.prefetch?($0) }
                 sort(slots, by: slots, part)
             }
             part.seen += Self.slotsMax

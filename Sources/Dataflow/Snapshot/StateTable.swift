@@ -27,6 +27,8 @@ package struct StateTable: @unchecked Sendable {
     var isKeyedByColumns = true
     /// Forgets a key with all that is kept of it, and tells nobody. Without this, the table has no ``StateUndo``.
     var drop: ((_ slot: Int32) -> Void)?
+    /// Brings what is kept of these keys into the processor's cache.
+    var prefetch: ((UnsafeBufferPointer<Int32>) -> Void)?
     /// Has the rows, if a key may have several.
     var store: RowStore?
     /// The side of a join, as long as rows have only been added to it.

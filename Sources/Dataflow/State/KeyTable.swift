@@ -1,3 +1,4 @@
+internal import CMalloc
 internal import CXXHash
 import Glibc
 
@@ -63,6 +64,12 @@ package final class KeyTable {
     private var changeMark: UInt32 = 1
     /// Changes up to this number are those of the snapshot that is being written; 0 if none is.
     private var snapshotMark: UInt32 = 0
+    /// For each page of ``entries``, the mark of its last change. So a snapshot does not read the other pages, which may
+    /// be on disk.
+    private var pageMarks = StateArray<UInt32>()
+    /// The last mark that the newest snapshot covers, and the first one that those before it do not.
+    private var (savedMark, firstUnsavedMark): (UInt32, UInt32) = (0, 0)
+    private static var pageShift: Int { 8 }
     /// Slots of removed keys that a snapshot has. Their bytes stay until the next one has said that they are gone.
     private var gone: [Int32] = []
     private var goneBytes = 0
@@ -93,6 +100,7 @@ package final class KeyTable {
         spans = StateMemory.allocate(encoder.stride == nil ? 64 : 1)
         arenaCapacity = encoder.stride.map { $0 * 64 } ?? 1024
         arena = StateMemory.allocate(max(arenaCapacity, 1))
+        pageMarks.grow(to: 1, with: 0)
     }
 
     /// A table with the same keys in the same slots. It only reads the other one.
@@ -112,6 +120,7 @@ package final class KeyTable {
             other.spans, used: hasSpans ? end : 0, count: hasSpans ? entryCapacity : 1, into: spare)
         arena = StateMemory.copy(
             other.arena, used: other.stride.map { $0 * end } ?? other.arenaUsed, count: arenaCapacity, into: spare)
+        pageMarks.copy(other.pageMarks, into: nil)
     }
 
     /// The blocks that a copy takes.
@@ -385,12 +394,17 @@ package final class KeyTable {
 
     /// Notes that the slot's value changed.
     @inline(__always)
-    package func noteChange(_ slot: Int32) { entries[Int(slot)].changed = changeMark }
+    package func noteChange(_ slot: Int32) {
+        entries[Int(slot)].changed = changeMark
+        pageMarks[Int(slot) >> Self.pageShift] = changeMark
+    }
 
     /// Notes that the values of these slots changed.
     package func noteChanges(_ slots: UnsafeBufferPointer<Int32>) {
         let (entries, mark) = (entries, changeMark)
-        for slot in slots { entries[Int(slot)].changed = mark }
+        pageMarks.withElements { pages in
+            for slot in slots { (entries[Int(slot)].changed, pages[Int(slot) >> Self.pageShift]) = (mark, mark) }
+        }
     }
 
     // MARK: snapshots
@@ -408,13 +422,25 @@ package final class KeyTable {
     func beginSnapshot(writeNow: @escaping (UnsafeBufferPointer<Int32>) -> Void) -> [Int32] {
         precondition(snapshotMark == 0, "two snapshots of one table at once")
         (snapshotMark, self.writeNow) = (advanceMark() - 1, writeNow)
+        (firstUnsavedMark, savedMark) = (isUnsaved ? 0 : savedMark + 1, snapshotMark)
         defer { (gone, goneBytes) = ([], 0) }
         return gone
     }
 
     /// Slots of a range that are still to be written.
     func unwrittenSlots(in range: Range<Int32>) -> [Int32] {
-        Self.select(range.clamped(to: 0..<slotEnd)) { isUnwritten($0) }
+        let (range, step) = (range.clamped(to: 0..<slotEnd), Int32(1) << Self.pageShift)
+        var slots: [Int32] = []
+        for start in Swift.stride(from: range.lowerBound & -step, to: range.upperBound, by: Int(step))
+        where pageMarks[Int(start) >> Self.pageShift] >= firstUnsavedMark {
+            slots += Self.select(range.clamped(to: start..<start + step)) { isUnwritten($0) }
+        }
+        return slots
+    }
+
+    /// These keys will be read soon.
+    func prefetch(_ slots: UnsafeBufferPointer<Int32>) {
+        for slot in slots where length(of: slot) > 0 { memory_touch(bytes(of: slot), length(of: slot)) }
     }
 
     /// Like `filter`, but with one allocation.
@@ -543,6 +569,7 @@ package final class KeyTable {
             if Int(slotEnd) > entryCapacity { growEntries() }
         }
         entries[Int(slot)] = Entry(hash: hash, changed: changeMark, isLive: true, undoBits: undoBits)
+        pageMarks[Int(slot) >> Self.pageShift] = changeMark
         if undoBits != 0 { newSlots.append(slot) }
         if let stride {
             (arena + Int(slot) * stride).update(from: key, count: stride)
@@ -564,6 +591,7 @@ package final class KeyTable {
             spans = StateMemory.grow(spans, from: entryCapacity, to: entryCapacity * 2)
         }
         entryCapacity *= 2
+        pageMarks.grow(to: entryCapacity >> Self.pageShift + 1, with: 0)
     }
 
     private func growArena(to capacity: Int) {

@@ -200,6 +200,10 @@ package final class ViewTable {
                 (history, historyBytes) = ([], 0)
             })
         (table.name, table.place) = (name, place)
+        table.prefetch = { [self] slots in
+            rows.prefetch(slots)
+            weights.prefetch(slots)
+        }
         table.drop = { [self] slot in
             rowTotal -= weights[Int(slot)]
             weights[Int(slot)] = 0

@@ -129,6 +129,17 @@ import Testing
         #expect(table.rows(asOf: 1).isEmpty)
     }
 
+    /// Only pages with changes are looked at. A change during one snapshot belongs to the next.
+    @Test func changesFarApartAreAllFound() {
+        let table = ViewTable(types: Self.types, key: [0])
+        Self.put(0..<50_000, 1, into: table)
+        #expect(Self.count(Self.write(table), .rows) == 50_000)
+        let snapshot = StateSnapshot([table.stateTable(name: "v", place: .columns([0]))], worker: 0) { _ in }
+        for number: Int64 in [0, 255, 256, 16_384, 49_999] { Self.put(number..<number + 1, 1, into: table) }
+        while snapshot.advance() {}
+        #expect(Self.count(Self.write(table), .rows) == 5 && Self.write(table).isEmpty)
+    }
+
     /// The bug: a key's new row belongs to another worker, and its old row comes back from an older file.
     @Test func aRowThatMovesDoesNotComeBack() throws {
         // Rows lie by their text, and are kept by their number.
