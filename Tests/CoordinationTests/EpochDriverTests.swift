@@ -687,4 +687,19 @@ import Testing
         }
         #expect(error?.message.contains("\"s\"") == true)
     }
+
+    /// The bug: a table came between the snapshot and the move, and its statement waited for the next record.
+    @Test func aChangeOfTheLastGenerationEndsWithoutInput() throws {
+        var bench = Bench()
+        bench.deploy([table])
+        let manifest = SnapshotManifest(
+            epoch: 1, frontier: frontier(0).token, clock: nil, controlVersion: bench.fold.version, files: [1])
+        bench.deploy([Fixture.table("later", id: 10)])
+        var content = SnapshotContent(reports: [])
+        content.owners = [Int32](repeating: 0, count: VNode.count)
+        bench.open(
+            EpochRecord(epoch: 1, frontier: frontier(0), controlVersion: 0, generation: 2, term: 5),
+            snapshot: try SnapshotStart(manifest, content, bench.fold, owners: content.owners, clock: nil))
+        #expect(bench.isFinished(bench.fold.version) && bench.driver.pending.isEmpty)
+    }
 }

@@ -73,6 +73,8 @@ extension EpochDriver {
                 wait = .none
             }
         }
+        // A change that an earlier generation began is finished by the next epoch, which must not wait for input.
+        if !pending.isEmpty, changes.isEmpty, builds.isEmpty { isForced = true }
         phase = .looking
         turn.effects.append(.look(wait))
     }
