@@ -165,6 +165,14 @@ def exports(node, folder):
     print("  another log refuses it, and so does the same log with other records")
 
 
+def unread_upsert_table(node):
+    node.sql("CREATE TABLE prices (item integer PRIMARY KEY, amount bigint) WITH (retention = '7 days', partitions = 1)")
+    totals(node, {"prices": (1, 5)}, node.append("prices", [{"item": 1, "amount": 5}])["token"])
+    status, _, body = node.request("POST", "/admin/v1/topics/prices/trim?partition=0&below=1")
+    expect("a trim of rows that no snapshot has", (status != 200, b"snapshot" in body), (True, True))
+    print("  an upsert table without views keeps the records that snapshots lack")
+
+
 def main():
     with tempfile.TemporaryDirectory(prefix="dataprism-retention-") as folder:
         node = Node(os.path.join(folder, "data"), os.path.join(folder, "pipeline.sql"))
@@ -174,6 +182,7 @@ def main():
             delete_records(node)
             later_views(node)
             replace(node)
+            unread_upsert_table(node)
         node = Node(os.path.join(folder, "other"), node.pipeline, environment={"DATAPRISM_SNAPSHOT_INTERVAL": "3600"})
         pathlib.Path(node.pipeline).write_text(
             f"CREATE TABLE sales (amount bigint) WITH (partitions = 1); CREATE MATERIALIZED VIEW all_sales AS {TOTAL} sales")

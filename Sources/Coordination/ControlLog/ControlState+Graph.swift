@@ -82,8 +82,7 @@ extension ControlState {
         return true
     }
 
-    /// The maintained views and sinks that read a table of the topic, directly or indirectly, and those tables
-    /// themselves, in order of creation.
+    /// The maintained views and sinks that read a table of the topic, directly or indirectly, in order of creation.
     package func readers(ofTopic name: String) -> [String] {
         var reached = Set((topics[name]?.tables ?? []).map(\.schema.name))
         var readers: [String] = []

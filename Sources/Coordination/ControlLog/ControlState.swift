@@ -564,7 +564,8 @@ package struct ControlState: Sendable {
             guard let topic = topics[partition.topic], topic.plan.origin.isStored,
                 partition.partition < topic.partitionCount
             else { return .rejected("no table reads \(partition)") }
-            if let reason = need(of: partition, below: below[partition]) { return .rejected(reason) }
+            let readers = readers(ofTopic: partition.topic)
+            if let reason = need(of: partition, below: below[partition], by: readers) { return .rejected(reason) }
         }
         for partition in below.partitions {
             guard var topic = topics[partition.topic] else { continue }
@@ -587,9 +588,8 @@ package struct ControlState: Sendable {
         return .accepted
     }
 
-    /// Who needs records below an offset, if anybody does.
-    private func need(of partition: TopicPartition, below offset: Int64) -> String? {
-        let readers = readers(ofTopic: partition.topic)
+    /// Why these relations need records below an offset. nil if they do not.
+    func need(of partition: TopicPartition, below offset: Int64, by readers: [String]) -> String? {
         guard !readers.isEmpty else { return nil }
         let names = readers.map { "\"\($0)\"" }.joined(separator: ", ")
         guard let oldest = snapshots.first else {

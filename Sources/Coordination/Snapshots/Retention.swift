@@ -102,6 +102,12 @@ internal import Logging
         guard !below.offsets.isEmpty else { return }
         // Somebody may be reading them for a replay.
         guard node.reports.isReady else { throw node.served.catchingUp }
+        // These keep their rows even if nothing reads them. The fold asks only for readers, and its rules never change.
+        let keyed = topic.tables.map(\.schema).filter { !$0.primaryKey.isEmpty && $0.retention != nil }.map(\.name)
+        for (partition, end) in below.offsets {
+            guard let reason = state.need(of: partition, below: end, by: keyed) else { continue }
+            throw CoordinationError(.refused, reason)
+        }
         var record = ControlRecord.Trim(below: below, author: node.seat.own?.incarnation)
         try node.changes.trial(.trim(record))
         for (partition, end) in below.offsets where end > bounds[partition]?.earliest ?? 0 {
