@@ -191,7 +191,7 @@ def failure(nodes, arguments):
             time.sleep(3)
             victim.kill()
             timed(lambda other=other: shared([a, other]))
-            times.append(sum(steps(a).values()))
+            times.append(sum(seconds for step, seconds in steps(a).items() if step != "detect"))
             show("  one of three is killed", text(steps(a)))
             victim.start()
             timed(lambda: shared([a, b, c]))

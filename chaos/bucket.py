@@ -19,6 +19,7 @@ import tempfile
 import threading
 
 from cluster import Member, until
+from moves import shared
 from node import ROOT, free_port, log_of, watched
 from snapshots import PIPELINE, Load, count, order, snapshots
 
@@ -109,7 +110,23 @@ def run(bucket, a, b):
     check("a refusal is named", status != 200 and b"AccessDenied" in body)
     load.push(a, 5)
     load.check(b, "while the bucket refuses")
+    starts = count(a.log_path, "begins from a snapshot")
+    b.kill()
+    until("a node that waits for the bucket", 120, lambda: count(a.log_path, "new rows wait until the snapshot can be fetched"))
     bucket.refuses = False
+    load.check(a, "after a node died while the bucket refused")
+    check("the snapshot is taken when the bucket is back", count(a.log_path, "begins from a snapshot") > starts)
+
+    for setting, value in ("DATAPRISM_SNAPSHOTS", "none"), ("DATAPRISM_SNAPSHOTS", "s3://state/other"), ("AWS_SECRET_ACCESS_KEY", "wrong"):
+        ends, right = count(b.log_path, "cannot read the cluster's snapshots"), dict(b.environment)
+        b.environment[setting] = value
+        b.start(join=a.listen)
+        b.process.wait(120)
+        b.process, b.environment = None, right
+        check(f"a node with {setting}={value} says why it ends", count(b.log_path, "cannot read the cluster's snapshots") > ends)
+        load.check(a, "after a node with wrong settings")
+    b.start(join=a.listen)
+    until("the node with the right settings", 120, lambda: shared([a, b]))
 
     old = set(bucket.objects())
     a.kill()

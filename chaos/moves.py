@@ -2,6 +2,8 @@
 """Nodes that stay keep their state in memory when another one joins, leaves or dies, and the views stay right."""
 
 import contextlib
+import glob
+import json
 import os
 import re
 import sys
@@ -10,7 +12,7 @@ import tempfile
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import PIPELINE, Member, Pusher, check, until
 from node import free_port, watched
-from snapshots import order
+from snapshots import count, order, snapshots
 
 
 @contextlib.contextmanager
@@ -31,6 +33,34 @@ def shared(nodes):
 
 def metric(node, name):
     return float(re.search(rf"^dataprism_{name} (\S+)$", node.request("GET", "/metrics")[2].decode(), re.MULTILINE)[1])
+
+
+def without_replay(a, b, folder, push, check_rows):
+    """After a trim, the nodes' memory and the snapshots are all that is left of the first records."""
+    place = os.path.join(folder, "log", "snapshots")
+    for _ in range(3):
+        newest = until("a snapshot", 60, lambda: order(a, "snapshots/create"))["epoch"]
+    for snapshot in snapshots(a):
+        if snapshot["epoch"] < newest:
+            order(a, f"snapshots/{snapshot['epoch']}/delete")
+    order(a, "topics/events/trim?partition=0&below=1")
+
+    for path in glob.glob(f"{place}/*-*-*-0.state"):
+        os.truncate(path, 40)
+    b.start()
+    until("a join after all snapshots were damaged", 120, lambda: shared([a, b]))
+    push()
+    check_rows([a, b], "damaged snapshots")
+
+    os.rename(place, place + ".away")
+    open(place, "w").close()
+    b.kill()
+    until("a node that waits for its snapshots", 120, lambda: count(a.log_path, "new rows wait until the snapshot can be fetched"))
+    os.remove(place)
+    os.rename(place + ".away", place)
+    until("the work after the folder is back", 120, lambda: shared([a]))
+    push()
+    check_rows([a], "a folder that was away")
 
 
 def main():
@@ -55,6 +85,9 @@ def main():
             until(name, 120, lambda after=after: shared(after))
             push()
             check(after, pusher.acknowledged, name)
+            steps = [step["step"] for step in json.loads(a.request("GET", "/admin/v1/recovery")[2])["steps"]]
+            if ("detect" in steps) != (name == "b dies"):
+                sys.exit(f"moves: {name}: the recovery has the steps {steps}")
             if metric(a, "coordination_tables_kept_total") <= kept:
                 sys.exit(f"moves: {name}: a has read all its state from the snapshot")
             for node in after:
@@ -62,6 +95,7 @@ def main():
                     rows = until("a row", 60, lambda node=node, key=key: [node.sql(f"SELECT times FROM seen WHERE id = {key}")])
                     if rows != [[{"times": 1}]]:
                         sys.exit(f"moves: {name}: {node.name} finds {rows} for the key {key}")
+        without_replay(a, b, folder, push, lambda nodes, name: check(nodes, pusher.acknowledged, name))
 
 
 if __name__ == "__main__":

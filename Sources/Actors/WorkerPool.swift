@@ -130,6 +130,7 @@ package final class WorkerPool: Sendable {
             for await failure in group { if let failure { failures.append(failure) } }
         }
         if let failure = failures.first { throw failure }
+        await store.noteRestore()
     }
 
     /// Ends all work for good. Waiting steps fail, and the workers release their state. The shards can still answer.

@@ -116,7 +116,7 @@ package struct SnapshotFile {
     /// Reads everything, so that nothing damaged passes. Returns the number of rows.
     package func verify() throws(SnapshotError) -> Int {
         var count = 0
-        for block in blocks { for rows in try rows(of: block) where block.kind == .rows { count += rows.count } }
+        for block in blocks { for rows in try rows(of: block) where block.kind.hasRows { count += rows.count } }
         return count
     }
 
@@ -270,8 +270,12 @@ package struct SnapshotFile {
 /// A snapshot's file that cannot be written or is not to be trusted.
 package struct SnapshotError: Error, Equatable, CustomStringConvertible {
     package var message: String
+    /// The file could not be fetched now. That says nothing about the file, so another try may work.
+    package var isTemporary = false
 
-    package init(_ message: String) { self.message = message }
+    package init(_ message: String, isTemporary: Bool = false) {
+        (self.message, self.isTemporary) = (message, isTemporary)
+    }
 
     init(_ path: String, _ problem: String, _ number: Int32 = 0) {
         message = "snapshot file \"\(path)\" \(problem)" + (number == 0 ? "" : ": \(String(cString: strerror(number)))")

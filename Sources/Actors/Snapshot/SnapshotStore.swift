@@ -8,6 +8,8 @@ package actor SnapshotStore {
     package nonisolated let folder: String
     package nonisolated let bucket: (any SnapshotBucket)?
     private nonisolated let executor = WorkerExecutor(index: -1)
+    /// Whether workers have ever read or written their files here. Until then, the settings may be wrong.
+    package private(set) var hasWorked = false
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
@@ -38,6 +40,7 @@ package actor SnapshotStore {
             }
             try writer.finish()
             try await upload(owner.file)
+            hasWorked = true
             var part = SnapshotPart(worker: owner.worker, file: owner.file, bytes: writer.size)
             part.grown = Int(Double(writer.size) * queue.growth)
             return .success(part)
@@ -126,7 +129,7 @@ package actor SnapshotStore {
                 for try await _ in group {}
             }
         } catch {
-            throw SnapshotError("\(error)")
+            throw error as? SnapshotError ?? SnapshotError("\(error)", isTemporary: true)
         }
         return local
     }
@@ -146,6 +149,15 @@ package actor SnapshotStore {
             case .text(let text) = row.columns[0].datum(at: 0)
         else { throw SnapshotError("snapshot file \"\(file.path)\" has no text") }
         return text
+    }
+
+    /// Notes that workers have read their files.
+    func noteRestore() { hasWorked = true }
+
+    /// Whether this is the place of a snapshot: its text is here, which the driver has read.
+    package func holds(_ source: SnapshotSource) async -> Bool {
+        let text = source.name.dropLast("-0\(Self.ending)".count) + Self.ending
+        do { return try await names().contains(String(text)) } catch { return false }
     }
 
     /// The names of all that is there.

@@ -3,6 +3,8 @@ package import Cluster
 /// What happens until a new generation covers everything that the log held when it began.
 package struct RecoveryStep: Sendable, Hashable, Codable {
     package enum Kind: String, Sendable, Hashable, Codable {
+        /// From the last word of a node to the record that removes it.
+        case detect
         /// From the record that changed the nodes to the one that gives them their work.
         case decide
         /// All nodes take part, and the snapshot is chosen.
@@ -58,6 +60,11 @@ extension ControlHistory {
 
     /// How long it took to decide the newest assignment. nil if the history does not say.
     package static func decision(_ entries: [Entry]) -> RecoveryStep? {
+        lastChange(entries).map { RecoveryStep(step: .decide, microseconds: $0.assign.time - $0.cause.time) }
+    }
+
+    /// The newest assignment, and the record that made it necessary.
+    static func lastChange(_ entries: [Entry]) -> (cause: Entry, assign: Entry)? {
         let accepted = entries.filter { $0.refusal == nil }
         guard let assigned = accepted.lastIndex(where: { $0.kind == "assign" }) else { return nil }
         let before = accepted[..<assigned]
@@ -65,6 +72,6 @@ extension ControlHistory {
         let found = before[since...].filter { causes.contains($0.kind) }
         // A node that leaves has usually handed its work over before.
         guard let cause = found.first(where: { $0.kind != "leave" }) ?? found.last else { return nil }
-        return RecoveryStep(step: .decide, microseconds: accepted[assigned].time - cause.time)
+        return (cause, accepted[assigned])
     }
 }

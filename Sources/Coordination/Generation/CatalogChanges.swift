@@ -67,7 +67,11 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
 
     func change(_ request: ChangeRequest) async throws(CoordinationError) -> ChangeAnswer {
         guard node.generations.leads else { throw node.served.catchingUp }
-        if request.isDamaged == true { node.generations.tellDriver(.damaged) }
+        if request.isDamaged == true {
+            node.generations.tellDriver(.damaged)
+            // Without input, no snapshot would come by itself and replace the damaged one.
+            if node.generations.driver.isCaughtUp { node.generations.tellDriver(.wanted) }
+        }
         let version =
             if request.isDamaged == true {
                 state.version

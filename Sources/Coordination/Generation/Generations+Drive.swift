@@ -116,7 +116,7 @@ extension Generations {
             do throws(CoordinationError) {
                 try await group.perform(RestoreLane(source: source))
             } catch {
-                guard error.code == .sourceFailed else { throw error }
+                guard error.code == .sourceFailed, !Task.isCancelled else { throw error }
                 // What the workers have taken is of no use. New ones begin with an older snapshot.
                 node.snapshots.giveUp(source.epoch, error)
                 throw CoordinationError(

@@ -22,12 +22,15 @@ internal import Synchronization
     var epochsEnd: Int64 = 0
     /// The newest generation in which an edge has broken, and why.
     private nonisolated let broken = Mutex<(generation: Int64, reason: String)>((0, ""))
+    /// Why this node can take part in no generation. nil while it can.
+    private nonisolated let resignation = Mutex<CoordinationError?>(nil)
     nonisolated let exchangeCounters = ExchangeCounters()
     nonisolated let formerWorkers = FormerWorkers()
     /// When this node's part in the generation began, and how many microseconds it took to catch up. The latter is
     /// known only on the driver.
     private(set) var began = Instant(microseconds: 0)
     var recovery: Int64?
+    var moveCheck = MoveCheck.due
     /// When connections to other nodes ended recently.
     var closings: [NodeName: Instant] = [:]
     /// Rings when there may be something to do between two epochs.
@@ -107,7 +110,11 @@ internal import Synchronization
             placement, member: index, log: context.log, files: context.files,
             edgeBytesMax: min(context.configuration.edgeBytesMax, max(memory.others / 8 / edges, Self.edgeBytesMin)),
             memory: ViewMemory(limit: memory.views), former: context.cluster == nil ? nil : formerWorkers)
-        return LocalMember(pool, files: context.files, memory: memory, snapshots: node.snapshots.store)
+        return LocalMember(pool, files: context.files, memory: memory, snapshots: node.snapshots.store) {
+            [weak self] error in
+            self?.resignation.withLock { $0 = error }
+            self?.partBell.ring()
+        }
     }
 
     /// Bytes that an edge may hold however many there are: some batches.
@@ -217,6 +224,7 @@ internal import Synchronization
     private func untilOver(_ part: Part) async -> Outcome {
         guard context.cluster != nil else { return .background }
         while !Task.isCancelled {
+            if let error = resignation.withLock({ $0 }) { return .broken(error) }
             guard node.seat.adopted?.generation == part.generation, !node.seat.hasLeft else { return .over }
             let broken = self.broken.withLock { $0 }
             if broken.generation == part.generation {

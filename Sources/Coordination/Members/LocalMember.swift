@@ -8,14 +8,18 @@ package actor LocalMember: Member {
     /// nil if this node has no folder for snapshots.
     nonisolated let snapshots: SnapshotStore?
     private nonisolated let memory: MemoryBudget
+    /// Ends this node, because it cannot do its share.
+    nonisolated let resign: @Sendable (CoordinationError) -> Void
     /// Of the main lane, per worker of this node.
     var shards: [ShardSet]
     /// Of lanes that build aside.
     var aside: [LaneID: [ShardSet]] = [:]
 
     package init(
-        _ pool: WorkerPool, files: FileThread, memory: MemoryBudget = MemoryBudget(), snapshots: SnapshotStore? = nil
+        _ pool: WorkerPool, files: FileThread, memory: MemoryBudget = MemoryBudget(), snapshots: SnapshotStore? = nil,
+        resign: @escaping @Sendable (CoordinationError) -> Void = { _ in }
     ) {
+        self.resign = resign
         self.memory = memory
         self.snapshots = snapshots
         self.pool = pool

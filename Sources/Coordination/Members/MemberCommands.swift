@@ -234,15 +234,24 @@ struct RestoreLane: MemberCommand {
 
     static let limit = RunStep.limit
 
-    /// - Throws: `sourceFailed` if the snapshot cannot be read here.
+    /// - Throws: `sourceFailed` if the snapshot is damaged, and `superseded` if this node cannot get at it.
     func perform(by member: isolated LocalMember) async throws(CoordinationError) {
-        guard let store = member.snapshots else {
-            throw CoordinationError(.sourceFailed, "a node has no folder for snapshots; start it with --snapshots")
-        }
+        let store = member.snapshots
         do throws(SnapshotError) {
+            guard let store else { throw SnapshotError("it has no place for snapshots") }
             try await member.pool.restore(source, from: store)
         } catch {
-            throw CoordinationError(.sourceFailed, error.message)
+            // Only the readers of these tables depend on it.
+            if source.only != nil { throw CoordinationError(.sourceFailed, error.message) }
+            if !error.isTemporary, await store?.holds(source) == true {
+                throw CoordinationError(.sourceFailed, error.message)
+            }
+            if await store?.hasWorked != true, !Task.isCancelled {
+                let remedy = "Give it the same --snapshots as the other nodes, and access to that place"
+                member.resign(
+                    CoordinationError(.refused, "this node cannot read the cluster's snapshots: \(error). \(remedy)"))
+            }
+            throw await Snapshots.postponed(error)
         }
     }
 

@@ -28,6 +28,12 @@ internal import Logging
 
     // MARK: State
 
+    /// When each current node was last heard.
+    private var heard: [NodeID: Instant] = [:]
+    /// The newest lives that have ended, and for how many microseconds each had been silent then.
+    private(set) var silences: [(node: String, microseconds: Int64)] = []
+    private static let silencesMax = 64
+
     /// This node's life. nil while it has none.
     var own: NodeID? { seat?.own }
     /// The newest generation that this life has read back.
@@ -72,6 +78,7 @@ internal import Logging
                 try await node.control.readOn()
                 try await readSigns()
                 noteFold()
+                noteSilences()
                 feed(.read(began: began, committed: node.served.serving?.epoch ?? 0))
                 if seat?.outbox.isEmpty == true { await node.control.bell.wait(atMost: Self.readInterval) }
             }
@@ -192,7 +199,9 @@ internal import Logging
         for write in outbox {
             switch write {
             case .record(let record):
-                if case .assign(let assign) = record { await node.generations.prepareMove(to: assign.assignment) }
+                if case .assign(let assign) = record, await !node.generations.prepareMove(to: assign.assignment) {
+                    continue
+                }
                 await node.control.append(try ControlCodec.encode(.cluster(record)))
             case .fold: await node.control.append(try ControlCodec.encode(.state(node.control.state.folded)))
             case .trim(let offset): await node.control.trim(below: offset)
@@ -200,6 +209,17 @@ internal import Logging
             case .question(let term): await sign(ControlCodec.encodeQuestion(term: term))
             case .hint(let text): await node.control.append(try ControlCodec.encodeHint(text))
             }
+        }
+    }
+
+    private func noteSilences() {
+        let cluster = node.control.state.cluster
+        for member in membership?.members ?? [] where cluster.isCurrent(member.node) {
+            heard[member.node] = member.heard
+        }
+        for (other, time) in heard where !cluster.isCurrent(other) {
+            heard[other] = nil
+            silences = silences.suffix(Self.silencesMax - 1) + [("\(other)", context.now - time)]
         }
     }
 

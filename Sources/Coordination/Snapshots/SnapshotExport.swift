@@ -43,7 +43,7 @@ extension Coordinator {
         do throws(SnapshotError) {
             sizes = try await files.open(manifest.allFiles)
         } catch {
-            throw CoordinationError(.sourceFailed, error.message)
+            throw CoordinationError(error.isTemporary ? .log : .sourceFailed, error.message)
         }
         let label = SnapshotLabel(
             log: try await logIdentity(), manifest: manifest, sizes: sizes, times: try await lastTimes(of: manifest))

@@ -76,7 +76,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
 
     /// The newest snapshot that a generation can begin with. nil if there is none: then everything is replayed.
     ///
-    /// - Throws: ``CoordinationError`` if records that a replay would need were deleted.
+    /// - Throws: ``CoordinationError`` if records that a replay would need were deleted, or if the bucket is away.
     func start(
         _ last: EpochRecord?, clock: Int64?, sinks: [String: SinkRecord], owners: [Int32], term: Int64
     ) async throws(CoordinationError) -> SnapshotStart? {
@@ -92,6 +92,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
                     context.logger.info("begins from a snapshot", metadata: ["epoch": "\(manifest.epoch)"])
                     return start
                 } catch {
+                    if error.code == .superseded { throw error }
                     reason = "that of epoch \(manifest.epoch) cannot be used: \(error.message)"
                     context.logger.log(
                         level: error.code == .refused ? .warning : .error, "a snapshot cannot be used",
@@ -102,6 +103,14 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             }
         }
         guard let table = state.cutTable(neededFor: Set(state.catalog.relations.keys)) else { return nil }
+        if context.cluster != nil, await store?.hasWorked == true {
+            // Running nodes still answer with the last rows, and the files may come back.
+            unreadable = []
+            throw await Self.postponed(
+                SnapshotError(
+                    "the first records of \"\(table)\" were deleted, so no replay can take its place, and \(reason). Put its files back, or run: dataprism snapshot import FILE"
+                ))
+        }
         throw CoordinationError(
             .log,
             "the first records of \"\(table)\" were deleted, so this node can begin only from a snapshot, and \(reason). If you have an export, run: dataprism snapshot import FILE --offline"
@@ -121,21 +130,35 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             throw CoordinationError(.refused, "a node runs a build that cannot read it: upgrade that node")
         }
         guard !unreadable.contains(manifest) else { throw CoordinationError(.log, "its files cannot be read") }
+        let content = try await content(of: manifest, store, waits: context.cluster != nil)
         return try SnapshotStart(
-            manifest, try await content(of: manifest, store), state, owners: owners, clock: clock, sinks: sinks,
+            manifest, content, state, owners: owners, clock: clock, sinks: sinks,
             isComplete: isComplete)
     }
 
+    /// With `waits`, an outage of a store that has worked ends the generation. A replay would take longer.
     private func content(
-        of manifest: SnapshotManifest, _ store: SnapshotStore
+        of manifest: SnapshotManifest, _ store: SnapshotStore, waits: Bool = false
     ) async throws(CoordinationError) -> SnapshotContent {
         let text: String
         do throws(SnapshotError) {
             text = try await store.text(run: manifest.run, epoch: manifest.epoch)
         } catch {
+            if waits, error.isTemporary, await store.hasWorked { throw await Self.postponed(error) }
             throw CoordinationError(.log, error.message)
         }
         return try ControlCodec.decodeValue(Array(text.utf8))
+    }
+
+    /// So long a generation that cannot get at its snapshot waits before the next one tries.
+    private static let retryDelay = Duration.seconds(2)
+
+    /// Waits, and returns the error that ends such a generation.
+    static func postponed(_ error: SnapshotError) async -> CoordinationError {
+        do { try await Task.sleep(for: retryDelay) } catch {
+            // The generation is over anyway.
+        }
+        return CoordinationError(.superseded, "new rows wait until the snapshot can be fetched: \(error.message)")
     }
 
     /// Where workers find the rows of upsert tables.
@@ -365,6 +388,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         do throws(SnapshotError) {
             (check.rows, check.bytes) = try await store.verify(files)
         } catch {
+            if error.isTemporary { throw CoordinationError(.log, error.message) }
             context.logger.error("a snapshot is damaged", metadata: ["epoch": "\(epoch)", "error": "\(error.message)"])
             if state.snapshots.last?.allFiles.contains(where: files.contains) == true { await reportDamage() }
             throw CoordinationError(.sourceFailed, error.message)

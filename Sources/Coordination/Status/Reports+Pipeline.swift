@@ -40,9 +40,12 @@ extension Reports {
 
     /// How the last start or change of nodes went, step by step.
     func recovery() async throws(CoordinationError) -> [RecoveryStep] {
-        let decision =
-            context.cluster == nil ? nil : ControlHistory.decision(try await node.control.history(asOf: nil).entries)
-        return (decision.map { [$0] } ?? []) + (await driversPipeline().recovery ?? [])
+        let entries = context.cluster == nil ? [] : try await node.control.history(asOf: nil).entries
+        let cause = ControlHistory.lastChange(entries)?.cause
+        let detection = node.seat.silences.last { cause?.kind == "remove" && $0.node == cause?.what }
+            .map { RecoveryStep(step: .detect, microseconds: $0.microseconds) }
+        return [detection, ControlHistory.decision(entries)].compactMap { $0 }
+            + (await driversPipeline().recovery ?? [])
     }
 
     /// This node's own share: what its workers hold and do, its connectors, and what is committed. The driver's share

@@ -262,7 +262,7 @@ extension AdminCommand {
             let name = topic.addingPercentEncoding(withAllowedCharacters: .alphanumerics) ?? topic
             try await AdminClient(flags).post(
                 "/admin/v1/topics/\(name)/trim?partition=\(partition)&below=\(below)", nil,
-                "topic \(topic)/\(partition) now begins at offset \(below) or later")
+                "topic \(topic)/\(partition) has no records below offset \(below) now")
         }
     }
 }

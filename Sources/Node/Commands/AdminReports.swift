@@ -134,6 +134,7 @@ extension AdminCommand {
 
         private static func text(_ step: RecoveryStep.Kind) -> String {
             switch step {
+            case .detect: "a node is silent, until it is removed"
             case .decide: "the nodes have changed, and get their work"
             case .gather: "all nodes take part, and choose a snapshot"
             case .restore: "workers read their state from it"

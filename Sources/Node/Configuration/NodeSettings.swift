@@ -152,6 +152,11 @@ struct NodeSettings: Sendable {
         }
         if let address = settings.snapshots, address.contains("://") {
             settings.snapshotBucket = try S3Location(address, environment: environment)
+        } else if let folder = settings.snapshots, folder != noSnapshots {
+            var isFolder: ObjCBool = false
+            if FileManager.default.fileExists(atPath: folder, isDirectory: &isFolder), !isFolder.boolValue {
+                throw ConfigurationFailure("snapshots: \(folder) is a file; name a folder or a bucket")
+            }
         }
         return settings
     }

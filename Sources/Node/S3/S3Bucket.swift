@@ -57,9 +57,9 @@ struct S3Bucket: SnapshotBucket {
             let list = ByteBuffer(string: "<CompleteMultipartUpload>\(parts)</CompleteMultipartUpload>")
             try await send(.POST, name, ["uploadId": id], body: list)
         } catch {
-            do { try await send(.DELETE, name, ["uploadId": id]) } catch {
-                // The first error says more. The bucket's own rule for unfinished uploads removes the parts.
-            }
+            // In a task of its own, because this one may be cancelled. If it fails too, the bucket's rule for
+            // unfinished uploads removes the parts.
+            Task { try await send(.DELETE, name, ["uploadId": id]) }
             throw error
         }
     }
@@ -107,7 +107,7 @@ struct S3Bucket: SnapshotBucket {
         range: String? = nil
     ) async throws(SnapshotError) -> Answer {
         var backoff = Backoff(first: .milliseconds(200), most: .seconds(4))
-        var problem = "the node is stopping"
+        var (problem, isTemporary) = ("it is no longer needed", true)
         for attempt in 1...Self.triesMax where !Task.isCancelled {
             do {
                 if attempt > 1 { try await Task.sleep(for: backoff.next()) }
@@ -128,12 +128,14 @@ struct S3Bucket: SnapshotBucket {
                 if status == 404, method == .DELETE { return answer }
                 let code = Self.values("Code", answer.text).first ?? response.status.reasonPhrase
                 problem = (["\(status) \(code)"] + Self.values("Message", answer.text)).joined(separator: ": ")
+                // The file is missing or empty.
+                isTemporary = code != "NoSuchKey" && status != 416
                 if (300..<500).contains(status), status != 408, status != 429, code != "RequestTimeout" { break }
             } catch {
                 problem = NodeClient.reason(error)
             }
         }
-        throw SnapshotError("\(method.rawValue) \(address)\(name ?? "") failed: \(problem)")
+        throw SnapshotError("\(method.rawValue) \(address)\(name ?? "") failed: \(problem)", isTemporary: isTemporary)
     }
 
     /// The texts of all XML elements with this name.
@@ -150,7 +152,7 @@ struct S3Bucket: SnapshotBucket {
         do {
             return try await NIOThreadPool.singleton.runIfActive(work)
         } catch {
-            throw SnapshotError("snapshot file \"\(path)\": \(error.localizedDescription)")
+            throw SnapshotError("snapshot file \"\(path)\": \(error.localizedDescription)", isTemporary: true)
         }
     }
 }

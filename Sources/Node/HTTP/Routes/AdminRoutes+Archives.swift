@@ -2,15 +2,25 @@ internal import Coordination
 internal import HTTPTypes
 internal import Hummingbird
 internal import NIOCore
+internal import Session
 
 /// Snapshots travel as bodies, so a caller names no path of the node.
 extension AdminRoutes {
+    /// If a snapshot is damaged, the nodes' memory may be the last copy of the state.
+    static func failure(ofSnapshot error: CoordinationError) -> Failure {
+        var failure = SessionError(error)
+        if error.code == .sourceFailed {
+            failure.hint = "Keep the nodes running. Run `dataprism snapshot create`, and verify the new snapshot."
+        }
+        return Failure(failure)
+    }
+
     func exportSnapshot(_ epoch: Int64) async throws -> Response {
         let export: SnapshotExport
         do throws(CoordinationError) {
             export = try await coordinator.exportSnapshot(epoch)
         } catch {
-            throw Failure(error)
+            throw Self.failure(ofSnapshot: error)
         }
         let body = ResponseBody(contentLength: export.bytes) { writer in
             try await writer.write(ByteBuffer(bytes: export.head))

@@ -34,7 +34,8 @@ struct AdminRoutes {
         ) { try await $0.lag() },
         .show(
             "recovery", "How long each step of the last start or change of nodes took.", lines: "steps",
-            answer: "A step each, in order: decide (in a cluster), gather, restore, replay and catchUp."
+            answer:
+                "A step each, in order: detect (after a failure), decide (in a cluster), gather, restore, replay and catchUp."
         ) { try await $0.recovery() },
         .show(
             "pipeline", "What is deployed, as the statements that made it, in their order.", lines: "relations",
@@ -217,11 +218,7 @@ struct AdminRoutes {
         do throws(CoordinationError) {
             found = try await coordinator.verifySnapshot(epoch, replays: replays)
         } catch {
-            var failure = SessionError(error)
-            if error.code == .sourceFailed {
-                failure.hint = "Keep the nodes running. Run `dataprism snapshot create`, and verify the new snapshot."
-            }
-            throw Failure(failure)
+            throw Self.failure(ofSnapshot: error)
         }
         return try Response(encoding: found)
     }
