@@ -38,12 +38,14 @@ def metric(node, name):
 def without_replay(a, b, folder, push, check_rows):
     """After a trim, the nodes' memory and the snapshots are all that is left of the first records."""
     place = os.path.join(folder, "log", "snapshots")
+    a.sql("CREATE TABLE old (n bigint) WITH (partitions = 1); CREATE MATERIALIZED VIEW old_sum AS SELECT sum(n) AS n FROM old")
+    a.sql("SELECT n FROM old_sum", after=a.append("old", [{"n": 7}])["token"])
     for _ in range(3):
         newest = until("a snapshot", 60, lambda: order(a, "snapshots/create"))["epoch"]
     for snapshot in snapshots(a):
         if snapshot["epoch"] < newest:
             order(a, f"snapshots/{snapshot['epoch']}/delete")
-    order(a, "topics/events/trim?partition=0&below=1")
+    order(a, "topics/old/trim?partition=0&below=1")
 
     for path in glob.glob(f"{place}/*-*-*-0.state"):
         os.truncate(path, 40)
@@ -61,6 +63,8 @@ def without_replay(a, b, folder, push, check_rows):
     until("the work after the folder is back", 120, lambda: shared([a]))
     push()
     check_rows([a], "a folder that was away")
+    if (rows := a.sql("SELECT n FROM old_sum")) != [{"n": 7}]:
+        sys.exit(f"moves: the view of deleted records has {rows}")
 
 
 def main():

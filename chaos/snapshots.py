@@ -198,7 +198,8 @@ def together(folder, rounds, rng):
             until(f"{len(running)} nodes that share the work", 120, lambda: running[0].cluster()["isReady"] and {
                 m["name"] for m in running[0].cluster()["members"] if m["vnodes"] > 0} == {m.name for m in running})
             if number == 0:
-                running[0].sql(PIPELINE)
+                pipeline = PIPELINE.replace("TABLE", "TABLE IF NOT EXISTS").replace("VIEW", "VIEW IF NOT EXISTS")
+                until("the pipeline", 120, lambda pipeline=pipeline, node=running[0]: node.sql(pipeline))
             else:
                 for member in running:
                     load.check(member, f"{len(running)} nodes, round {number}")

@@ -9,6 +9,8 @@ final class Cluster {
     var outlets: [Outlets]
     private(set) var nodes: [GraphNode] = []
     var moves: Moves?
+    /// The percentage of batches that get weights though all are 1.
+    var needlessWeights = 30
     private var sourceTypes: [OperatorID: [DataType]] = [:]
     /// Rows of a source go to the worker that this key chooses, in order; nil spreads them.
     private var orderedBy: [OperatorID: [Int]] = [:]
@@ -80,7 +82,8 @@ final class Cluster {
                 while !rest.isEmpty {
                     let part = rest.prefix(1 + rng.below(12))
                     rest = rest.dropFirst(part.count)
-                    let weights = part.contains { $0.weight != 1 } || rng.chance(30) ? part.map(\.weight) : nil
+                    let weights =
+                        part.contains { $0.weight != 1 } || rng.chance(needlessWeights) ? part.map(\.weight) : nil
                     pending[index].append(
                         (source, Values.delta(part.map(\.row), sourceTypes[source] ?? [], weights: weights)))
                 }

@@ -195,6 +195,8 @@ enum StateCases {
     /// moved.
     static func difference(_ item: Case, seed: UInt64, epochs: Int = 8) throws -> String? {
         let (moving, still) = (Cluster(workers: 2, seed: seed, moves: true), Cluster(workers: 2, seed: seed))
+        // Weights would soon end the growth of a join.
+        if seed % 2 == 0 { moving.needlessWeights = 0 }
         for cluster in [moving, still] { try cluster.install(item.nodes, orderedBy: item.orderedBy) }
         var changes = item.sources.map { id, source in
             (id, Changes(source.types, isAppendOnly: source.isAppendOnly, seed: seed &+ UInt64(id.rawValue)))

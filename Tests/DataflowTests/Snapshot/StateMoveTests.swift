@@ -219,6 +219,7 @@ import Testing
     /// A join of sources 1 and 2 by their first columns.
     private static func join(_ kind: OperatorKind.Join.Kind) throws -> Cluster {
         let cluster = Cluster(workers: 1, seed: 1)
+        cluster.needlessWeights = 0
         try cluster.install([
             node(1, .source(table: "l"), [], types), node(2, .source(table: "r"), [], types),
             node(3, .exchange(key: [0]), [1], types), node(4, .exchange(key: [0]), [2], types),
