@@ -269,6 +269,10 @@ extension World {
 
     private mutating func checkView(of index: Int, _ healthy: [Int]) {
         guard let membership = machines[index].core?.node.membership else { return }
+        // Refutations hide the lack of these requests in nearly all seeds, so they are counted.
+        if membership.counters.indirectProbes > helpRequests {
+            return fail("C6", "\(membership.own) has asked others to probe, but its requests were not sent")
+        }
         for other in healthy {
             guard let life = machines[other].core?.own else { continue }
             guard let member = membership[life.name], member.node == life else {

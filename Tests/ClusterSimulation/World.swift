@@ -82,6 +82,8 @@ package struct World {
     var coverage = Coverage()
     var traceHash = StateHash(1)
     var trace: [String] = []
+    /// Requests to probe for another node that have gone onto the network.
+    var helpRequests = 0
 
     // For the invariants.
     var leadsOfTerms: [Int64: Incarnation] = [:]
