@@ -49,7 +49,10 @@ mutants: setup ## plants each mistake of Mutant.swift in the simulated clusters,
 	@set -o pipefail; swift build -c release --product Simulate $(QUIET)
 	@SWIFT_BACKTRACE=enable=no $(BIN)/Simulate --mutants $(SEEDS)
 
-chaos: build ## kills, stops, loads and restarts clusters of real processes for about an hour, and prints what it took
+chaos: build ## kills, stops, loads and restarts clusters of real processes for about an hour, and prints what it took; with OPTIONS, runs only chaos/run
+ifdef OPTIONS
+	@chaos/run $(OPTIONS)
+else
 	@chaos/figures.py
 	@chaos/run --duration 600
 	@chaos/run --duration 600 --log kafka
@@ -58,6 +61,7 @@ chaos: build ## kills, stops, loads and restarts clusters of real processes for 
 	@chaos/rolling.py --mixed --nodes 3
 	@chaos/scaling.py
 	@chaos/snapshots.py --rounds 40 --cluster-rounds 12
+endif
 
 oracle: setup ## compares everything with PostgreSQL at length: 100 000 expressions, 5 000 queries, TPC-H at scale 0.1
 	@set -o pipefail; swift build -c release --build-tests $(QUIET)

@@ -4,7 +4,8 @@
   bench/recovery.py [--records 100000000] [--keys 10000000] [--kills 5] [cost] [replay] [start] [failure] [move]
 
 A generator's bids are counted and summed by key. They are virtual, so a replay computes them again instead of reading them.
-Pauses are measured under a load of 2 000 pushed events a second, for keys chosen at random. `move` has half of the keys.
+Pauses are measured under a load of 2 000 pushed events a second, for keys chosen at random. `move` has half of the keys,
+and one record for each.
 """
 
 import argparse
@@ -170,9 +171,9 @@ def start(nodes, arguments):
             show(f"the longest wait for a new row during a {kind}", f"{load.pause()} ({written >> 10} KB)")
 
 
-def three(nodes, keys):
+def three(nodes, records, keys):
     """Three nodes with one worker each, and a snapshot of their own."""
-    fill(nodes[0], keys, in_turn(keys))
+    fill(nodes[0], records, in_turn(keys))
     order(nodes[0], "snapshots/create")
     nodes[0].workers = 1
     restart(nodes[:3])
@@ -181,7 +182,7 @@ def three(nodes, keys):
 
 
 def failure(nodes, arguments):
-    a, b, c = three(nodes, arguments.keys)
+    a, b, c = three(nodes, arguments.records, arguments.keys)
     show("three nodes are ready after kill -9 of all", f"{restart([a, b, c]):.1f} s ({text(steps(a))})")
     times = []
     with loaded(a, arguments.keys):
@@ -199,7 +200,7 @@ def failure(nodes, arguments):
 
 
 def move(nodes, arguments):
-    a = three(nodes, arguments.keys // 2)[0]
+    a = three(nodes, arguments.keys // 2, arguments.keys // 2)[0]
     with loaded(a, arguments.keys // 2) as load:
         for name, change, after in (("joins", nodes[3].start, nodes), ("leaves", nodes[3].stop, nodes[:3])) * arguments.rounds:
             order(a, "snapshots/create")

@@ -112,7 +112,7 @@ def run(bucket, a, b):
     load.check(b, "while the bucket refuses")
     starts = count(a.log_path, "begins from a snapshot")
     b.kill()
-    until("a node that waits for the bucket", 120, lambda: count(a.log_path, "new rows wait until the snapshot can be fetched"))
+    until("a node that waits for the bucket", 120, lambda: count(a.log_path, "new rows wait for a snapshot"))
     bucket.refuses = False
     load.check(a, "after a node died while the bucket refused")
     check("the snapshot is taken when the bucket is back", count(a.log_path, "begins from a snapshot") > starts)

@@ -57,7 +57,7 @@ def without_replay(a, b, folder, push, check_rows):
     os.rename(place, place + ".away")
     open(place, "w").close()
     b.kill()
-    until("a node that waits for its snapshots", 120, lambda: count(a.log_path, "new rows wait until the snapshot can be fetched"))
+    until("a node that waits for its snapshots", 120, lambda: count(a.log_path, "new rows wait for a snapshot"))
     os.remove(place)
     os.rename(place + ".away", place)
     until("the work after the folder is back", 120, lambda: shared([a]))

@@ -19,7 +19,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Member, until
-from node import Node, Refused, free_port
+from node import Node, Refused, free_port, watched
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 3);
@@ -134,6 +134,32 @@ def count(path, text):
         return log.read().count(text)
 
 
+def commands(folder, rng):
+    """What the CLI shows of snapshots, and how many stay."""
+    node = Node(os.path.join(folder, "commands"), os.path.join(folder, "pipeline.sql"), environment={"DATAPRISM_SNAPSHOTS_KEPT": "5"})
+    load = Load(rng)
+    with watched(node):
+        node.start()
+        epochs = []
+        for _ in range(7):
+            load.push(node, 1)
+            load.check(node, "before a snapshot")
+            epochs.append(json.loads(node.command("snapshot", "create", "--json"))["epoch"])
+        kept = [line["epoch"] for line in snapshots(node)]
+        # One more stays if a day has just ended.
+        if len(kept) not in (5, 6) or kept[-1] != epochs[-1]:
+            sys.exit(f"snapshots: of {epochs}, the node keeps {kept}, not the last five")
+        shown = node.command("snapshot", "show", epochs[-1])
+        covered = [int(line.split()[-1].replace(",", "")) for line in shown.splitlines() if line.strip().startswith("events")]
+        if len(covered) != 3 or sum(covered) != load.next_id:
+            sys.exit(f"snapshots: {load.next_id} events are covered, but show prints:\n{shown}")
+        try:
+            sys.exit(f"snapshots: show prints a snapshot that is gone:\n{node.command('snapshot', 'show', epochs[0])}")
+        except Refused as refusal:
+            if "there are those of" not in str(refusal):
+                raise
+
+
 def alone(folder, rounds, rng):
     pipeline = os.path.join(folder, "pipeline.sql")
     with open(pipeline, "w", encoding="utf-8") as file:
@@ -232,6 +258,7 @@ def main():
     os.makedirs(folder, exist_ok=True)
     print(f"snapshots: seed {arguments.seed}, {arguments.rounds} rounds alone, {arguments.cluster_rounds} of a cluster", flush=True)
     begun, damaged = alone(folder, arguments.rounds, random.Random(arguments.seed))
+    commands(folder, random.Random(arguments.seed))
     others = together(os.path.join(folder, "cluster"), arguments.cluster_rounds, random.Random(arguments.seed + 1))
     print(f"snapshots: {begun + others} starts from a snapshot, {damaged} damaged ones passed over, every acknowledged event once")
     if not arguments.keep:

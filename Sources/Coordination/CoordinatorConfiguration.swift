@@ -60,8 +60,14 @@ package struct SnapshotSettings: Sendable {
     package var bucket: (any SnapshotBucket)?
     /// The shortest time between two, while there is input. nil to make none and only begin from those that are there.
     package var interval: Duration?
+    /// So many of the newest stay, besides daily ones.
+    package var kept: Int
 
-    package init(folder: String, interval: Duration? = .seconds(10)) {
-        (self.folder, self.interval) = (folder, interval)
+    package static let keptDefault = 3
+    /// A damaged one needs another to fall back on. All manifests must fit into one record of the control log.
+    package static let keptRange = 2...30
+
+    package init(folder: String, interval: Duration? = .seconds(10), kept: Int = keptDefault) {
+        (self.folder, self.interval, self.kept) = (folder, interval, kept)
     }
 }

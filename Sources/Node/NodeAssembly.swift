@@ -67,11 +67,13 @@ struct NodeAssembly {
                 throw ConfigurationFailure("the log in \(settings.log.place): \(error)")
             }
         }
-        let interval = settings.snapshotInterval.map { Duration.seconds($0) }
+        let (interval, kept) = (settings.snapshotInterval.map { Duration.seconds($0) }, settings.snapshotsKept)
         guard let location = settings.snapshotBucket else {
-            return settings.snapshotFolder(identity).map { SnapshotSettings(folder: $0, interval: interval) }
+            return settings.snapshotFolder(identity).map {
+                SnapshotSettings(folder: $0, interval: interval, kept: kept)
+            }
         }
-        var snapshots = SnapshotSettings(folder: settings.data + "/transfers", interval: interval)
+        var snapshots = SnapshotSettings(folder: settings.data + "/transfers", interval: interval, kept: kept)
         snapshots.bucket = S3Bucket(location, folder: identity)
         // A process that was killed may have left files there.
         if FileManager.default.fileExists(atPath: snapshots.folder) {

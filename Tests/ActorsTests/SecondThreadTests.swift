@@ -1,4 +1,5 @@
 import Actors
+import Dataflow
 import Testing
 
 @Suite struct SecondThreadTests {
@@ -8,5 +9,14 @@ import Testing
         #expect(throws: SnapshotError(failing)) {
             try SecondThread.run({ try work("other") }, beside: { try work("own") })
         }
+    }
+
+    /// Some jobs run on other threads, and the last ones on the caller's.
+    @Test func jobsRunInOrder() {
+        let thread = SecondThread()
+        var done: [Int] = []
+        for number in 0..<1005 { thread.add(bytes: 100_000) { done.append(number) } }
+        thread.finish()
+        #expect(done == Array(0..<1005))
     }
 }

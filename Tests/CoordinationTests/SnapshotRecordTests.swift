@@ -143,5 +143,6 @@ import Testing
         #expect(kept.map(\.epoch).filter { !gone.contains($0) } == [15, 19, 23, 27, 31, 35, 37, 38, 39])
         #expect(SnapshotManifest.expired(Array(kept.prefix(3))) == [])
         #expect(SnapshotManifest.expired(kept, retention: 1) == kept.dropLast(3).map(\.epoch))
+        #expect(SnapshotManifest.expired(kept, last: 5, retention: 1) == kept.dropLast(5).map(\.epoch))
     }
 }

@@ -45,6 +45,8 @@ import Testing
         // Several logs may share the folder.
         #expect(settings.snapshotFolder("id") == "/mnt/s/id" && settings.snapshotInterval == 60)
         #expect(await refusal(.init(snapshotInterval: 0)).hasPrefix("snapshot-interval: 0;"))
+        #expect(try await load(.init(), ["DATAPRISM_SNAPSHOTS_KEPT": "30"]).snapshotsKept == 30)
+        #expect(await refusal(.init(snapshotsKept: 1)) == "snapshots-kept: 1; it must be 2 to 30")
         #expect(await refusal(.init(snapshots: "")).hasPrefix("snapshots:"))
         #expect(await refusal(file: #"{"snapshot-interval":"soon"}"#).contains("snapshot-interval"))
     }

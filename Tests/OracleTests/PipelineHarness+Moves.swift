@@ -72,9 +72,11 @@ extension PipelineHarness {
     }
 
     private func views(of worker: Worker, _ index: Int) -> [StateTable] {
-        let places = worker.outletPlaces
+        let (places, derived) = (worker.outletPlaces, worker.derivedViews.map(\.name))
         return outlets[index].views.sorted { $0.key < $1.key }.map { name, view in
-            view.stateTable(name: "view \(name)", place: places[name] ?? .unmovable)
+            var table = view.stateTable(name: "view \(name)", place: places[name] ?? .unmovable)
+            table.isDerived = derived.contains(name)
+            return table
         }
     }
 
@@ -96,7 +98,8 @@ extension PipelineHarness {
             try worker.install(catalog.nodes, spread: moves.spread, outlets: outlets[index])
             let heritage = left.popFirst().map { former, views, undo in
                 var names = worker.inherit(former, undo)
-                for (name, place) in worker.outletPlaces {
+                let filled = worker.derivedViews.filter { !names.contains($0.source) }.map(\.name)
+                for (name, place) in worker.outletPlaces where !filled.contains(name) {
                     guard let old = views[name], let new = outlets[index].views[name] else { continue }
                     if new.inherit(old, name: "view \(name)", place: place, undo, on: worker) {
                         names.insert("view \(name)")
@@ -106,7 +109,14 @@ extension PipelineHarness {
             }
             let views = views(of: worker, index)
             try worker.restore(clock: nil) { tables in
-                try load(moves.files, former, tables + views, index, count, heritage)
+                let (derived, filler) = (worker.derivedViews, SecondThread())
+                for view in derived {
+                    guard let table = views.first(where: { $0.name == "view \(view.name)" }) else { continue }
+                    view.fill(table, isInherited: heritage?.0.contains(table.name) == true, on: filler)
+                }
+                try load(moves.files, former, tables + views.filter { !$0.isDerived }, index, count, heritage)
+                filler.finish()
+                for view in derived { view.end() }
             }
             for view in outlets[index].views.values { view.finish(epoch: epoch) }
         }

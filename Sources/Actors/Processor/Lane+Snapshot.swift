@@ -17,6 +17,8 @@ extension Lane {
             }
         }
         add(shards.views, .views) { places[$0] ?? .unmovable }
+        let derived = Set(worker.derivedViews.map { Self.table(ofView: $0.name) })
+        for index in tables.indices { tables[index].isDerived = derived.contains(tables[index].name) }
         // Where an error lies does not matter to those who read them: they add up those of all workers.
         add(shards.errors, .errors) { _ in .anywhere }
         add(shards.deadLetters, .deadLetters) { _ in .anywhere }
@@ -29,6 +31,8 @@ extension Lane {
         return tables
     }
 
+    private static func table(ofView name: String) -> String { "\(ShardSet.Kind.views.rawValue)/\(name)" }
+
     /// Begins to write what is kept now, between two steps.
     func beginSnapshot(_ order: SnapshotOrder, to queue: SnapshotQueue) {
         let tables = stateTables
@@ -36,29 +40,34 @@ extension Lane {
         snapshot = nil
         if order.isWhole { for table in tables { table.forgetSnapshots() } }
         queue.begin(packs: order.packs == true)
-        snapshot = (StateSnapshot(tables, worker: index, addsRows: order.packs == true) { queue.put($0) }, queue)
+        snapshot = (StateSnapshot(tables, worker: index, isCompact: order.packs == true) { queue.put($0) }, queue)
         guard former != nil else { return }
         undos = undos.suffix(1)
-        let undo = StateUndo(tables, of: worker)
-        undos.append(undo)
+        undos.append(StateUndo(tables, of: worker, mayBeBrief: order.isBeforeMove != true))
         spare = nil
-        guard order.isBeforeMove == true else { return }
-        let copied = shards.views.filter { undo.covers("\(ShardSet.Kind.views.rawValue)/\($0.key)") }.values
-        spare = (SpareMemory(copied.flatMap { $0.assumeIsolated { $0.blockSizes } }), .now + Self.spareLimit)
+        if order.isBeforeMove == true { spare = (makeSpare(), .now + Self.spareLimit) }
+    }
+
+    /// Memory for the copies of all views that can go back to a snapshot.
+    private func makeSpare() -> SpareMemory {
+        let copied = shards.views.filter { view in undos.contains { $0.covers(Self.table(ofView: view.key)) } }
+        return SpareMemory(copied.values.flatMap { $0.assumeIsolated { $0.blockSizes } })
     }
 
     /// A move waits 750 ms for its snapshot. This leaves time to finish it.
     private static let spareLimit = Duration.milliseconds(550)
 
-    /// Leaves the state to the next generation. No operator may be at work.
-    func leave() {
-        guard let former, !undos.isEmpty else { return }
+    /// Leaves the state to the next generation. No operator may be at work. Returns the memory for its copies.
+    func leave() -> SpareMemory? {
+        guard let former, !undos.isEmpty else { return nil }
         snapshot?.state.giveUp()
         snapshot = nil
         for undo in undos { undo.end() }
         let views = shards.views.mapValues { $0.assumeIsolated { $0.finalRows } }
-        former.leave(FormerWorkers.State(worker: worker, views: views, undos: undos, spare: spare?.memory))
+        let memory = spare?.memory ?? makeSpare()
+        former.leave(FormerWorkers.State(worker: worker, views: views, undos: undos, spare: memory))
         spare = nil
+        return memory
     }
 
     /// Takes over the former worker's tables, as far as they can go back to the snapshot.
@@ -67,8 +76,10 @@ extension Lane {
             return nil
         }
         var names = worker.inherit(state.worker, undo)
-        for (view, place) in worker.outletPlaces {
-            let name = "\(ShardSet.Kind.views.rawValue)/\(view)"
+        // These get all their rows from an aggregate that is read anew.
+        let filled = Set(worker.derivedViews.filter { !names.contains($0.source) }.map(\.name))
+        for (view, place) in worker.outletPlaces where !filled.contains(view) {
+            let name = Self.table(ofView: view)
             guard let rows = state.views[view], let shard = shards.views[view] else { continue }
             if shard.inherit(rows, name: name, place: place, undo, on: worker, spare: state.spare) {
                 names.insert(name)
@@ -109,8 +120,18 @@ extension Lane {
         let shardTables = shardTables
         let (views, others) = (Array(shardTables[..<shards.views.count]), shardTables[shards.views.count...])
         try worker.restore(clock: source.clock) { (operators) throws(SnapshotError) in
+            let (derived, filler) = (worker.derivedViews, SecondThread())
+            let tables = Dictionary(views.map { ($0.name, $0) }) { first, _ in first }
+            for view in derived {
+                guard let table = tables[Self.table(ofView: view.name)] else { continue }
+                view.fill(table, isInherited: inherited?.names.contains(table.name) == true, on: filler)
+            }
+            defer {
+                filler.finish()
+                for view in derived { view.end() }
+            }
             try SecondThread.run { () throws(SnapshotError) in
-                try load(views, source, from: folder, inherited, isOver)
+                try load(views.filter { !$0.isDerived }, source, from: folder, inherited, isOver)
             } beside: { () throws(SnapshotError) in
                 try load(operators + others, source, from: folder, inherited, isOver)
             }

@@ -30,6 +30,8 @@ package actor Processor {
     private var countsAgainAt: Int64 = 0
     /// The generation is over: calls that were under way change nothing, and the next step fails.
     private var isClosed = false
+    /// For the next generation's copies of views. After a failure, there is time to get it before that one begins.
+    private weak var spare: SpareMemory?
     /// Tells the same to a restore, which takes no calls until it is done.
     nonisolated let isEnding = Atomic(false)
 
@@ -54,7 +56,7 @@ package actor Processor {
     /// Lanes take turns after each slice, so a view that is being built takes at most half of a busy worker. See also
     /// ``interrupt(_:)``.
     func step() -> Bool {
-        if isClosed { return false }
+        if isClosed { return spare?.advance() == true }
         turn.begin()
         takeMail(isWithinStep: false)
         handleMail(\.main)
@@ -228,7 +230,7 @@ package actor Processor {
     func close() {
         isClosed = true
         for lane in lanes {
-            if lane.id == .main, !isMainWorking { lane.leave() } else { lane.worker.end() }
+            if lane.id == .main, !isMainWorking { spare = lane.leave() } else { lane.worker.end() }
         }
         lanes = []
         snapshots.cut()

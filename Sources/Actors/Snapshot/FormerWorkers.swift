@@ -9,7 +9,7 @@ package final class FormerWorkers: Sendable {
         let worker: Worker
         let views: [String: ViewShard.Rows]
         let undos: [StateUndo]
-        let spare: SpareMemory?
+        let spare: SpareMemory
     }
 
     /// By the worker's number on its node.

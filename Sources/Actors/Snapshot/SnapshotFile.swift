@@ -36,10 +36,15 @@ package struct SnapshotFile {
         var offset: Int
         var length: Int
         var checksum: UInt32
+
+        /// Later lists only add to the keys of the first one.
+        var hasKeys: Bool { kind == .rows && list == 0 }
     }
 
     static let magic = Array("dpstate1".utf8)
     static let footerBytes = 32
+    /// One part in so many of a table's bytes tells how many keys it will have.
+    private static let samples = 16
     /// A frame's bytes at most, once they are taken apart: a number larger than that is no size.
     private static let frameBytesMax: UInt64 = 8 << 30
 
@@ -83,8 +88,18 @@ package struct SnapshotFile {
         let wanted = blocks.filter { places[$0.table] != nil && loader.wants($0.table, $0.vnodes) }
             .map { (place: places[$0.table] ?? 0, block: $0) }
             .sorted { ($0.place, $0.block.offset) < ($1.place, $1.block.offset) }
-        for (_, block) in wanted {
+        // For each table, the bytes of rows that are read before the loader is told how much follows.
+        var sample = [Int](repeating: 0, count: tables.count)
+        for (place, block) in wanted where block.hasKeys { sample[place] += block.length / Self.samples }
+        for (place, block) in wanted {
             if isOver() { throw SnapshotError(path, "is no longer needed") }
+            if block.hasKeys {
+                sample[place] -= block.length
+                if sample[place] < 0 {
+                    loader.expect(times: Self.samples, of: block.table)
+                    sample[place] = .max
+                }
+            }
             for rows in try rows(of: block) {
                 do throws(StateError) {
                     try loader.take(

@@ -4,7 +4,7 @@ package struct SnapshotOrder: Hashable, Sendable, Codable {
     package var isWhole: Bool
     /// A join or a drain follows.
     package var isBeforeMove: Bool?
-    /// All members can read packed columns.
+    /// All members can read packed columns, and the kinds of blocks that came with them.
     package var packs: Bool?
 
     package init(isWhole: Bool) { self.isWhole = isWhole }

@@ -12,7 +12,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     }
 
     /// The versions that this build writes and reads.
-    package static let current = WireVersions(lowest: 1, highest: 4)
+    package static let current = WireVersions(lowest: 1, highest: 5)
 
     /// The version that a node must speak to read new relations in full. Earlier builds skip what they do not know.
     package static let relations = 2
@@ -20,8 +20,8 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to write snapshots and to begin from them.
     package static let snapshots = 3
 
-    /// What a node must speak to read snapshots with packed columns, and to be told of a damaged one.
-    package static let packedSnapshots = 4
+    /// What a node must speak to read snapshots with packed columns and derived views, and to be told of a damaged one.
+    package static let packedSnapshots = 5
 
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.

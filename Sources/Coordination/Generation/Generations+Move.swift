@@ -1,20 +1,11 @@
 internal import Cluster
 internal import Dataflow
 internal import Log
-internal import Logging
 
 extension Generations {
     /// How long a planned move waits for its check and for its snapshot, and how often it looks.
     private static let (checkLimit, moveLimit) = (Duration.milliseconds(250), Duration.milliseconds(750))
     private static let moveInterval = Duration.milliseconds(5)
-    /// Microseconds for which a check counts.
-    private static let checkLife: Int64 = 30_000_000
-
-    /// Whether a planned move can count on a snapshot.
-    enum MoveCheck {
-        case due, running
-        case passed(Instant)
-    }
 
     /// Before a join or a drain: makes a snapshot while the epochs go on, so that next to nothing is replayed. If that
     /// takes too long, the move goes by the snapshot before.
@@ -39,32 +30,10 @@ extension Generations {
         return true
     }
 
-    /// Reads the snapshots in the background until one is whole. Each check serves one move.
     private func hasSoundSnapshot() async -> Bool {
-        if case .passed(let time) = moveCheck, context.now - time > Self.checkLife { moveCheck = .due }
-        if case .due = moveCheck {
-            moveCheck = .running
-            Task { [node] in await node.generations.checkSnapshots() }
-        }
-        await wait(Self.checkLimit) { if case .running = moveCheck { false } else { true } }
-        guard case .passed = moveCheck else { return false }
-        moveCheck = .due
-        return true
-    }
-
-    private func checkSnapshots() async {
-        var reason = "there is none"
-        for manifest in state.snapshots.reversed() {
-            do throws(CoordinationError) {
-                _ = try await node.snapshots.verify(manifest.epoch, replays: false)
-                moveCheck = .passed(context.now)
-                return
-            } catch {
-                reason = error.message
-            }
-        }
-        moveCheck = .due
-        context.logger.warning("work moves only when a snapshot can be read", metadata: ["reason": "\(reason)"])
+        moveCheck.begin(node)
+        await wait(Self.checkLimit) { !moveCheck.isRunning }
+        return moveCheck.takePass()
     }
 
     private func wait(_ limit: Duration, until isDone: () -> Bool) async {

@@ -30,7 +30,7 @@ internal import Synchronization
     /// known only on the driver.
     private(set) var began = Instant(microseconds: 0)
     var recovery: Int64?
-    var moveCheck = MoveCheck.due
+    let moveCheck = MoveCheck()
     /// When connections to other nodes ended recently.
     var closings: [NodeName: Instant] = [:]
     /// Rings when there may be something to do between two epochs.

@@ -60,18 +60,18 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
 }
 
 extension SnapshotManifest {
-    /// So many of the newest are kept. Daily ones stay for a week unless tables have a retention, and a month at most.
-    private static let (keptMin, keptDays, keptDaysMax): (Int, Int64, Int64) = (3, 7, 31)
+    /// Daily ones stay for a week unless tables have a retention, and a month at most.
+    private static let (keptDays, keptDaysMax): (Int64, Int64) = (7, 31)
 
-    /// The epochs of snapshots that are no longer kept: all but the newest, and the newest of each of the last days.
+    /// The epochs of snapshots that are no longer kept: all but the `last` ones, and the newest of each of the last days.
     /// Imported ones stay for a day.
     ///
     /// - Parameter retention: the shortest one of all tables, in microseconds. An older snapshot would hold it up.
-    package static func expired(_ snapshots: [SnapshotManifest], retention: Int64? = nil) -> [Int64] {
+    package static func expired(_ snapshots: [SnapshotManifest], last: Int? = nil, retention: Int64? = nil) -> [Int64] {
         let day: Int64 = 86_400_000_000
         let now = snapshots.last?.time ?? 0
         let since = retention.map { now - min($0, keptDaysMax * day) } ?? (now / day - keptDays + 1) * day
-        var kept = Set(snapshots.suffix(keptMin).map(\.epoch))
+        var kept = Set(snapshots.suffix(last ?? SnapshotSettings.keptDefault).map(\.epoch))
         for those in Dictionary(grouping: snapshots.filter { $0.time >= since }, by: { $0.time / day }).values {
             if let newest = those.map(\.epoch).max() { kept.insert(newest) }
         }

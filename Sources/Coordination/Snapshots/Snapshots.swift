@@ -108,7 +108,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             unreadable = []
             throw await Self.postponed(
                 SnapshotError(
-                    "the first records of \"\(table)\" were deleted, so no replay can take its place, and \(reason). Put its files back, or run: dataprism snapshot import FILE"
+                    "\(reason). The log cannot be replayed, because the first records of \"\(table)\" were deleted. Put the files back, or run: dataprism snapshot import FILE"
                 ))
         }
         throw CoordinationError(
@@ -158,7 +158,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         do { try await Task.sleep(for: retryDelay) } catch {
             // The generation is over anyway.
         }
-        return CoordinationError(.superseded, "new rows wait until the snapshot can be fetched: \(error.message)")
+        return CoordinationError(.superseded, "new rows wait for a snapshot: \(error.message)")
     }
 
     /// Where workers find the rows of upsert tables.
@@ -219,8 +219,9 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         do throws(CoordinationError) {
             let (manifest, grown) = try await write(draft, content, part)
             let kept = state.snapshots + [manifest]
+            let last = context.configuration.snapshots?.kept
             let record = ControlRecord.Snapshot(
-                made: manifest, gone: SnapshotManifest.expired(kept, retention: state.retention),
+                made: manifest, gone: SnapshotManifest.expired(kept, last: last, retention: state.retention),
                 author: node.seat.own?.incarnation)
             _ = try await node.control.decide(.snapshot(record))
             // An older request is fulfilled, too.

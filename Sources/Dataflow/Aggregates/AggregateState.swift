@@ -176,6 +176,11 @@ final class IntegerSumState: AggregateState {
     }
 
     override func results(_ slots: UnsafeBufferPointer<Int32>, _ failures: inout [RowError]) -> Column {
+        if !isAverage, result == .numeric, slots.allSatisfy({ accumulators[Int($0)].count != 0 }) {
+            return Column(type: result, count: slots.count) { (out: UnsafeMutableBufferPointer<Decimal>) in
+                for row in 0..<slots.count { out[row] = Decimal(mantissa: accumulators[Int(slots[row])].sum, scale: 0) }
+            }
+        }
         let builder = ColumnBuilder(type: result, capacity: slots.count)
         for (row, slot) in slots.enumerated() {
             let accumulator = accumulators[Int(slot)]

@@ -17,11 +17,13 @@ enum BytePlanes {
         bytes.append(contentsOf: UnsafeRawBufferPointer(start: values, count: width))
         bytes.append(UInt8(places.count))
         bytes.append(contentsOf: places)
-        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: count) { plane in
-            for place in places {
+        let start = bytes.count
+        bytes.append(contentsOf: repeatElement(0, count: places.count * count))
+        bytes.withUnsafeMutableBufferPointer { bytes in
+            for (index, place) in places.enumerated() {
                 let source = values.assumingMemoryBound(to: UInt8.self) + Int(place)
+                let plane = bytes.baseAddress.unsafelyUnwrapped + start + index * count
                 for row in 0..<count { plane[row] = source[row &* stride] }
-                bytes.append(contentsOf: UnsafeBufferPointer(plane))
             }
         }
     }

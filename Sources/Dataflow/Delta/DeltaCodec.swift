@@ -23,7 +23,7 @@ package enum DeltaCodec {
     /// Appends a delta's bytes. With `packs`, they are of version 2.
     package static func encode(_ delta: Delta, packs: Bool = false, to bytes: inout [UInt8]) {
         precondition(delta.columns.count <= columnsMax && delta.count <= UInt32.max)
-        let needed = bytes.count + (packs ? 0 : delta.byteCount) + 16 * (delta.columns.count + 1)
+        let needed = bytes.count + delta.byteCount / (packs ? 4 : 1) + 16 * (delta.columns.count + 1)
         // This at least doubles the capacity, so that earlier bytes are rarely copied, however many deltas follow.
         if needed > bytes.capacity { bytes.reserveCapacity(max(needed, 2 * bytes.capacity)) }
         bytes.append(packs ? packedVersion : version)

@@ -24,6 +24,11 @@ final class AggregateOperator: Operator {
     private let keepsGlobalRow: Bool
     private var globalRowDue: Bool
     private var pace = ExpiryPace()
+    /// What the groups keep, apart from distinct values; first the hidden minima. The operator holds them, so no
+    /// references are counted for each group.
+    private var heldStates: [Unmanaged<AggregateState>] = []
+    /// Get the rows of groups that are read from a snapshot; see ``DerivedView``.
+    var listeners: [(Delta) -> Void] = []
 
     private struct Call {
         let call: AggregateCall
@@ -93,6 +98,7 @@ final class AggregateOperator: Operator {
         for (position, type) in keyTypes.enumerated() where type.hasSeveralEncodings {
             shown.append((position, ExtremeState.make(isMax: false, type, isAppendOnly: spec.inputIsAppendOnly)))
         }
+        heldStates = (shown.map(\.state) + calls.compactMap(\.state)).map { .passUnretained($0) }
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
@@ -296,9 +302,8 @@ final class AggregateOperator: Operator {
     /// Drops a group.
     private func clear(_ slot: Int32) {
         groups[Int(slot)].count = 0
-        for call in calls { call.state?.clear(slot) }
-        for distinct in distincts { distinct.filter.clear(slot) }
-        for (_, state) in shown { state.clear(slot) }
+        for index in heldStates.indices { heldStates[index]._withUnsafeGuaranteedRef { $0.clear(slot) } }
+        for index in distincts.indices { distincts[index].filter.clear(slot) }
         keys.remove(slot)
     }
 
@@ -386,8 +391,31 @@ final class AggregateOperator: Operator {
 
     // MARK: snapshots
 
-    /// What the groups keep, apart from distinct values; first the hidden minima.
-    private var states: [AggregateState] { shown.map(\.state) + calls.compactMap(\.state) }
+    private var states: [AggregateState] { heldStates.map { $0.takeUnretainedValue() } }
+
+    /// One row of a snapshot has all of a group, and the groups are all that was ever emitted and not taken back.
+    var showsWhatItReads: Bool {
+        !spec.groupBy.isEmpty && distincts.isEmpty && spec.expiry == nil && spec.resultExpiry == nil
+            && !states.contains { $0.isKeptAsRows }
+    }
+
+    /// See ``KeyTable/room``.
+    var room: Int { keys.room }
+
+    /// Between two epochs: passes on the rows of all groups once more.
+    func showAll(_ emit: (Delta) -> Void) {
+        for start in stride(from: 0, to: keys.slotEnd, by: Delta.rowsMax) {
+            DecimalScratch.scoped { emit(rows(of: keys.liveSlots(in: start..<start + Int32(Delta.rowsMax)))) }
+        }
+    }
+
+    /// Groups whose results are errors have no row.
+    private func rows(of slots: [Int32]) -> Delta {
+        var failures: [RowError] = []
+        let rows = Delta(columns: slots.withUnsafeBufferPointer { outputs($0, &failures) }, count: slots.count)
+        let failed = Set(failures.map(\.row))
+        return failed.isEmpty ? rows : rows.kept { !failed.contains($0) }
+    }
 
     /// The groups, then the distinct values of each argument.
     override var tables: [StateTable] {
@@ -423,9 +451,9 @@ final class AggregateOperator: Operator {
         }
     }
 
-    /// The states that are kept as bytes. The operator holds them, so no references are counted for each group.
+    /// The states that are kept as bytes.
     private var passedStates: [Unmanaged<AggregateState>] {
-        states.filter { !$0.isKeptAsRows }.map { .passUnretained($0) }
+        heldStates.filter { !$0.takeUnretainedValue().isKeptAsRows }
     }
 
     @inline(__always)
@@ -462,6 +490,9 @@ final class AggregateOperator: Operator {
             }
         }
         if isForeign { throw StateError("the sums of a group are of another kind") }
+        guard !listeners.isEmpty else { return }
+        let shown = self.rows(of: slots)
+        for listener in listeners { listener(shown) }
     }
 
     override var stateEntries: Int { keys.count + distincts.reduce(0) { $0 + $1.filter.count } }

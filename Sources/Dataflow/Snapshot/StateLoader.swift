@@ -24,6 +24,8 @@ package final class StateLoader {
         var isWhole = false
         var isWholeHere = false
         var placed: KeyEncoder?
+        /// The table's keys when this file began.
+        var keysBefore = 0
         /// The vnodes that the table lacks, if it has the others already.
         var missing: [Bool]?
         /// All rows of a key go to the same worker.
@@ -43,7 +45,7 @@ package final class StateLoader {
         func turn() {
             isWhole = isWhole || isWholeHere
             if let keys = table.keys {
-                current = keys.advanceMark()
+                (current, keysBefore) = (keys.advanceMark(), keys.count)
                 for columns in goneHere where !isWhole {
                     let encoded = table.encode(columns, columns.first?.count ?? 1)
                     let gone = gone ?? KeyTable(encoder: keys.encoder)
@@ -81,6 +83,13 @@ package final class StateLoader {
     /// The next older file of the same worker follows.
     package func beginFile() { for entry in entries.values { entry.turn() } }
 
+    /// The file has `times` as much for a table as was read of it so far. Growing step by step would take longer.
+    package func expect(times: Int, of table: String) {
+        // Where a key has many rows, the first ones may have brought all keys.
+        guard let entry = entries[table], let keys = entry.table.keys, entry.table.store == nil else { return }
+        keys.reserve(entry.keysBefore + (keys.count - entry.keysBefore) * times)
+    }
+
     /// Whether anything of a block may be for this worker.
     package func wants(_ table: String, _ vnodes: ClosedRange<Int>) -> Bool {
         guard let entry = entries[table], !entry.isWhole else { return false }
@@ -102,6 +111,7 @@ package final class StateLoader {
         guard let entry = entries[block.table], wants(block.table, block.vnodes) else { return }
         switch block.kind {
         case .whole: entry.isWholeHere = true
+        case .derived: throw StateError("it leaves out the rows of \(block.table), and this build cannot compute them")
         case .gone: entry.goneHere.append(block.rows.columns)
         case .rows, .added:
             let types = entry.table.types

@@ -8,7 +8,7 @@ package final class StateSnapshot {
     private var parts: [Part] = []
     private var next = 0
     private(set) var isOver = false
-    private let addsRows: Bool
+    private let isCompact: Bool
     /// The rows that the tables had at the barrier, and those that have been put out.
     package private(set) var keptCount = 0
     package private(set) var rowCount = 0
@@ -43,10 +43,16 @@ package final class StateSnapshot {
     private static let (runKeys, bandKeysMin) = (1 << 14, 256)
 
     /// Between two epochs. `worker` is the number of the worker; `put` is called by ``advance()`` and whenever a table
-    /// changes. Without `addsRows`, growing tables are written whole, as builds without ``StateBlock/Kind/added`` need it.
-    package init(_ tables: [StateTable], worker: Int, addsRows: Bool = true, put: @escaping (StateBlock) -> Void) {
-        (self.put, self.addsRows) = (put, addsRows)
+    /// changes. Unless it `isCompact`, it has no blocks that are ``StateBlock/Kind/added`` or
+    /// ``StateBlock/Kind/derived``, which older builds cannot read.
+    package init(_ tables: [StateTable], worker: Int, isCompact: Bool = true, put: @escaping (StateBlock) -> Void) {
+        (self.put, self.isCompact) = (put, isCompact)
         for table in tables where table.place != .nowhere && (table.place != .everywhere || worker == 0) {
+            if table.isDerived, isCompact {
+                table.forgetSnapshots()
+                put(StateBlock(table: table.name, kind: .derived, rows: Delta(columns: [], count: 0)))
+                continue
+            }
             guard let keys = table.keys else {
                 begin(table)
                 [].withUnsafeBufferPointer { write(table, $0) }
@@ -60,10 +66,10 @@ package final class StateSnapshot {
                 part.gone = keys.beginSnapshot { [unowned self] slots in self.write(table, slots) }
                 continue
             }
-            if !addsRows { growth.forgetSnapshots() }
+            if !isCompact { growth.forgetSnapshots() }
             if growth.savedEra == 0 { begin(table) }
             (part.eras, part.seen) = growth.beginSnapshot()
-            if !addsRows { growth.forgetSnapshots() }
+            if !isCompact { growth.forgetSnapshots() }
             growth.writeRest = { [unowned self, unowned part] in while self.advance(part) {} }
         }
     }
@@ -171,7 +177,7 @@ package final class StateSnapshot {
         if let side = part.table.growing {
             rowCount += slots.count
             let rows = slots.withUnsafeBufferPointer { side.added($0) }
-            return put(StateBlock(table: part.table.name, kind: addsRows ? .added : .rows, vnodes: vnodes, rows: rows))
+            return put(StateBlock(table: part.table.name, kind: isCompact ? .added : .rows, vnodes: vnodes, rows: rows))
         }
         let taken = part.keys.take(slots)
         if !taken.isEmpty { taken.withUnsafeBufferPointer { write(part.table, $0, vnodes: vnodes) } }

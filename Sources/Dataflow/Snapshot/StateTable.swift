@@ -33,6 +33,8 @@ package struct StateTable: @unchecked Sendable {
     var store: RowStore?
     /// The side of a join, as long as rows have only been added to it.
     var growing: Arrangement?
+    /// It has the rows of a ``DerivedView``.
+    package var isDerived = false
 
     init(
         keys: KeyTable?, key: [Int], types: [DataType],
@@ -119,6 +121,8 @@ package struct StateBlock: Sendable {
         /// Rows besides those that older snapshots have of their keys. Back to the last ``whole``, the table has no
         /// other kinds.
         case added = 3
+        /// There are no rows: the table is that of a ``DerivedView``.
+        case derived = 4
 
         package var hasRows: Bool { self == .rows || self == .added }
     }

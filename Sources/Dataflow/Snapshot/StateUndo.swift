@@ -11,10 +11,13 @@ package final class StateUndo {
     private var isOver = false
 
     /// Between two epochs, while the tables are as the snapshot has them.
-    package init(_ tables: [StateTable], of worker: Worker) {
+    ///
+    /// If it `mayBeBrief`, a table that has changed much since the last snapshot gets a short way back. A long one
+    /// would most likely be given up, after much work.
+    package init(_ tables: [StateTable], of worker: Worker, mayBeBrief: Bool = false) {
         held = worker.ownVNodes
         for table in tables where table.drop != nil && (table.place == .everywhere || table.placeInKey != nil) {
-            let undo = KeyUndo(table)
+            let undo = KeyUndo(table, isBrief: mayBeBrief && table.keys?.changesMuch == true)
             undo.era = table.growing?.growth?.endEra()
             if undo.era == nil { table.keys?.begin(undo) }
             undos[table.name] = undo
@@ -30,8 +33,8 @@ package final class StateUndo {
         for undo in undos.values { undo.table.keys?.end(undo) }
     }
 
-    /// Whether a table of this kind can go back at all.
-    package func covers(_ table: String) -> Bool { undos[table] != nil }
+    /// Whether a table can still go back.
+    package func covers(_ table: String) -> Bool { undos[table]?.isGivenUp == false }
 
     /// Whether a table of the former worker can go back, and then take the place of a new one.
     func restores(_ former: StateTable, as new: StateTable) -> Bool {
@@ -89,14 +92,17 @@ final class KeyUndo {
     private(set) var before: Rows = []
     private(set) var isGivenUp = false
     private var rowBytes = 0
+    private let isBrief: Bool
 
     /// It is given up when more than one key in `share` has changed, or when its rows take more than `bytesPerKey` for
     /// each key of the table. Then reading the snapshot costs little more. Small tables count as `keysMin` keys.
     private static let (share, bytesPerKey, keysMin) = (4, 32, 8192)
+    /// The same share for a brief one.
+    private static let briefShare = 64
     /// About what a column takes besides its values.
     private static let columnBytes = 160
 
-    init(_ table: StateTable) { self.table = table }
+    init(_ table: StateTable, isBrief: Bool) { (self.table, self.isBrief) = (table, isBrief) }
 
     var byteCount: Int { rowBytes + slots.capacity * 4 }
 
@@ -113,7 +119,7 @@ final class KeyUndo {
     }
 
     func isTooLarge(keys: Int) -> Bool {
-        let keys = max(keys, Self.keysMin)
+        let keys = max(isBrief ? keys / (Self.briefShare / Self.share) : keys, Self.keysMin)
         return slots.count > keys / Self.share || rowBytes > keys * Self.bytesPerKey
     }
 

@@ -88,6 +88,10 @@ package final class KeyTable {
     private var undoBits: UInt8 = 0
     /// Keys that the present batch has added. The undos learn of them at its end.
     private var newSlots: [Int32] = []
+    /// The first mark after the newest undo's barrier.
+    private var undoMark: UInt32 = 0
+    /// So many keys are looked at to guess how many have changed.
+    private static let samples = 64
 
     package init(encoder: KeyEncoder) {
         self.encoder = encoder
@@ -164,12 +168,11 @@ package final class KeyTable {
         var row = 0
         while row < keys.count {
             // Growing moves everything, so it happens only between rows that surely fit.
-            let room = (mask + 1) * 5 / 8 - occupied
-            if room <= 0 {
-                rebuild()
+            if occupied >= room {
+                rebuild(places: fittingPlaces)
                 continue
             }
-            let end = min(keys.count, row + room)
+            let end = min(keys.count, row + room - occupied)
             probe(keys, row..<end, slots, inserts: true)
             row = end
         }
@@ -248,8 +251,11 @@ package final class KeyTable {
         for row in rows {
             if row &+ Self.lookAhead < count {
                 cache_prefetch(table + Int(truncatingIfNeeded: hashes[row &+ Self.lookAhead]) & mask)
-                let next = table[Int(truncatingIfNeeded: hashes[row &+ Self.lookAhead / 2]) & mask].slot
-                if next > 0 { cache_prefetch(arena + Int(next &- 1) &* stride) }
+                let soon = hashes[row &+ Self.lookAhead / 2]
+                let next = table[Int(truncatingIfNeeded: soon) & mask]
+                // Another key's bytes are not needed. The first ones stand in for them, so that there is no branch.
+                let slot = next.tag == UInt32(truncatingIfNeeded: soon >> 32) ? next.slot &- 1 : 0
+                cache_prefetch(arena + Int(slot) &* stride)
             }
             let hash = hashes[row]
             let tag = UInt32(truncatingIfNeeded: hash >> 32)
@@ -522,9 +528,17 @@ package final class KeyTable {
 
     /// From now on, `undo` learns how each key was before its first change.
     func begin(_ undo: KeyUndo) {
+        undoMark = advanceMark()
         undo.bit = ~undoBits & (undoBits + 1)
         undoBits |= undo.bit
         undos.append(undo)
+    }
+
+    /// Whether more than a third of the keys seem to have changed since the newest undo began.
+    var changesMuch: Bool {
+        let slots = Swift.stride(from: 0, to: Int(slotEnd), by: Int(slotEnd) / Self.samples + 1)
+        let changed = slots.count { pageMarks[$0 >> Self.pageShift] >= undoMark && entries[$0].changed >= undoMark }
+        return changed > Self.samples / 3
     }
 
     /// It learns of no more changes.
@@ -561,8 +575,8 @@ package final class KeyTable {
 
     private func makeEntry(_ hash: UInt64, _ key: UnsafeMutablePointer<UInt8>, _ length: Int) -> Int32 {
         let slot: Int32
-        if let free = freeSlots.popLast() {
-            slot = free
+        if !freeSlots.isEmpty {
+            slot = freeSlots.removeLast()
         } else {
             slot = slotEnd
             slotEnd += 1
@@ -599,11 +613,24 @@ package final class KeyTable {
         arenaCapacity = capacity
     }
 
-    /// Rebuilds the table: twice as large if it is full of keys, as large as before if it is full of removed entries,
-    /// smaller if few are in use.
-    private func rebuild() {
-        var capacity = count * 2 > mask + 1 ? (mask + 1) * 2 : mask + 1
-        while capacity > Self.placesMin, count * Self.sparseShare < capacity { capacity /= 2 }
+    /// So many keys fit before the table is rebuilt.
+    var room: Int { (mask + 1) * 5 / 8 }
+
+    /// Makes room for so many keys in one step.
+    func reserve(_ keys: Int) {
+        var places = mask + 1
+        while places * 5 / 8 < keys { places *= 2 }
+        if places > mask + 1 { rebuild(places: places) }
+    }
+
+    /// Twice as many if the table is full of keys, as many if it is full of removed entries, fewer if few are in use.
+    private var fittingPlaces: Int {
+        var places = count * 2 > mask + 1 ? (mask + 1) * 2 : mask + 1
+        while places > Self.placesMin, count * Self.sparseShare < places { places /= 2 }
+        return places
+    }
+
+    private func rebuild(places capacity: Int) {
         StateMemory.free(table, count: mask + 1)
         table = StateMemory.allocate(capacity, isHot: true)
         table.initialize(repeating: Place(slot: 0, tag: 0), count: capacity)

@@ -55,7 +55,10 @@ package final class ViewTable {
     package var usedByteCount: Int { rows.usedByteCount + Int(rows.slotEnd) * 8 + historyBytes }
 
     /// Applies changes of an epoch, which must not be older than those before.
-    package func apply(_ delta: Delta, epoch: Int64) {
+    package func apply(_ delta: Delta, epoch: Int64) { apply(delta, remembered: epoch) }
+
+    /// Without an epoch, the rows count as if they had always been there.
+    private func apply(_ delta: Delta, remembered epoch: Int64?) {
         guard delta.count > 0 else { return }
         rows.encoder.encode(order.map { delta.columns[$0] }, count: delta.count, into: encoded)
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count) { memory in
@@ -63,11 +66,13 @@ package final class ViewTable {
             rows.findOrInsert(encoded, slots)
             if rows.isTracked { rows.noteChanges(UnsafeBufferPointer(memory)) }
             weights.grow(to: Int(rows.slotEnd), with: 0)
-            let change = Change(
-                epoch: epoch, delta: delta, slots: Array(memory), slotEnd: rows.slotEnd,
-                hashes: Array(UnsafeBufferPointer(start: encoded.hashes, count: delta.count)))
-            history.append(change)
-            historyBytes += change.byteCount
+            if let epoch {
+                let change = Change(
+                    epoch: epoch, delta: delta, slots: Array(memory), slotEnd: rows.slotEnd,
+                    hashes: Array(UnsafeBufferPointer(start: encoded.hashes, count: delta.count)))
+                history.append(change)
+                historyBytes += change.byteCount
+            }
             guard add(delta, at: UnsafeBufferPointer(memory)) else { return }
             for row in 0..<delta.count {
                 if row + 16 < delta.count { rows.prepareEntry(of: slots[row + 16]) }
@@ -195,10 +200,7 @@ package final class ViewTable {
         var table = StateTable(
             keys: rows, key: order, types: types,
             write: { [self] slots, body in for delta in batches(Array(slots), nil) { body(0, delta) } },
-            read: { [self] rows, _ in
-                apply(rows, epoch: .min)
-                (history, historyBytes) = ([], 0)
-            })
+            read: { [self] rows, _ in apply(rows, remembered: nil) })
         (table.name, table.place) = (name, place)
         table.prefetch = { [self] slots in
             rows.prefetch(slots)

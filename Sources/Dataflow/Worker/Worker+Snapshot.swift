@@ -84,7 +84,7 @@ extension Worker {
         nodes.union(installed.map(\.spec.id).filter { $0.rawValue < 0 && nodes.contains(OperatorID(-$0.rawValue / 2)) })
     }
 
-    private var places: RowPlaces {
+    var places: RowPlaces {
         var places = RowPlaces()
         for (spec, _) in installed { places.add(spec) }
         return places

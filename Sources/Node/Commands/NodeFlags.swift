@@ -58,6 +58,12 @@ struct NodeFlags: ParsableArguments {
         help: ArgumentHelp("Seconds between two snapshots while there is input (default: 10).", valueName: "seconds"))
     var snapshotInterval: Int?
 
+    @Option(
+        parsing: .unconditional,
+        help: ArgumentHelp(
+            "How many of the newest snapshots stay, besides daily ones (default: 3).", valueName: "count"))
+    var snapshotsKept: Int?
+
     @Option(help: ArgumentHelp("A JSON or YAML file of settings.", valueName: "file"))
     var config: String?
 
@@ -132,7 +138,8 @@ extension NodeFlags {
                 stateDisk: stateDisk,
                 insecure: serve?.insecure ?? false,
                 allowOrigin: serve?.allowOrigin ?? [], files: files, postTo: postTo,
-                snapshots: snapshots, snapshotInterval: snapshotInterval, configuration: config))
+                snapshots: snapshots, snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept,
+                configuration: config))
         guard check else { return settings }
         // A start would notice these by itself.
         try DataDirectory.check(settings.data, "data")

@@ -7,7 +7,7 @@ struct SnapshotCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "snapshot", abstract: "Manages snapshots, which make starts fast.",
         discussion: """
-            Nodes make snapshots by themselves. They keep the last three, and one a day for a week.
+            Nodes make snapshots by themselves. They keep the last three (--snapshots-kept), and one a day for a week.
 
             Examples:
               dataprism snapshot list

@@ -1,6 +1,7 @@
 internal import Actors
 internal import ArgumentParser
 internal import Configuration
+internal import Coordination
 internal import Foundation
 internal import Log
 
@@ -33,6 +34,7 @@ struct NodeSettings: Sendable {
     var snapshotBucket: S3Location?
     /// Seconds between two snapshots. nil to make none.
     var snapshotInterval: Int? = 10
+    var snapshotsKept = SnapshotSettings.keptDefault
     /// The user gave no address, so another port will do if several nodes share a machine.
     var hasDefaultAddress = false
 
@@ -51,12 +53,13 @@ struct NodeSettings: Sendable {
         var postTo: [String] = []
         var snapshots: String?
         var snapshotInterval: Int?
+        var snapshotsKept: Int?
         var configuration: String?
     }
 
     static let keys = [
         "data", "log", "http", "workers", "memory", "insecure", "allow-origin", "files", "post-to", "snapshots",
-        "snapshot-interval", "state-memory", "state-disk",
+        "snapshot-interval", "snapshots-kept", "state-memory", "state-disk",
     ]
 
     /// Searches the places in their order. An invalid value is refused with its place and key.
@@ -144,6 +147,19 @@ struct NodeSettings: Sendable {
             hasDefaultAddress: http == nil)
         settings.snapshots = if let given = flags.snapshots { given } else { try await text("snapshots") }
         settings.snapshotInterval = interval
+        settings.snapshotsKept =
+            if let given = flags.snapshotsKept {
+                given
+            } else {
+                try await asking("snapshots-kept", "a whole number") {
+                    try await reader.fetchInt(forKey: "snapshots-kept")
+                } ?? SnapshotSettings.keptDefault
+            }
+        let range = SnapshotSettings.keptRange
+        guard range.contains(settings.snapshotsKept) else {
+            throw ConfigurationFailure(
+                "snapshots-kept: \(settings.snapshotsKept); it must be \(range.lowerBound) to \(range.upperBound)")
+        }
         let stateMemory = if let given = flags.stateMemory { given } else { try await text("state-memory") }
         let stateDisk = if let given = flags.stateDisk { given } else { try await text("state-disk") }
         settings.state = try StateLimit(memory: stateMemory, disk: stateDisk, all: settings.memory)

@@ -98,6 +98,18 @@ import Testing
         #expect(table.rowCount == count)
     }
 
+    /// After a burst, the way back ends early. It is long again as soon as little has changed.
+    @Test func aTableThatChangesMuchGetsABriefWayBack() {
+        let (table, worker) = (ViewTable(types: Self.types, key: [0]), Worker(index: 0, workerCount: 1))
+        func survives(_ changed: Int64) -> Bool {
+            let undo = StateUndo([table.stateTable(name: "v", place: .columns([0]))], of: worker, mayBeBrief: true)
+            Self.put(0..<changed, 1, into: table)
+            return undo.covers("v")
+        }
+        Self.put(0..<50_000, 1, into: table)
+        #expect([survives(5_000), survives(5_000), survives(50_000)] == [false, true, false])
+    }
+
     /// A table that grows after its blocks were set aside must not be copied into blocks that are too small.
     @Test(arguments: [0, 20_000]) func aCopyUsesSpareMemoryThatFits(_ added: Int64) {
         let (table, worker) = (ViewTable(types: Self.types, key: [0]), Worker(index: 0, workerCount: 1))
@@ -239,9 +251,9 @@ import Testing
         _ kind: OperatorKind.Join.Kind
     ) throws {
         let cluster = try Self.join(kind)
-        func write(addsRows: Bool = true, while change: () -> Void = {}) -> [Int] {
+        func write(isCompact: Bool = true, while change: () -> Void = {}) -> [Int] {
             var blocks: [StateBlock] = []
-            let snapshot = StateSnapshot([cluster.workers[0].stateTables[0]], worker: 0, addsRows: addsRows) {
+            let snapshot = StateSnapshot([cluster.workers[0].stateTables[0]], worker: 0, isCompact: isCompact) {
                 blocks.append($0)
             }
             change()
@@ -253,7 +265,7 @@ import Testing
         #expect(write { Self.run(cluster, 1000..<1020) } == [1, 1000, 0])
         #expect(write() == [0, 20, 0])
         #expect(write() == [0, 0, 0])
-        #expect(write(addsRows: false) == [1, 0, 1020])
+        #expect(write(isCompact: false) == [1, 0, 1020])
         // The first deletion comes before its row is written.
         #expect(write { Self.run(cluster, 0..<1, weight: -1) } == [1, 1020, 0])
         #expect(write() == [1, 0, 1019])

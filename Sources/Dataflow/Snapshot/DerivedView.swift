@@ -1,0 +1,65 @@
+/// A view whose rows follow from the groups of an aggregate, by filters and projections alone.
+///
+/// Snapshots leave its rows out, which halves them. A start makes the rows again while it reads the groups.
+///
+/// What counts as derived is part of the snapshots' format: later releases may add cases, but must not take any away.
+package struct DerivedView {
+    package let name: String
+    /// The name of the aggregate's table.
+    package let source: String
+    fileprivate let aggregate: AggregateOperator
+    fileprivate let steps: [Operator]
+    /// Each group has a row, unless it has an error.
+    fileprivate let keepsAll: Bool
+
+    /// Until ``end()``, `table` gets the rows of all groups that are read, by way of `thread`. Unless it is
+    /// `inherited`, it also gets those of the groups that the aggregate has now.
+    package func fill(_ table: StateTable, isInherited: Bool, on thread: SecondThread) {
+        func put(_ rows: Delta) {
+            let room = keepsAll ? aggregate.room : 0
+            thread.add(bytes: rows.byteCount) {
+                table.keys?.reserve(room)
+                do throws(StateError) {
+                    try table.read(rows, 0)
+                } catch {
+                    preconditionFailure("\(table.name) refuses its own rows: \(error)")
+                }
+            }
+        }
+        func pass(_ rows: Delta, from step: Int) {
+            guard step < steps.count else { return put(rows) }
+            steps[step].process(rows, port: 0) { pass($0, from: step + 1) }
+        }
+        func take(_ rows: Delta) { rows.forEachBatch { pass($0, from: 0) } }
+        if !isInherited { aggregate.showAll(take) }
+        aggregate.listeners.append(take)
+    }
+
+    package func end() { aggregate.listeners = [] }
+}
+
+extension Worker {
+    /// Between two epochs. Only views whose rows are placed by their columns count: no move puts an exchange before them.
+    package var derivedViews: [DerivedView] {
+        let (installed, places) = (installed, places)
+        let nodes = Dictionary(installed.map { ($0.spec.id, $0) }) { first, _ in first }
+        return installed.compactMap { spec, outlet in
+            guard case .view(let view) = spec.kind, outlet != nil, case .columns = places.place(of: spec.inputs[0])
+            else { return nil }
+            var (steps, input): ([Operator], OperatorID) = ([], spec.inputs[0])
+            while let node = nodes[input], let operation = node.operation {
+                if let aggregate = operation as? AggregateOperator, aggregate.showsWhatItReads,
+                    case .columns = places.place(ofTable: 0, node.spec)
+                {
+                    return DerivedView(
+                        name: view.name, source: "\(input.rawValue).0", aggregate: aggregate, steps: steps.reversed(),
+                        keepsAll: !steps.contains { $0 is FilterOperator })
+                }
+                guard operation is FilterOperator || operation is ProjectOperator else { break }
+                steps.append(operation)
+                input = node.spec.inputs[0]
+            }
+            return nil
+        }
+    }
+}

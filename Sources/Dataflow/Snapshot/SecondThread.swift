@@ -1,0 +1,75 @@
+internal import Glibc
+
+/// Lets a worker use another core for a moment. The shared pool is too small for work that does not yield.
+package final class SecondThread {
+    private var thread: pthread_t?
+    private var waiting: [() -> Void] = []
+    private var waitingBytes = 0
+    /// Jobs wait until they hold so many bytes. Those before them must be done by then.
+    private static let waitingBytesMax = 1 << 20
+
+    package init() {}
+
+    /// Runs `other` on a new thread and `own` on this one, and waits for both. They must not change the same things.
+    package static func run<Failure>(
+        _ other: () throws(Failure) -> Void, beside own: () throws(Failure) -> Void
+    ) throws(Failure) {
+        var otherFailure: Failure?
+        var ownFailure: Failure?
+        both {
+            do throws(Failure) { try other() } catch { otherFailure = error }
+        } _: {
+            do throws(Failure) { try own() } catch { ownFailure = error }
+        }
+        if let failure = ownFailure ?? otherFailure { throw failure }
+    }
+
+    private static func both(_ other: () -> Void, _ own: () -> Void) {
+        withoutActuallyEscaping(other) { other in
+            let second = SecondThread()
+            second.start([other])
+            own()
+            second.join()
+        }
+    }
+
+    /// Has a job done after those before it, while the caller goes on. It holds `bytes` until then.
+    package func add(bytes: Int, _ job: @escaping () -> Void) {
+        waiting.append(job)
+        waitingBytes += bytes
+        guard waitingBytes >= Self.waitingBytesMax else { return }
+        join()
+        start(waiting)
+        (waiting, waitingBytes) = ([], 0)
+    }
+
+    /// Returns when all jobs are done.
+    package func finish() {
+        join()
+        for job in waiting { job() }
+        (waiting, waitingBytes) = ([], 0)
+    }
+
+    private func start(_ jobs: [() -> Void]) {
+        let jobs = Unmanaged.passRetained(Jobs(jobs)).toOpaque()
+        var new = pthread_t()
+        if pthread_create(&new, nil, { runJobs($0) }, jobs) == 0 { thread = new } else { _ = runJobs(jobs) }
+    }
+
+    private func join() {
+        if let thread { pthread_join(thread, nil) }
+        thread = nil
+    }
+}
+
+private final class Jobs {
+    let all: [() -> Void]
+
+    init(_ all: [() -> Void]) { self.all = all }
+}
+
+private func runJobs(_ jobs: UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer? {
+    guard let jobs else { return nil }
+    for job in Unmanaged<Jobs>.fromOpaque(jobs).takeRetainedValue().all { job() }
+    return nil
+}

@@ -1,0 +1,72 @@
+// Which views snapshots leave out. The oracle's pipelines check their rows after every move.
+import Dataflow
+import Testing
+
+@Suite struct DerivedViewTests {
+    private static let types: [DataType] = [.bigint, .bigint]
+    private static let count = AggregateCall(function: .count, argument: 1, type: .bigint)
+
+    /// A view of groups by the first column, with a projection to `columns` between them.
+    private static func cluster(_ call: AggregateCall = count, columns: [Int] = [1, 0], expiry: Expiry? = nil) throws
+        -> Cluster
+    {
+        var aggregate = OperatorKind.Aggregate(groupBy: [0], calls: [call], inputIsAppendOnly: false)
+        aggregate.expiry = expiry
+        let kinds: [OperatorKind] = [
+            .source(table: "t"), .exchange(key: [0]), .aggregate(aggregate),
+            .project(columns.map { .column($0, type: .bigint) }), .view(.init(name: "v", key: [])),
+        ]
+        let cluster = Cluster(workers: 1, seed: 1)
+        try cluster.install(
+            kinds.enumerated().map { id, kind in
+                GraphNode(
+                    id: OperatorID(id + 1), kind: kind, inputs: id == 0 ? [] : [OperatorID(id)], types: types,
+                    owner: "v")
+            })
+        return cluster
+    }
+
+    @Test func aViewIsDerivedOnlyIfItsGroupsTellAll() throws {
+        #expect(try Self.cluster().workers[0].derivedViews.map(\.source) == ["3.0"])
+        // The view keeps the rows of groups that have expired.
+        let expiry = Expiry(column: 0, offset: 0, sources: ["t"])
+        #expect(try Self.cluster(expiry: expiry).workers[0].derivedViews.isEmpty)
+        // Without the key, a move puts an exchange before the view.
+        #expect(try Self.cluster(columns: [1, 1]).workers[0].derivedViews.isEmpty)
+        let distinct = AggregateCall(function: .count, argument: 1, isDistinct: true, type: .bigint)
+        #expect(try Self.cluster(distinct).workers[0].derivedViews.isEmpty)
+    }
+
+    @Test(arguments: [false, true]) func anEmptyViewGetsTheGroupsThatAreThere(_ isInherited: Bool) throws {
+        let cluster = try Self.cluster()
+        cluster.run([OperatorID(1): (0..<300).map { (row: [Datum.bigint($0 % 100), .bigint($0)], weight: Int64(1)) }])
+        let (table, thread) = (ViewTable(types: Self.types, key: []), SecondThread())
+        let view = try #require(cluster.workers[0].derivedViews.first)
+        view.fill(table.stateTable(name: "v", place: .columns([1])), isInherited: isInherited, on: thread)
+        thread.finish()
+        view.end()
+        var (found, expected) = (Bag(), Bag())
+        found.add(table.rows(asOf: 1))
+        if !isInherited { expected.add(cluster.outlets[0].views["v", default: []]) }
+        #expect(found == expected && table.rowCount == (isInherited ? 0 : 100))
+    }
+
+    /// Older builds get the rows, all of them. A reader that expects rows must not take the view for empty.
+    @Test func aSnapshotSaysThatItLeavesTheRowsOut() throws {
+        let view = ViewTable(types: Self.types, key: [0])
+        view.apply(Values.delta([[.bigint(1), .bigint(2)]], Self.types), epoch: 1)
+        var table = view.stateTable(name: "v", place: .columns([0]))
+        table.isDerived = true
+        let files = [false, true, false].map { isCompact in
+            var blocks: [StateBlock] = []
+            let snapshot = StateSnapshot([table], worker: 0, isCompact: isCompact) { blocks.append($0) }
+            while snapshot.advance() {}
+            return blocks
+        }
+        #expect(files.map { $0.map(\.kind) } == [[.whole, .rows], [.derived], [.whole, .rows]])
+        let owners = [Int32](repeating: 0, count: VNode.count)
+        let loader = StateLoader([table], worker: 0, workerCount: 1, owners: owners)
+        loader.begin(former: 0, owners: owners)
+        #expect(throws: StateError.self) { try loader.take(files[1][0]) }
+    }
+}
