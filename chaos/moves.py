@@ -94,6 +94,8 @@ def main():
                 sys.exit(f"moves: {name}: the recovery has the steps {steps}")
             if metric(a, "coordination_tables_kept_total") <= kept:
                 sys.exit(f"moves: {name}: a has read all its state from the snapshot")
+            if name.endswith("joins") and metric(after[-1], "coordination_tables_kept_total") == 0:
+                sys.exit(f"moves: {name}: it has read its state during the pause, not before")
             for node in after:
                 for key in range(0, 300, 7):
                     rows = until("a row", 60, lambda node=node, key=key: [node.sql(f"SELECT times FROM seen WHERE id = {key}")])

@@ -13,10 +13,11 @@ package final class WorkerPool: Sendable {
     private let collector: StepCollector
     package let service: ReadService
 
-    /// Starts the threads of the workers of member number `member` in the placement.
+    /// Starts the threads of the workers of member number `member` in the placement. A pool that never `answers` queries
+    /// leaves its views themselves to the next one, which then needs no copies.
     package init(
         _ placement: Placement, member: Int, log: any EventLog, files: FileThread, edgeBytesMax: Int,
-        memory: ViewMemory? = nil, former: FormerWorkers? = nil
+        memory: ViewMemory? = nil, former: FormerWorkers? = nil, answers: Bool = true
     ) {
         self.placement = placement
         let local = placement.workers(ofMember: member)
@@ -29,7 +30,8 @@ package final class WorkerPool: Sendable {
         processors = zip(local, executors).map { index, executor in
             Processor(
                 index: index, executor: executor, fabric: fabric, collector: collector, service: service,
-                memory: memory, former: former.map { FormerWorkers.Place(all: $0, number: index - local.lowerBound) })
+                memory: memory,
+                former: former.map { FormerWorkers.Place(all: $0, number: index - local.lowerBound, answers: answers) })
         }
         self.executors = executors
         self.fabric = fabric

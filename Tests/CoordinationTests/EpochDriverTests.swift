@@ -483,6 +483,20 @@ import Testing
         #expect(bench.plans.last?.snapshot?.packs == (wire == 5))
     }
 
+    /// A node that joins reads the move's snapshot. A newer one would make that useless.
+    @Test(arguments: [false, true]) func noSnapshotFollowsThatOfAMove(isMoving: Bool) {
+        var bench = Bench(snapshotInterval: 1)
+        bench.deploy([table, Fixture.view("v", id: 2, of: table)])
+        bench.open()
+        bench.handle(.saved(bytes: 100, grown: 0))
+        bench.handle(isMoving ? .moving : .wanted)
+        bench.append(5)
+        bench.handle(.saved(bytes: 100, grown: 0))
+        let before = bench.saves.count
+        bench.append(5)
+        #expect(bench.saves.count == before + (isMoving ? 0 : 1))
+    }
+
     /// The bug: the epoch has its number already, so the request waits for a later one, which never comes.
     @Test func aRequestWhileAnEpochBeginsIsAnswered() {
         var bench = Bench(snapshotInterval: 1_000_000)

@@ -151,7 +151,11 @@ enum GoldenCalls {
         let number = Self.generation
         var commit = plain("commit", []) { try await $0.commit(notice) }
         commit.arguments = [argument(notice, isStruct: true)]
+        let next = Assignment(generation: number, workers: [WorkerID(try Golden.node("b", 4), 0)], owners: [0, 0])
+        var preload = plain("preload", []) { try await $0.preload(next) }
+        preload.arguments = [argument(next, isStruct: true)]
         return [
+            preload,
             plain("begin", []) { try await $0.begin(number) },
             plain("connect", []) { try await $0.connect(number) },
             plain("openLane", [argument(lane, isStruct: true)]) { try await $0.openLane(number, lane) },

@@ -54,7 +54,7 @@ extension Lane {
         return SpareMemory(copied.values.flatMap { $0.assumeIsolated { $0.blockSizes } })
     }
 
-    /// A move waits 750 ms for its snapshot. This leaves time to finish it.
+    /// A drain waits 750 ms for its snapshot. This leaves time to finish it.
     private static let spareLimit = Duration.milliseconds(550)
 
     /// Leaves the state to the next generation. No operator may be at work. Returns the memory for its copies.
@@ -64,7 +64,7 @@ extension Lane {
         snapshot = nil
         for undo in undos { undo.end() }
         let views = shards.views.mapValues { $0.assumeIsolated { $0.finalRows } }
-        let memory = spare?.memory ?? makeSpare()
+        let memory = former.answers ? spare?.memory ?? makeSpare() : nil
         former.leave(FormerWorkers.State(worker: worker, views: views, undos: undos, spare: memory))
         spare = nil
         return memory
@@ -95,7 +95,8 @@ extension Lane {
 
     /// Writes on a little; whether there is more to do at once.
     func writeOn(besideWork: Bool) -> Bool {
-        guard let (state, queue) = snapshot, !queue.isFull else { return false }
+        guard let (state, queue) = snapshot else { return spare?.memory.advance() == true }
+        guard !queue.isFull else { return false }
         let end = MonotonicClock.nanoseconds + (besideWork ? Self.writeTimes.busy : Self.writeTimes.quiet)
         while state.advance() { if MonotonicClock.nanoseconds >= end { return true } }
         if let spare, .now < spare.until, spare.memory.advance() { return true }

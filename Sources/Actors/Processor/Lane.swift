@@ -353,7 +353,7 @@ final class Lane {
 
     /// Sends the worker's rows for others, one batch of messages per receiver. Unless `isWhole`, a few rows wait for
     /// more.
-    private func flush(isWhole: Bool) {
+    func flush(isWhole: Bool) {
         for entry in worker.takeOutbox() {
             if case .rows(_, let delta) = entry.message { waitingBytes += delta.byteCount }
             waiting.append(entry)

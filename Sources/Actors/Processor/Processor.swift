@@ -99,6 +99,8 @@ package actor Processor {
         let wasMainWorking = isMainWorking
         if id == .main { isMainWorking = true }
         lane.worker.interrupted {
+            // Other workers may be waiting for a barrier that came before this work.
+            lane.flush(isWhole: true)
             lane.giveUpSlow()
             TrapFile.blaming(nil, executor.runWaitingJobs)
             takeMail(isWithinStep: true)

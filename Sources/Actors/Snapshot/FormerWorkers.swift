@@ -3,13 +3,14 @@ internal import Synchronization
 
 /// What a node's workers leave to those of its next generation.
 package final class FormerWorkers: Sendable {
-    // SAFETY: the former worker has stopped, and one new worker takes all of it. Queries still read the views' tables,
-    // so these are only read.
+    // SAFETY: the former worker has stopped, and one new worker takes all of it. Queries may still read the views' tables,
+    // and then these are only read.
     struct State: @unchecked Sendable {
         let worker: Worker
         let views: [String: ViewShard.Rows]
         let undos: [StateUndo]
-        let spare: SpareMemory
+        /// Memory for copies of the views. nil if no query reads them: then the new worker takes the tables themselves.
+        let spare: SpareMemory?
     }
 
     /// By the worker's number on its node.
@@ -28,6 +29,8 @@ package final class FormerWorkers: Sendable {
     struct Place: Sendable {
         let all: FormerWorkers
         let number: Int
+        /// Whether queries read the worker's views.
+        let answers: Bool
 
         func leave(_ state: State) { all.states.withLock { $0[number] = state } }
 

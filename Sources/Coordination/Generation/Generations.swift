@@ -30,7 +30,11 @@ internal import Synchronization
     /// known only on the driver.
     private(set) var began = Instant(microseconds: 0)
     var recovery: Int64?
-    let moveCheck = MoveCheck()
+    let move: MovePreparation
+    /// Whether the part's workers are running.
+    private(set) var isAtWork = false
+    /// Workers that read a snapshot before this node takes part.
+    var preloading: WorkerPool?
     /// When connections to other nodes ended recently.
     var closings: [NodeName: Instant] = [:]
     /// Rings when there may be something to do between two epochs.
@@ -41,6 +45,7 @@ internal import Synchronization
     init(_ node: Coordinator) {
         self.node = node
         context = node.context
+        move = MovePreparation(node)
         driver = EpochDriver(
             generation: 0, settings: context.configuration.driver(isAlone: context.cluster == nil))
         files = FileTopics(node)
@@ -79,7 +84,9 @@ internal import Synchronization
                 }
             }
         }
+        defer { move.cancel() }
         while !Task.isCancelled, !node.seat.hasLeft {
+            await preloading?.close("another generation has begun")
             guard let assignment = node.seat.adopted, let own = node.seat.own, assignment.contains(own) else {
                 // This node has no part any more. Other nodes keep the rows.
                 part = nil
@@ -238,7 +245,7 @@ internal import Synchronization
     /// Forgets the previous generation, but not what queries see.
     private func begin(_ part: Part) {
         self.part = part
-        (began, recovery) = (context.now, nil)
+        (began, recovery, isAtWork) = (context.now, nil, true)
         board = NoticeBoard(part.leads ? part.remotes + onlookers(part) : [])
         node.served.forgetNotice()
         // Changes that waited when the last generation ended belong to this one from its start.
@@ -266,6 +273,7 @@ internal import Synchronization
     }
 
     private func end(_ part: Part) async {
+        isAtWork = false
         await part.member.close("generation \(part.generation) is over")
         part.exchange?.close()
         node.snapshots.end(CoordinationError(.superseded, "the generation of workers has ended: ask again"))
@@ -318,7 +326,7 @@ internal import Synchronization
         try await node.served.take(notice)
     }
 
-    private func checkCommand(of caller: NodeID?, _ generation: Int64) throws(CoordinationError) {
+    func checkCommand(of caller: NodeID?, _ generation: Int64) throws(CoordinationError) {
         if let caller, node.seat.gate?.judge(generation, commandOf: caller) == .accepted { return }
         node.control.bell.ring()
         throw CoordinationError(

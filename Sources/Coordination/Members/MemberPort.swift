@@ -24,6 +24,9 @@ package distributed actor MemberPort {
         var table = ActorMethodTable()
         await table.method("member.begin", of: Self.self) { try await $0.begin(0) }
         await table.method("member.connect", of: Self.self) { try await $0.connect(0) }
+        await table.method("member.preload", of: Self.self) {
+            try await $0.preload(Assignment(generation: 0, workers: [], owners: []))
+        }
         await addCommands(to: &table)
         await table.method("member.facts", of: Self.self) { _ = try await $0.facts(0) }
         await table.method("member.commit", of: Self.self) {
@@ -51,6 +54,11 @@ package distributed actor MemberPort {
     /// Opens the node's edges to the others. All nodes have begun by then.
     package distributed func connect(_ generation: Int64) async throws {
         try await coordinator.generations.openEdges(of: try await part(generation))
+    }
+
+    /// Returns when a node that is about to join has read its share of the newest snapshot.
+    package distributed func preload(_ next: Assignment) async throws {
+        try await coordinator.generations.preload(next, for: ClusterActorSystem.caller)
     }
 
     /// Takes note of what is committed.

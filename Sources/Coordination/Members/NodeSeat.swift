@@ -199,8 +199,11 @@ internal import Logging
         for write in outbox {
             switch write {
             case .record(let record):
-                if case .assign(let assign) = record, await !node.generations.prepareMove(to: assign.assignment) {
-                    continue
+                if case .assign(let assign) = record {
+                    let isAllowed = node.generations.move.allows(assign.assignment) { [weak self] in
+                        self?.leaveToWrite(write)
+                    }
+                    guard isAllowed else { continue }
                 }
                 await node.control.append(try ControlCodec.encode(.cluster(record)))
             case .fold: await node.control.append(try ControlCodec.encode(.state(node.control.state.folded)))

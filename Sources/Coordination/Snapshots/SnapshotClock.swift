@@ -29,6 +29,9 @@ struct SnapshotClock: Sendable {
     private static let filesMax = 64
     /// Microseconds after which another change has a snapshot of its own.
     private static let changeInterval: Int64 = 1_000_000
+    /// Microseconds that a join may take to prepare. The next snapshot waits as long, because the node that joins reads
+    /// this one.
+    static let moveTime: Int64 = 30_000_000
     /// After failures, the interval grows up to 2 to the power of this many times.
     private static let delayMost: Int64 = 5
 
@@ -47,7 +50,9 @@ struct SnapshotClock: Sendable {
         isDamaged = false
         files.insert(epoch, at: 0)
         var order = SnapshotOrder(isWhole: files.count == 1)
-        if isBeforeMove { (order.isBeforeMove, isBeforeMove) = (true, false) }
+        guard isBeforeMove else { return order }
+        (order.isBeforeMove, isBeforeMove) = (true, false)
+        next = max(next, now + Self.moveTime)
         return order
     }
 

@@ -56,7 +56,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     /// A generation failed because of one of them.
     private var hasFailed = false
     /// The epoch of the last snapshot that this node could not write.
-    private var unwritten: Int64 = -1
+    private(set) var unwritten: Int64 = -1
     /// Operators that wait for a snapshot that begins after their request.
     private var waiters: [(after: Int64, continuation: CheckedContinuation<Result<Int64, CoordinationError>, Never>)] =
         []
@@ -134,6 +134,14 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         return try SnapshotStart(
             manifest, content, state, owners: owners, clock: clock, sinks: sinks,
             isComplete: isComplete)
+    }
+
+    /// The snapshot that the next generation will most likely begin with, and where it is.
+    func newest(owners: [Int32]) async throws(CoordinationError) -> (SnapshotStart, SnapshotStore) {
+        let store = try ownStore()
+        guard let manifest = state.snapshots.last else { throw CoordinationError(.refused, "there is no snapshot") }
+        let content = try await content(of: manifest, store)
+        return (try SnapshotStart(manifest, content, state, owners: owners, clock: nil, isComplete: false), store)
     }
 
     /// With `waits`, an outage of a store that has worked ends the generation. A replay would take longer.

@@ -69,6 +69,9 @@ class AggregateState {
     /// The state of these slots will be written soon.
     func prefetch(_ slots: UnsafeBufferPointer<Int32>) {}
 
+    /// The bytes of ``pass(_:_:)`` for all slots, if they lie in one array.
+    var plain: PlainState? { nil }
+
     /// Writes a slot's state, or reads it.
     func pass(_ slot: Int32, _ bytes: inout StateBytes) { preconditionFailure("\(Self.self) is kept as rows") }
 }
@@ -102,6 +105,7 @@ final class CountState: AggregateState {
     override func clear(_ slot: Int32) { counts[Int(slot)] = 0 }
     override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { counts.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&counts[Int(slot)]) }
+    override var plain: PlainState? { counts.plain() }
     override var byteCount: Int { counts.capacity * 8 }
 }
 
@@ -210,6 +214,7 @@ final class IntegerSumState: AggregateState {
     override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { accumulators.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&accumulators[Int(slot)]) }
     override var byteCount: Int { accumulators.capacity * MemoryLayout<Accumulator>.stride }
+    override var plain: PlainState? { accumulators.plain() }
 }
 
 /// sum and avg of numerics. There is an exact sum for each scale, because the result has the largest scale of its rows.

@@ -438,7 +438,8 @@ final class AggregateOperator: Operator {
     private func write(_ slots: UnsafeBufferPointer<Int32>, _ body: (Int, Delta) -> Void) {
         let (columns, states) = (keys.decode(slots), states)
         let passed = passedStates
-        let sums = StateBytes.column(slots) { pass($0, passed, &$1) }
+        let sums =
+            plainStates.map { PlainState.column(slots, of: $0) } ?? StateBytes.column(slots) { pass($0, passed, &$1) }
         body(0, Delta(columns: columns + [sums], count: slots.count))
         for (index, state) in states.enumerated() where state.isKeptAsRows {
             state.rows(slots) { places, rows in
@@ -454,6 +455,13 @@ final class AggregateOperator: Operator {
     /// The states that are kept as bytes.
     private var passedStates: [Unmanaged<AggregateState>] {
         heldStates.filter { !$0.takeUnretainedValue().isKeptAsRows }
+    }
+
+    /// The same with the groups' counts, if all of them are plain.
+    private var plainStates: [PlainState]? {
+        let passed = passedStates
+        let plain = passed.compactMap { $0.takeUnretainedValue().plain }
+        return plain.count == passed.count ? [groups.plain(size: 8)] + plain : nil
     }
 
     @inline(__always)
@@ -479,9 +487,22 @@ final class AggregateOperator: Operator {
             }
         }
         globalRowDue = false
+        guard read(rows.columns[width], into: slots) else {
+            throw StateError("the sums of a group are of another kind")
+        }
+        guard !listeners.isEmpty else { return }
+        let shown = self.rows(of: slots)
+        for listener in listeners { listener(shown) }
+    }
+
+    /// false if the bytes are of other states.
+    private func read(_ column: Column, into slots: [Int32]) -> Bool {
+        if let plainStates {
+            return slots.withUnsafeBufferPointer { PlainState.read(column, into: $0, of: plainStates) }
+        }
         var isForeign = false
         let passed = passedStates
-        rows.columns[width].withText { offsets, sums in
+        column.withText { offsets, sums in
             for (row, slot) in slots.enumerated() {
                 let (start, end) = (Int(offsets[row]), Int(offsets[row + 1]))
                 var bytes = StateBytes(reading: UnsafeRawBufferPointer(start: sums + start, count: end - start))
@@ -489,10 +510,7 @@ final class AggregateOperator: Operator {
                 isForeign = isForeign || bytes.isForeign
             }
         }
-        if isForeign { throw StateError("the sums of a group are of another kind") }
-        guard !listeners.isEmpty else { return }
-        let shown = self.rows(of: slots)
-        for listener in listeners { listener(shown) }
+        return !isForeign
     }
 
     override var stateEntries: Int { keys.count + distincts.reduce(0) { $0 + $1.filter.count } }

@@ -50,6 +50,11 @@ struct StateArray<Element>: ~Copyable {
         for slot in slots { memory_touch(base + Int(slot), MemoryLayout<Element>.size) }
     }
 
+    /// The first `size` bytes of each element, until the array grows.
+    func plain(size: Int = MemoryLayout<Element>.size) -> PlainState where Element: BitwiseCopyable {
+        PlainState(base: UnsafeMutableRawPointer(base), size: size, stride: MemoryLayout<Element>.stride)
+    }
+
     /// Lends the elements to a loop, without checks of bounds.
     @inline(__always)
     func withElements(_ body: (UnsafeMutableBufferPointer<Element>) -> Void) {

@@ -217,11 +217,13 @@ package final class ViewTable {
     /// The blocks that an heir takes.
     package var blockSizes: [SpareMemory.Size] { rows.blockSizes + [(weights.capacity * 8, weights.count * 8)] }
 
-    /// Before the first epoch: takes the rows that a former table had at a snapshot, if `undo` leads there. They are
-    /// copied, because queries read the former table until this one has caught up.
+    /// Before the first epoch: takes the rows that a former table had at a snapshot, if `undo` leads there.
+    ///
+    /// With `spare`, they are copied, because queries read the former table until this one has caught up. Without it,
+    /// the former table cannot be used again.
     package func inherit(
         _ former: ViewTable, name: String, place: StatePlace, _ undo: StateUndo, on worker: Worker,
-        spare: SpareMemory? = nil
+        spare: SpareMemory? = SpareMemory([])
     )
         -> Bool
     {
@@ -229,8 +231,14 @@ package final class ViewTable {
         else {
             return false
         }
-        (rows, rowTotal) = (KeyTable(copying: former.rows, into: spare), former.rowTotal)
-        weights.copy(former.weights, into: spare)
+        if let spare {
+            rows = KeyTable(copying: former.rows, into: spare)
+            weights.copy(former.weights, into: spare)
+        } else {
+            swap(&rows, &former.rows)
+            swap(&weights, &former.weights)
+        }
+        rowTotal = former.rowTotal
         undo.restore(stateTable(name: name, place: place), own: worker.ownVNodes)
         return true
     }

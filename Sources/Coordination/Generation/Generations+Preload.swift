@@ -1,0 +1,51 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+extension Generations {
+    /// On a node that joins: reads its share of the newest snapshot, while the others still do the work.
+    ///
+    /// Workers of their own do that, and leave the state to the next generation as former workers would. It is used
+    /// only if that generation begins from the same snapshot.
+    func preload(_ next: Assignment, for caller: NodeID?) async throws(CoordinationError) {
+        try await node.control.readOn()
+        try checkCommand(of: caller, next.generation - 1)
+        if let flaw = next.flaw { throw CoordinationError(.refused, flaw) }
+        let placement = Placement(next)
+        let (start, store) = try await node.snapshots.newest(owners: placement.owners)
+        guard let own = node.seat.own, let index = next.nodes.firstIndex(of: own),
+            node.seat.adopted?.contains(own) != true
+        else { return }
+        let pool = WorkerPool(
+            placement, member: index, log: context.log, files: context.files,
+            edgeBytesMax: context.configuration.edgeBytesMax, former: formerWorkers, answers: false)
+        var setup = LaneSetup(nodes: state.nodes(feeding: start.relations), sources: [])
+        if !start.spread.isEmpty { setup.spread = start.spread }
+        let earlier = preloading
+        preloading = pool
+        await earlier?.close("another move is planned")
+        var failure: CoordinationError?
+        do {
+            await pool.openLane(.main)
+            _ = try await pool.install(setup, into: .main)
+            try await pool.restore(start.source, from: store)
+        } catch {
+            failure = CoordinationError(.sourceFailed, "\(error)")
+        }
+        await pool.close("the snapshot is read")
+        if preloading === pool { preloading = nil }
+        if let failure { throw failure }
+    }
+}
+
+extension ControlState {
+    /// The operators of these relations, and all that feed them.
+    fileprivate func nodes(feeding names: Set<String>) -> [GraphNode] {
+        var needed: Set<OperatorID> = []
+        for node in nodes.reversed() where names.contains(node.owner) || needed.contains(node.id) {
+            needed.formUnion(node.inputs + [node.id])
+        }
+        return nodes.filter { needed.contains($0.id) }
+    }
+}

@@ -1,0 +1,139 @@
+internal import Cluster
+internal import Dataflow
+internal import Log
+internal import Logging
+
+/// What happens before a join or a drain, while the epochs go on, so that the pause is short.
+///
+/// The cluster makes a snapshot, and nodes that join read their share of it. If either takes too long or fails, the move
+/// goes on without it.
+@NodeActor final class MovePreparation {
+    private unowned let node: Coordinator
+    private var current: Move?
+
+    private struct Move {
+        let next: Assignment
+        let task: Task<Void, Never>
+        /// Appends the newest decision for it.
+        var resume: () -> Void
+        var doneAt: Instant?
+    }
+
+    /// How long a drain and a join wait, and how often they look. A node that is drained may be about to stop.
+    private static let drainLimit = Duration.milliseconds(750)
+    private static let joinLimit = Duration.microseconds(SnapshotClock.moveTime)
+    private static let interval = Duration.milliseconds(5)
+    /// Microseconds for which a preparation counts.
+    private static let life: Int64 = 5_000_000
+
+    init(_ node: Coordinator) { self.node = node }
+
+    private var state: ControlState { node.control.state }
+
+    /// Whether the assignment may be appended now. If not, `resume` is called when it may.
+    func allows(_ next: Assignment, else resume: @escaping () -> Void) -> Bool {
+        guard isPlanned(next), state.hasCutTables || isWorking(before: next) else {
+            cancel()
+            return true
+        }
+        if let move = current, move.next.generation == next.generation, move.next.workers == next.workers,
+            move.next.owners == next.owners
+        {
+            current?.resume = resume
+            guard let doneAt = move.doneAt else { return false }
+            if node.context.now - doneAt <= Self.life { return true }
+        }
+        cancel()
+        current = Move(next: next, task: Task { [node] in await node.generations.move.prepare(next) }, resume: resume)
+        return false
+    }
+
+    func cancel() {
+        current?.task.cancel()
+        current = nil
+    }
+
+    /// Nodes come or are drained, and none has failed.
+    private func isPlanned(_ next: Assignment) -> Bool {
+        let cluster = state.cluster
+        guard node.generations.part?.generation == next.generation - 1, state.readsSnapshots,
+            let nodes = cluster.assignment?.nodes, nodes != next.nodes
+        else { return false }
+        return nodes.allSatisfy {
+            cluster.isCurrent($0) && (next.contains($0) || cluster.life($0.incarnation)?.isDraining == true)
+        }
+    }
+
+    /// This node drives the epochs, and can make snapshots.
+    private func isWorking(before next: Assignment) -> Bool {
+        let generations = node.generations
+        return generations.isAtWork && generations.leads && generations.part?.generation == next.generation - 1
+            && generations.driver.isCaughtUp && generations.driver.settings.snapshotInterval != nil
+            && !state.catalog.relations.isEmpty
+    }
+
+    private func prepare(_ next: Assignment) async {
+        // Nothing could be replayed, so the nodes' memory may be the last copy of the state.
+        if state.hasCutTables, await !hasSoundSnapshot() {
+            // The coordinator decides again in a moment.
+            if !Task.isCancelled { current = nil }
+            return
+        }
+        let nodes = state.cluster.assignment?.nodes ?? []
+        let isJoin = nodes.allSatisfy(next.contains)
+        let deadline = ContinuousClock.now + (isJoin && !node.snapshots.isFailing ? Self.joinLimit : Self.drainLimit)
+        if !Task.isCancelled, isWorking(before: next), node.snapshots.isBehind {
+            let last = max(state.snapshots.last?.epoch ?? .min, node.generations.driver.begunSnapshot)
+            node.generations.tellDriver(.moving)
+            await wait(before: next, until: deadline) {
+                state.snapshots.last?.epoch ?? .min > last || node.snapshots.unwritten > last
+            }
+        }
+        if isJoin, state.readsPackedSnapshots, !state.snapshots.isEmpty, !Task.isCancelled, isWorking(before: next) {
+            await preload(next, on: next.nodes.filter { !nodes.contains($0) }, until: deadline)
+        }
+        guard !Task.isCancelled else { return }
+        current?.doneAt = node.context.now
+        current?.resume()
+    }
+
+    private func hasSoundSnapshot() async -> Bool {
+        var reason = "there is none"
+        for manifest in state.snapshots.reversed() where !Task.isCancelled {
+            do throws(CoordinationError) {
+                _ = try await node.snapshots.verify(manifest.epoch, replays: false)
+                return true
+            } catch {
+                reason = error.message
+            }
+        }
+        guard !Task.isCancelled else { return false }
+        node.context.logger.warning("work moves only when a snapshot can be read", metadata: ["reason": "\(reason)"])
+        return false
+    }
+
+    private func preload(_ next: Assignment, on joiners: [NodeID], until deadline: ContinuousClock.Instant) async {
+        guard let cluster = node.context.cluster else { return }
+        var left = joiners.count
+        let calls = joiners.map { joiner in
+            Task { [logger = node.context.logger] in
+                do throws(CoordinationError) {
+                    try await cluster.actors.callPort(of: joiner, within: Self.joinLimit) { try await $0.preload(next) }
+                } catch {
+                    logger.info(
+                        "a node that joins will read its state during the pause",
+                        metadata: ["joiner": "\(joiner)", "reason": "\(error.message)"])
+                }
+                left -= 1
+            }
+        }
+        await wait(before: next, until: deadline) { left == 0 }
+        for call in calls { call.cancel() }
+    }
+
+    private func wait(before next: Assignment, until deadline: ContinuousClock.Instant, _ isDone: () -> Bool) async {
+        while !isDone(), isWorking(before: next), .now < deadline {
+            do { try await Task.sleep(for: Self.interval) } catch { return }
+        }
+    }
+}
