@@ -57,7 +57,7 @@ extension PipelineHarness {
         let later = rng.chance(50) ? workers.enumerated().map { StateUndo(tables(of: $1, $0), of: $1) } : []
         try runEpoch(records)
         moves?.running = nil
-        for snapshot in snapshots { while snapshot.advance() {} }
+        for snapshot in snapshots { while snapshot.advance(isBusy: epoch % 2 == 0) {} }
         if moves?.files.isEmpty == true { moves?.files = workers.map { _ in [] } }
         for (index, file) in files.enumerated() { moves?.files[index].insert(file.blocks, at: 0) }
         for undo in undos + later { undo.end() }

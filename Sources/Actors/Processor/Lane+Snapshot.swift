@@ -98,7 +98,7 @@ extension Lane {
         guard let (state, queue) = snapshot else { return spare?.memory.advance() == true }
         guard !queue.isFull else { return false }
         let end = MonotonicClock.nanoseconds + (besideWork ? Self.writeTimes.busy : Self.writeTimes.quiet)
-        while state.advance() { if MonotonicClock.nanoseconds >= end { return true } }
+        while state.advance(isBusy: besideWork) { if MonotonicClock.nanoseconds >= end { return true } }
         if let spare, .now < spare.until, spare.memory.advance() { return true }
         snapshot = nil
         queue.end(growth: min(1, Double(max(state.keptCount - savedRows, 0)) / Double(max(state.rowCount, 1))))

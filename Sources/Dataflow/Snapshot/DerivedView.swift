@@ -12,11 +12,11 @@ package struct DerivedView {
     /// Each group has a row, unless it has an error.
     fileprivate let keepsAll: Bool
 
-    /// Until ``end()``, `table` gets the rows of all groups that are read, by way of `thread`. Unless it is
-    /// `inherited`, it also gets those of the groups that the aggregate has now.
+    /// Until ``end()``, `table` gets the rows of all groups that are read, by way of `thread`. Unless it
+    /// `isInherited`, it also gets those of the groups that the aggregate has now.
     package func fill(_ table: StateTable, isInherited: Bool, on thread: SecondThread) {
         func put(_ rows: Delta) {
-            let room = keepsAll ? aggregate.room : 0
+            let room = keepsAll && !isInherited ? aggregate.room : 0
             thread.add(bytes: rows.byteCount) {
                 table.keys?.reserve(room)
                 do throws(StateError) {

@@ -2,7 +2,7 @@
 ///
 /// A key that is about to change is written first (``KeyTable/willChange(_:)``), so that all rows are those of the
 /// barrier. The others come table by table, in runs of neighbouring slots that fit into the processor's cache. Each run
-/// is sorted into bands of vnodes. On the worker's thread.
+/// is sorted into bands of vnodes, so that a reader can pass over those of others. On the worker's thread.
 package final class StateSnapshot {
     private let put: (StateBlock) -> Void
     private var parts: [Part] = []
@@ -29,11 +29,13 @@ package final class StateSnapshot {
         var found: [[Int32]] = []
         var left = 0
         var band: Int?
-        let isSorted: Bool
+        var isSorted = false
+        /// Older files do not count for this table.
+        let isWhole: Bool
 
         init(_ table: StateTable, _ keys: KeyTable) {
             (self.table, self.keys, end) = (table, keys, table.growing?.rows.rowEnd ?? keys.slotEnd)
-            isSorted = table.placeInKey != nil
+            isWhole = table.growing?.growth.map { $0.savedEra == 0 } ?? keys.isUnsaved
         }
     }
 
@@ -94,7 +96,9 @@ package final class StateSnapshot {
     }
 
     /// Writes on a little; false once all is written.
-    package func advance() -> Bool {
+    ///
+    /// Sorting is most of the work. So while the worker `isBusy`, only tables that are written whole are sorted.
+    package func advance(isBusy: Bool = false) -> Bool {
         guard next < parts.count else {
             // Only now: a table may name its keys by those of another.
             if let part = parts.last(where: { $0.gone.count > Self.slotsMax }) {
@@ -106,7 +110,9 @@ package final class StateSnapshot {
             end()
             return false
         }
-        if !advance(parts[next]) { next += 1 }
+        let part = parts[next]
+        if part.left == 0 { part.isSorted = part.table.placeInKey != nil && (part.isWhole || !isBusy) }
+        if !advance(part) { next += 1 }
         return true
     }
 
@@ -125,7 +131,9 @@ package final class StateSnapshot {
             } else {
                 let slots = part.keys.unwrittenSlots(in: range)
                 // In the order of memory. Band by band, each cache line would be fetched alone.
-                slots.withUnsafeBufferPointer { part.table.prefetch?($0) }
+                if part.isSorted || slots.count < range.count / 4 {
+                    slots.withUnsafeBufferPointer { part.table.prefetch?($0) }
+                }
                 sort(slots, by: slots, part)
             }
             part.seen += Self.slotsMax
@@ -164,7 +172,8 @@ package final class StateSnapshot {
             if band > first, max(slots.count, count) >= Self.bandKeysMin { break }
             guard count > 0 else { continue }
             // A large band is cut into equal blocks.
-            let share = count / ((count - 1) / Self.keysMax + 1)
+            let most = part.isSorted || part.table.store != nil ? Self.keysMax : Delta.rowsMax
+            let share = count / ((count - 1) / most + 1)
             // As an array, the suffix would be found by going through all slots.
             slots += part.found[band].suffix(share) as ArraySlice
             part.found[band].removeLast(share)

@@ -631,8 +631,10 @@ package final class KeyTable {
     }
 
     private func rebuild(places capacity: Int) {
-        StateMemory.free(table, count: mask + 1)
-        table = StateMemory.allocate(capacity, isHot: true)
+        if capacity != mask + 1 {
+            StateMemory.free(table, count: mask + 1)
+            table = StateMemory.allocate(capacity, isHot: true)
+        }
         table.initialize(repeating: Place(slot: 0, tag: 0), count: capacity)
         mask = capacity - 1
         // The worker does nothing else meanwhile, so a large table must not wait for memory at each key.

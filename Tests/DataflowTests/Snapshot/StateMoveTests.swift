@@ -77,6 +77,21 @@ import Testing
         #expect(found == expected)
     }
 
+    @Test func aBusyWorkerSortsOnlyWholeTables() {
+        let table = ViewTable(types: Self.types, key: [0])
+        let isSorted = [Int64(0), 20_000].map { first in
+            Self.put(first..<first + 20_000, 1, into: table)
+            var blocks: [StateBlock] = []
+            let snapshot = StateSnapshot([table.stateTable(name: "v", place: .columns([0]))], worker: 0) {
+                if $0.kind == .rows { blocks.append($0) }
+            }
+            while snapshot.advance(isBusy: true) {}
+            #expect(Self.count(blocks, .rows) == 20_000)
+            return blocks.contains { $0.vnodes != StateBlock.allVNodes }
+        }
+        #expect(isSorted == [true, false])
+    }
+
     /// The older of two ways back must not bring back what came between the two, and too many changes end both.
     @Test(arguments: [0, 1], [100, 3000]) func aViewGoesBackToEitherSnapshot(_ which: Int, _ removed: Int64) {
         let (table, worker) = (ViewTable(types: Self.types, key: [0]), Worker(index: 0, workerCount: 1))
