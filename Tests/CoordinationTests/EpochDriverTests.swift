@@ -475,12 +475,13 @@ import Testing
     }
 
     /// The bug: during an upgrade, the older nodes end because they cannot read what the newer ones have written.
-    @Test(arguments: [4, 5]) func columnsArePackedOnlyIfAllMembersReadThem(wire: Int) throws {
+    @Test(arguments: [3, 4, 5]) func columnsArePackedOnlyIfAllMembersReadThem(wire: Int) throws {
         var bench = Bench(snapshotInterval: 1)
         bench.deploy([table, Fixture.view("v", id: 2, of: table)])
         bench.change(try OtherBuildsTests.join("other", wire: wire))
         bench.open()
-        #expect(bench.plans.last?.snapshot?.packs == (wire == 5))
+        #expect(bench.plans.last?.snapshot?.packs == (wire >= 4))
+        #expect(bench.plans.last?.snapshot?.derives == (wire == 5))
     }
 
     /// A node that joins reads the move's snapshot. A newer one would make that useless.

@@ -35,7 +35,8 @@ extension Lane {
 
     /// Begins to write what is kept now, between two steps.
     func beginSnapshot(_ order: SnapshotOrder, to queue: SnapshotQueue) {
-        let tables = stateTables
+        var tables = stateTables
+        if order.derives != true { for index in tables.indices { tables[index].isDerived = false } }
         snapshot?.state.giveUp()
         snapshot = nil
         if order.isWhole { for table in tables { table.forgetSnapshots() } }

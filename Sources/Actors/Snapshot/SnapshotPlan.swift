@@ -4,8 +4,10 @@ package struct SnapshotOrder: Hashable, Sendable, Codable {
     package var isWhole: Bool
     /// A join or a drain follows.
     package var isBeforeMove: Bool?
-    /// All members can read packed columns, and the kinds of blocks that came with them.
+    /// All members can read packed columns.
     package var packs: Bool?
+    /// All members can compute the rows of a ``DerivedView``.
+    package var derives: Bool?
 
     package init(isWhole: Bool) { self.isWhole = isWhole }
 }

@@ -20,8 +20,11 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to write snapshots and to begin from them.
     package static let snapshots = 3
 
-    /// What a node must speak to read snapshots with packed columns and derived views, and to be told of a damaged one.
-    package static let packedSnapshots = 5
+    /// What a node must speak to read snapshots with packed columns, and to be told of a damaged one.
+    package static let packedSnapshots = 4
+
+    /// What a node must speak to read snapshots without derived views, and to read its state before it joins.
+    package static let derivedViews = 5
 
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.

@@ -550,6 +550,7 @@ package struct ControlState: Sendable {
     /// Whether all members write snapshots and can begin from them.
     package var readsSnapshots: Bool { member(below: WireVersions.snapshots) == nil }
     package var readsPackedSnapshots: Bool { member(below: WireVersions.packedSnapshots) == nil }
+    package var derivesViews: Bool { member(below: WireVersions.derivedViews) == nil }
 
     /// Records may be deleted if every start that is possible from now on begins behind them.
     private mutating func trim(_ trim: ControlRecord.Trim) -> Verdict {

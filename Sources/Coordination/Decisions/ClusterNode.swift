@@ -30,6 +30,8 @@ package struct ClusterNode: Sendable {
         case broke(generation: Int64, reason: String)
         /// This node drives a generation, and one of its nodes does not answer, although gossip considers it alive.
         case unreported(NodeID)
+        /// The move that the last assignment asked for is prepared. That record was not appended.
+        case prepared
         case leave(reason: String)
         /// The time ``ClusterNode/deadline`` has come.
         case tick
@@ -119,6 +121,7 @@ package struct ClusterNode: Sendable {
         case .broke(let generation, let reason):
             decide(.restart(generation: generation, reason: reason), &turn, using: &rng)
         case .unreported(let node): decide(.unreported(node), &turn, using: &rng)
+        case .prepared: decide(.prepared, &turn, using: &rng)
         case .leave(let reason): live(.leave(reason: reason), &turn, using: &rng)
         case .tick: tick(&turn, using: &rng)
         }

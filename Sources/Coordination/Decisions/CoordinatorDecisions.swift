@@ -24,6 +24,8 @@ package struct CoordinatorDecisions: Sendable {
         case asked(term: Int64)
         /// Membership, the tasks or the control state may have changed, or the deadline has come.
         case look
+        /// An assignment was held back, and may now be decided again at once.
+        case prepared
         /// A node of the generation has not reported to this coordinator for too long, although gossip considers it
         /// alive.
         case unreported(NodeID)
@@ -192,6 +194,8 @@ package struct CoordinatorDecisions: Sendable {
             if term == facts.cluster.term { asked = asked ?? now }
         case .look:
             break
+        case .prepared:
+            waiting.removeAll { $0.record == .assign(after: facts.cluster.generation) }
         case .unreported(let node):
             if !unreported.contains(node) { unreported.append(node) }
         case .restart(let generation, let reason):

@@ -30,6 +30,7 @@ extension EpochDriver {
         guard let interval = settings.snapshotInterval, turn.fold.readsSnapshots else { return nil }
         var order = snapshots.order(clock.epoch, now: turn.now, interval: interval)
         order?.packs = turn.fold.readsPackedSnapshots
+        order?.derives = turn.fold.derivesViews
         return order
     }
 

@@ -10,7 +10,10 @@ extension Generations {
     /// only if that generation begins from the same snapshot.
     func preload(_ next: Assignment, for caller: NodeID?) async throws(CoordinationError) {
         try await node.control.readOn()
-        try checkCommand(of: caller, next.generation - 1)
+        // The gate knows only generations that began in this life.
+        guard let caller, caller == state.cluster.driver, state.cluster.generation == next.generation - 1 else {
+            throw CoordinationError(.superseded, "another generation has begun")
+        }
         if let flaw = next.flaw { throw CoordinationError(.refused, flaw) }
         let placement = Placement(next)
         let (start, store) = try await node.snapshots.newest(owners: placement.owners)

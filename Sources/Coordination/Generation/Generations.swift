@@ -326,7 +326,7 @@ internal import Synchronization
         try await node.served.take(notice)
     }
 
-    func checkCommand(of caller: NodeID?, _ generation: Int64) throws(CoordinationError) {
+    private func checkCommand(of caller: NodeID?, _ generation: Int64) throws(CoordinationError) {
         if let caller, node.seat.gate?.judge(generation, commandOf: caller) == .accepted { return }
         node.control.bell.ring()
         throw CoordinationError(

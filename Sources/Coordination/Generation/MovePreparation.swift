@@ -14,8 +14,6 @@ internal import Logging
     private struct Move {
         let next: Assignment
         let task: Task<Void, Never>
-        /// Appends the newest decision for it.
-        var resume: () -> Void
         var doneAt: Instant?
     }
 
@@ -23,6 +21,8 @@ internal import Logging
     private static let drainLimit = Duration.milliseconds(750)
     private static let joinLimit = Duration.microseconds(SnapshotClock.moveTime)
     private static let interval = Duration.milliseconds(5)
+    /// So long a node that cannot be reached gets no work. If it has died, it is removed by then.
+    private static let grace = Duration.seconds(4)
     /// Microseconds for which a preparation counts.
     private static let life: Int64 = 5_000_000
 
@@ -30,8 +30,8 @@ internal import Logging
 
     private var state: ControlState { node.control.state }
 
-    /// Whether the assignment may be appended now. If not, `resume` is called when it may.
-    func allows(_ next: Assignment, else resume: @escaping () -> Void) -> Bool {
+    /// Whether the assignment may be appended now. If not, the coordinator decides again later: the reason may go away.
+    func allows(_ next: Assignment) -> Bool {
         guard isPlanned(next), state.hasCutTables || isWorking(before: next) else {
             cancel()
             return true
@@ -39,12 +39,11 @@ internal import Logging
         if let move = current, move.next.generation == next.generation, move.next.workers == next.workers,
             move.next.owners == next.owners
         {
-            current?.resume = resume
             guard let doneAt = move.doneAt else { return false }
             if node.context.now - doneAt <= Self.life { return true }
         }
         cancel()
-        current = Move(next: next, task: Task { [node] in await node.generations.move.prepare(next) }, resume: resume)
+        current = Move(next: next, task: Task { [node] in await node.generations.move.prepare(next) })
         return false
     }
 
@@ -89,12 +88,15 @@ internal import Logging
                 state.snapshots.last?.epoch ?? .min > last || node.snapshots.unwritten > last
             }
         }
-        if isJoin, state.readsPackedSnapshots, !state.snapshots.isEmpty, !Task.isCancelled, isWorking(before: next) {
+        if isJoin, state.derivesViews, !state.snapshots.isEmpty, !Task.isCancelled, isWorking(before: next) {
             await preload(next, on: next.nodes.filter { !nodes.contains($0) }, until: deadline)
         }
         guard !Task.isCancelled else { return }
         current?.doneAt = node.context.now
-        current?.resume()
+        node.seat.feed(.prepared)
+        do { try await Task.sleep(for: .microseconds(Self.life)) } catch { return }
+        // The move was called off. A snapshot ends the wait of those that come by themselves.
+        if isWorking(before: next), node.snapshots.isBehind { node.generations.tellDriver(.wanted) }
     }
 
     private func hasSoundSnapshot() async -> Bool {
@@ -118,8 +120,11 @@ internal import Logging
         let calls = joiners.map { joiner in
             Task { [logger = node.context.logger] in
                 do throws(CoordinationError) {
-                    try await cluster.actors.callPort(of: joiner, within: Self.joinLimit) { try await $0.preload(next) }
+                    try await cluster.actors.callPort(of: joiner, within: Self.joinLimit, unanswered: .timeout) {
+                        try await $0.preload(next)
+                    }
                 } catch {
+                    do { if error.code == .timeout { try await Task.sleep(for: Self.grace) } } catch { return }
                     logger.info(
                         "a node that joins will read its state during the pause",
                         metadata: ["joiner": "\(joiner)", "reason": "\(error.message)"])

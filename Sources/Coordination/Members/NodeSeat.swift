@@ -199,12 +199,7 @@ internal import Logging
         for write in outbox {
             switch write {
             case .record(let record):
-                if case .assign(let assign) = record {
-                    let isAllowed = node.generations.move.allows(assign.assignment) { [weak self] in
-                        self?.leaveToWrite(write)
-                    }
-                    guard isAllowed else { continue }
-                }
+                if case .assign(let assign) = record, !node.generations.move.allows(assign.assignment) { continue }
                 await node.control.append(try ControlCodec.encode(.cluster(record)))
             case .fold: await node.control.append(try ControlCodec.encode(.state(node.control.state.folded)))
             case .trim(let offset): await node.control.trim(below: offset)

@@ -61,7 +61,7 @@ struct NodeFlags: ParsableArguments {
     @Option(
         parsing: .unconditional,
         help: ArgumentHelp(
-            "How many of the newest snapshots stay, besides daily ones (default: 3).", valueName: "count"))
+            "How many of the newest snapshots stay, besides daily ones: 2 to 30 (default: 3).", valueName: "count"))
     var snapshotsKept: Int?
 
     @Option(help: ArgumentHelp("A JSON or YAML file of settings.", valueName: "file"))
