@@ -60,6 +60,7 @@ else
 	@chaos/strangers.py
 	@chaos/rolling.py --mixed --nodes 3
 	@chaos/scaling.py
+	@chaos/move_series.py --rounds 60
 	@chaos/snapshots.py --rounds 40 --cluster-rounds 12
 endif
 

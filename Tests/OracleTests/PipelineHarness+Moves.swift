@@ -30,6 +30,7 @@ extension PipelineHarness {
         var times: [String: [Int64?]]
         var refusals: [String]
         var errors: [Delta]
+        var spread: Set<OperatorID>
     }
 
     func runMoving(_ records: [TopicRecord]) throws {
@@ -44,15 +45,14 @@ extension PipelineHarness {
         }
         let point = Point(
             epoch: epoch, offsets: offsets, times: decoders.mapValues { $0.map(\.highestEventTime) },
-            refusals: refusals,
-            errors: errors)
+            refusals: refusals, errors: errors, spread: moves?.spread ?? [])
         let files = workers.map { _ in File() }
         let snapshots = workers.enumerated().map { index, worker in
             let file = files[index]
             return StateSnapshot(tables(of: worker, index), worker: index) { file.blocks.append($0) }
         }
         moves?.running = snapshots
-        let undos = workers.enumerated().map { StateUndo(tables(of: $1, $0), of: $1) }
+        var undos = workers.enumerated().map { StateUndo(tables(of: $1, $0), of: $1) }
         // The ways back to a later snapshot, which is never committed.
         let later = rng.chance(50) ? workers.enumerated().map { StateUndo(tables(of: $1, $0), of: $1) } : []
         try runEpoch(records)
@@ -62,8 +62,13 @@ extension PipelineHarness {
         for (index, file) in files.enumerated() { moves?.files[index].insert(file.blocks, at: 0) }
         for undo in undos + later { undo.end() }
         guard rng.chance(60) else { return }
-        try move(to: rng.pick([1, 2, 3, 4, 7]), at: point, undos)
-        try runEpoch(records)
+        // Nodes may come and go again before there is another snapshot.
+        repeat {
+            undos = try move(to: rng.pick([1, 2, 3, 4, 7]), at: point, undos)
+            try runEpoch(records)
+            for undo in undos { undo.end() }
+        } while rng.chance(40)
+        moves?.files = []
     }
 
     /// What a worker keeps, its views among it.
@@ -80,14 +85,16 @@ extension PipelineHarness {
         }
     }
 
-    private func move(to count: Int, at point: Point, _ undos: [StateUndo]) throws {
-        guard var moves else { return }
-        if count != workers.count {
+    /// Returns the new workers' ways back to the same snapshot.
+    private func move(to count: Int, at point: Point, _ undos: [StateUndo]) throws -> [StateUndo] {
+        guard var moves else { return [] }
+        moves.spread = point.spread
+        if count != moves.files.count {
             let move = StateMove(catalog.nodes)
             guard move.bound.isEmpty else { throw OracleError(message: "state that cannot move: \(move.bound)") }
             moves.spread.formUnion(move.spread)
         }
-        let former = Self.owners(workers.count)
+        let former = Self.owners(moves.files.count)
         // Any of them may have died. The others leave their tables to new workers.
         var left = workers.indices.filter { _ in rng.chance(70) }.map { (workers[$0], outlets[$0].views, undos[$0]) }[
             ...]
@@ -98,8 +105,7 @@ extension PipelineHarness {
             try worker.install(catalog.nodes, spread: moves.spread, outlets: outlets[index])
             let heritage = left.popFirst().map { former, views, undo in
                 var names = worker.inherit(former, undo)
-                let filled = worker.derivedViews.filter { !names.contains($0.source) }.map(\.name)
-                for (name, place) in worker.outletPlaces where !filled.contains(name) {
+                for (name, place) in worker.heirs(after: names) {
                     guard let old = views[name], let new = outlets[index].views[name] else { continue }
                     if new.inherit(old, name: "view \(name)", place: place, undo, on: worker) {
                         names.insert("view \(name)")
@@ -109,14 +115,11 @@ extension PipelineHarness {
             }
             let views = views(of: worker, index)
             try worker.restore(clock: nil) { tables in
-                let (derived, filler) = (worker.derivedViews, SecondThread())
-                for view in derived {
-                    guard let table = views.first(where: { $0.name == "view \(view.name)" }) else { continue }
-                    view.fill(table, isInherited: heritage?.0.contains(table.name) == true, on: filler)
+                try worker.fillDerivedViews(
+                    { name in views.first { $0.name == "view \(name)" } }, inherited: heritage?.0 ?? []
+                ) {
+                    try load(moves.files, former, tables + views.filter { !$0.isDerived }, index, count, heritage)
                 }
-                try load(moves.files, former, tables + views.filter { !$0.isDerived }, index, count, heritage)
-                filler.finish()
-                for view in derived { view.end() }
             }
             for view in outlets[index].views.values { view.finish(epoch: epoch) }
         }
@@ -126,8 +129,11 @@ extension PipelineHarness {
                 SourceDecoder(schema: schema, partition: $0.offset, highestEventTime: $0.element)
             }
         }
-        moves.files = []
         self.moves = moves
+        return workers.enumerated().map { index, worker in
+            let moved = worker.tablesMoved(since: point.spread) { "view \($0)" }
+            return StateUndo(tables(of: worker, index).filter { !moved.contains($0.name) }, of: worker)
+        }
     }
 
     private static func owners(_ count: Int) -> [Int32] {

@@ -18,6 +18,8 @@ VIEWS = {
     "largest": "SELECT id, amount FROM entries ORDER BY amount DESC, id LIMIT 5",
     "counters": "SELECT counter, count(*) AS times, sum(n) AS total, max(n) AS newest FROM ticks GROUP BY counter",
     "seen": "SELECT counter, n, count(*) AS times FROM ticks GROUP BY counter, n",
+    # No key says which worker has a row.
+    "keyless": "SELECT count(*) AS entries, max(amount) AS highest FROM entries GROUP BY transfer % 50",
 }
 # Each sink's input, and its key.
 SINKS = {"ticks": None, "balances": "account", "counters": "counter"}

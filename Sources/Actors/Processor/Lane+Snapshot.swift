@@ -77,9 +77,7 @@ extension Lane {
             return nil
         }
         var names = worker.inherit(state.worker, undo)
-        // These get all their rows from an aggregate that is read anew.
-        let filled = Set(worker.derivedViews.filter { !names.contains($0.source) }.map(\.name))
-        for (view, place) in worker.outletPlaces where !filled.contains(view) {
+        for (view, place) in worker.heirs(after: names) {
             let name = Self.table(ofView: view)
             guard let rows = state.views[view], let shard = shards.views[view] else { continue }
             if shard.inherit(rows, name: name, place: place, undo, on: worker, spare: state.spare) {
@@ -122,20 +120,14 @@ extension Lane {
         let shardTables = shardTables
         let (views, others) = (Array(shardTables[..<shards.views.count]), shardTables[shards.views.count...])
         try worker.restore(clock: source.clock) { (operators) throws(SnapshotError) in
-            let (derived, filler) = (worker.derivedViews, SecondThread())
             let tables = Dictionary(views.map { ($0.name, $0) }) { first, _ in first }
-            for view in derived {
-                guard let table = tables[Self.table(ofView: view.name)] else { continue }
-                view.fill(table, isInherited: inherited?.names.contains(table.name) == true, on: filler)
-            }
-            defer {
-                filler.finish()
-                for view in derived { view.end() }
-            }
-            try SecondThread.run { () throws(SnapshotError) in
-                try load(views.filter { !$0.isDerived }, source, from: folder, inherited, isOver)
-            } beside: { () throws(SnapshotError) in
-                try load(operators + others, source, from: folder, inherited, isOver)
+            try worker.fillDerivedViews({ tables[Self.table(ofView: $0)] }, inherited: inherited?.names ?? []) {
+                () throws(SnapshotError) in
+                try SecondThread.run { () throws(SnapshotError) in
+                    try load(views.filter { !$0.isDerived }, source, from: folder, inherited, isOver)
+                } beside: { () throws(SnapshotError) in
+                    try load(operators + others, source, from: folder, inherited, isOver)
+                }
             }
         }
         for (name, epochs) in source.cuts {
@@ -143,7 +135,8 @@ extension Lane {
         }
         resume(at: source.epoch)
         guard former != nil else { return }
-        undos = [StateUndo(stateTables, of: worker)]
+        let moved = worker.tablesMoved(since: Set(source.spread ?? []), table: Self.table)
+        undos = [StateUndo(stateTables.filter { !moved.contains($0.name) }, of: worker)]
         undos[0].name = source.name
     }
 

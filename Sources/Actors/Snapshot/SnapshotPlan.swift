@@ -1,3 +1,5 @@
+package import Dataflow
+
 /// What all workers do after a step, if they are told to: begin to write what they keep.
 package struct SnapshotOrder: Hashable, Sendable, Codable {
     /// Nothing that was written before counts.
@@ -47,6 +49,8 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     package var cuts: [String: [Int64]]
     /// nil if the main lane takes everything.
     package var only: SnapshotRows?
+    /// The nodes that were spread when it was written (``StateMove``), in order. nil for none.
+    package var spread: [OperatorID]?
 
     /// Tells the snapshot from all others: the newest file of its first worker.
     var name: String { files.first?.first ?? "" }

@@ -51,8 +51,10 @@ package struct SnapshotStart: Sendable {
         for stop in EpochDriver.Stop.all(sinks) where stop.epoch <= manifest.epoch {
             for sink in stop.sinks { cuts[sink, default: []].append(stop.epoch) }
         }
-        source = SnapshotSource(
+        var source = SnapshotSource(
             epoch: manifest.epoch, clock: manifest.clock, owners: content.owners, files: manifest.stateFiles, cuts: cuts
         )
+        if !content.spread.isEmpty { source.spread = content.spread }
+        self.source = source
     }
 }

@@ -12,9 +12,9 @@ package struct DerivedView {
     /// Each group has a row, unless it has an error.
     fileprivate let keepsAll: Bool
 
-    /// Until ``end()``, `table` gets the rows of all groups that are read, by way of `thread`. Unless it
-    /// `isInherited`, it also gets those of the groups that the aggregate has now.
-    package func fill(_ table: StateTable, isInherited: Bool, on thread: SecondThread) {
+    /// From now on, `table` gets the rows of all groups that are read, by way of `thread`. Unless it `isInherited`, it
+    /// also gets those of the groups that the aggregate has now.
+    fileprivate func fill(_ table: StateTable, isInherited: Bool, on thread: SecondThread) {
         func put(_ rows: Delta) {
             let room = keepsAll && !isInherited ? aggregate.room : 0
             thread.add(bytes: rows.byteCount) {
@@ -34,11 +34,37 @@ package struct DerivedView {
         if !isInherited { aggregate.showAll(take) }
         aggregate.listeners.append(take)
     }
-
-    package func end() { aggregate.listeners = [] }
 }
 
 extension Worker {
+    /// The views that may take over a former worker's rows, once the operators have taken over these tables. The others
+    /// get all their rows from an aggregate that is read anew.
+    package func heirs(after inherited: Set<String>) -> [String: StatePlace] {
+        let filled = Set(derivedViews.filter { !inherited.contains($0.source) }.map(\.name))
+        return outletPlaces.filter { !filled.contains($0.key) }
+    }
+
+    /// Fills the derived views while `load` reads the operators' tables.
+    ///
+    /// - Parameters:
+    ///   - table: gives a view's table by the view's name.
+    ///   - inherited: the names of the tables that were taken over.
+    package func fillDerivedViews<Failure>(
+        _ table: (String) -> StateTable?, inherited: Set<String>, while load: () throws(Failure) -> Void
+    ) throws(Failure) {
+        let (views, filler) = (derivedViews, SecondThread())
+        for view in views {
+            if let table = table(view.name) {
+                view.fill(table, isInherited: inherited.contains(table.name), on: filler)
+            }
+        }
+        defer {
+            filler.finish()
+            for view in views { view.aggregate.listeners = [] }
+        }
+        try load()
+    }
+
     /// Between two epochs. Only views whose rows are placed by their columns count: no move puts an exchange before them.
     package var derivedViews: [DerivedView] {
         let (installed, places) = (installed, places)

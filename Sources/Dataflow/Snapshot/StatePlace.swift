@@ -39,6 +39,9 @@ struct RowPlaces {
         types[node.id] = node.types
     }
 
+    /// Adds a node as if it left its input's rows where they are.
+    mutating func pass(_ node: GraphNode) { (outputs[node.id], types[node.id]) = (self[node.inputs[0]], node.types) }
+
     private func output(_ kind: OperatorKind, _ inputs: [Output], leftWidth: Int) -> Output {
         var output = inputs.first ?? Output(isAppendOnly: true)
         switch kind {

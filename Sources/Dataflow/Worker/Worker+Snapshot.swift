@@ -1,9 +1,10 @@
 /// What a worker's operators keep, for snapshots.
 extension Worker {
     /// The tables of all operators, between two epochs. An operator that was given up has none.
-    package var stateTables: [StateTable] {
-        let places = places
-        return installed.flatMap { Self.tables(of: $0.operation, $0.spec, places) }
+    package var stateTables: [StateTable] { stateTables(places) }
+
+    private func stateTables(_ places: RowPlaces) -> [StateTable] {
+        installed.flatMap { Self.tables(of: $0.operation, $0.spec, places) }
     }
 
     private static func tables(of operation: Operator?, _ spec: GraphNode, _ places: RowPlaces) -> [StateTable] {
@@ -39,8 +40,9 @@ extension Worker {
     }
 
     /// Where the rows lie that views and sinks read, by their names.
-    package var outletPlaces: [String: StatePlace] {
-        let places = places
+    package var outletPlaces: [String: StatePlace] { outletPlaces(places) }
+
+    private func outletPlaces(_ places: RowPlaces) -> [String: StatePlace] {
         var found: [String: StatePlace] = [:]
         for (spec, _) in installed {
             switch spec.kind {
@@ -50,6 +52,26 @@ extension Worker {
             }
         }
         return found
+    }
+
+    /// The names of the tables whose rows lay elsewhere when only these nodes were spread.
+    ///
+    /// They get no way back to a snapshot of that time. A table that goes back takes each new vnode from the file of
+    /// its former owner, and their rows may be in any file.
+    ///
+    /// - Parameter table: gives the name of a view's table.
+    package func tablesMoved(since spread: Set<OperatorID>, table: (String) -> String) -> Set<String> {
+        var before = RowPlaces()
+        for (spec, _) in installed {
+            if let node = Self.node(behind: spec.id), !spread.contains(node) {
+                before.pass(spec)
+            } else {
+                before.add(spec)
+            }
+        }
+        let (tables, outlets) = (zip(stateTables, stateTables(before)), outletPlaces(before))
+        return Set(tables.filter { $0.place != $1.place }.map(\.0.name))
+            .union(outletPlaces.filter { outlets[$0.key] != $0.value }.keys.map(table))
     }
 
     /// Puts exchanges before nodes that are to be spread; see ``StateMove``.
@@ -79,9 +101,14 @@ extension Worker {
         OperatorID(-2 * node.rawValue - port)
     }
 
+    /// The node whose rows this exchange spreads. nil for all other nodes.
+    private static func node(behind exchange: OperatorID) -> OperatorID? {
+        exchange.rawValue < 0 ? OperatorID(-exchange.rawValue / 2) : nil
+    }
+
     /// These nodes, and the exchanges that spread their rows.
     func withExchanges(_ nodes: Set<OperatorID>) -> Set<OperatorID> {
-        nodes.union(installed.map(\.spec.id).filter { $0.rawValue < 0 && nodes.contains(OperatorID(-$0.rawValue / 2)) })
+        nodes.union(installed.map(\.spec.id).filter { Self.node(behind: $0).map(nodes.contains) == true })
     }
 
     var places: RowPlaces {

@@ -40,11 +40,10 @@ import Testing
     @Test(arguments: [false, true]) func anEmptyViewGetsTheGroupsThatAreThere(_ isInherited: Bool) throws {
         let cluster = try Self.cluster()
         cluster.run([OperatorID(1): (0..<300).map { (row: [Datum.bigint($0 % 100), .bigint($0)], weight: Int64(1)) }])
-        let (table, thread) = (ViewTable(types: Self.types, key: []), SecondThread())
-        let view = try #require(cluster.workers[0].derivedViews.first)
-        view.fill(table.stateTable(name: "v", place: .columns([1])), isInherited: isInherited, on: thread)
-        thread.finish()
-        view.end()
+        let table = ViewTable(types: Self.types, key: [])
+        cluster.workers[0].fillDerivedViews(
+            { table.stateTable(name: $0, place: .columns([1])) }, inherited: isInherited ? ["v"] : []
+        ) {}
         var (found, expected) = (Bag(), Bag())
         found.add(table.rows(asOf: 1))
         if !isInherited { expected.add(cluster.outlets[0].views["v", default: []]) }
