@@ -102,6 +102,24 @@ class Load(Pusher):
         return f"{max(waits) * 1000:.0f} ms"
 
 
+class Reader(threading.Thread):
+    """Looks up one key ten times a second, and notes the longest wait for its row."""
+
+    def __init__(self, node, key):
+        super().__init__(daemon=True)
+        self.node, self.key, self.gap, self.stop = node, key, 0, threading.Event()
+        self.start()
+
+    def run(self):
+        while not self.stop.wait(0.1):
+            self.gap = max(self.gap, timed(lambda: self.node.request("GET", f"/views/sums?key={self.key}")[0] == 200))
+
+    def end(self):
+        self.stop.set()
+        self.join()
+        return self.gap
+
+
 @contextlib.contextmanager
 def loaded(node, keys):
     before = int(node.sql("SELECT sum(n) AS n FROM sums")[0]["n"])
@@ -190,10 +208,13 @@ def failure(nodes, arguments):
             victim, other = (b, c) if number % 2 else (c, b)
             order(a, "snapshots/create")
             time.sleep(3)
+            readers = [Reader(a, key) for key in range(9)] if number == 0 else []
             victim.kill()
             timed(lambda other=other: shared([a, other]))
             times.append(sum(seconds for step, seconds in steps(a).items() if step != "detect"))
             show("  one of three is killed", text(steps(a)))
+            if readers:
+                show("  the longest wait for each of nine rows, ms", sorted(round(reader.end() * 1000) for reader in readers))
             victim.start()
             timed(lambda: shared([a, b, c]))
     show("work goes on after the record that removes it", f"median {statistics.median(times):.2f} s, slowest {max(times):.2f} s")

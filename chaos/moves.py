@@ -3,14 +3,18 @@
 
 import contextlib
 import glob
+import itertools
 import json
 import os
 import re
+import signal
 import sys
 import tempfile
+from pathlib import Path
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import PIPELINE, Member, Pusher, check, until
+from harness.system import RULE_BYTES, build_failpoints
 from node import free_port, watched
 from snapshots import count, order, snapshots
 
@@ -35,6 +39,85 @@ def metric(node, name):
     return float(re.search(rf"^dataprism_{name} (\S+)$", node.request("GET", "/metrics")[2].decode(), re.MULTILINE)[1])
 
 
+def warnings(node):
+    return "\n".join(json.loads(node.request("GET", "/status")[2]).get("warnings", []))
+
+
+def begin(a):
+    """Starts the first node. Returns a pusher, and a function that pushes rows and waits for them."""
+    a.start().wait_ready()
+    until("the first generation", 60, lambda: shared([a]))
+    a.sql(PIPELINE)
+    pusher = Pusher(0, lambda: [a], 1)
+
+    def push():
+        first = 100 * len(pusher.acknowledged)
+        pusher.push(str(first), [{"id": n, "grp": n % 17, "amount": n * 7919 % 201 - 100} for n in range(first, first + 100)])
+        until("the rows", 60, lambda: a.sql("SELECT 1 AS n FROM totals", after=pusher.acknowledged[-1][1]))
+
+    return pusher, push
+
+
+def unfinished_joins(folder, a, b, c):
+    """A node freezes, and another one is drained, while they read their state. The work must not move to them."""
+    library = os.path.join(folder, "failpoints.so")
+    build_failpoints(library)
+    for node in (a, b, c):
+        node.extra = ["--snapshots", os.path.join(folder, "disk", "snapshots"), "--snapshot-interval", "1"]
+    pusher, push = begin(a)
+
+    def hold(node, action):
+        """Starts a node, and returns the generation when it has begun to read."""
+        push()
+        generation, rule = a.cluster()["generation"], Path(folder, node.name + ".rule")
+        rule.write_bytes(f"snapshot.read.before={action}".encode().ljust(RULE_BYTES, b"\0"))
+        node.environment |= {"LD_PRELOAD": library, "DATAPRISM_FAILPOINTS": str(rule)}
+        node.start()
+        until(f"a read of {node.name}", 120, lambda: count(node.log_path, "failpoint:"))
+        return generation
+
+    def stays(generation, name):
+        push()
+        if a.cluster()["generation"] != generation:
+            sys.exit(f"moves: the work has moved to {name}")
+
+    generation = hold(b, "pause@1")
+    until("the removal of b", 120, lambda: len(a.cluster()["members"]) == 1)
+    stays(generation, "a node that was frozen")
+    b.process.send_signal(signal.SIGCONT)
+    until("a join after a freeze", 120, lambda: shared([a, b]))
+    if metric(b, "coordination_tables_kept_total") == 0:
+        sys.exit("moves: after a freeze, b has read its state during the pause, not before")
+
+    generation = hold(c, "slow@1000")
+    order(a, "nodes/c/drain")
+    newest = snapshots(a)[-1]["epoch"]
+    push()
+    until("a snapshot after a join was called off", 120, lambda: snapshots(a)[-1]["epoch"] > newest)
+    stays(generation, "a node that was drained")
+    check([a, b], pusher.acknowledged, "unfinished joins")
+
+
+def twice_from_one_snapshot(a, b, c):
+    """The first move gives rows without a key their place. The second one must still find them in the older files."""
+    for node in (a, b, c):
+        node.extra = ["--snapshot-interval", "3600"]
+    pusher, push = begin(a)
+    for nodes in ([a, b], [a, b, c]):
+        nodes[-1].start()
+        until("a join", 120, lambda nodes=nodes: shared(nodes))
+    a.sql("CREATE MATERIALIZED VIEW keyless AS SELECT id + 0 AS number, count(*) AS times FROM events GROUP BY id")
+    push()
+    order(a, "snapshots/create")
+    for nodes in ([a, c], [a]):
+        (b if c in nodes else c).kill()
+        until("a recovery", 120, lambda nodes=nodes: shared(nodes))
+    rows = until("the rows", 60, lambda: a.sql("SELECT count(*) AS n FROM keyless WHERE times = 1"))
+    if rows != [{"n": 100}]:
+        sys.exit(f"moves: after two failures, a view without a key has {rows} of 100 rows")
+    check([a], pusher.acknowledged, "two failures")
+
+
 def without_replay(a, b, folder, push, check_rows):
     """After a trim, the nodes' memory and the snapshots are all that is left of the first records."""
     place = os.path.join(folder, "log", "snapshots")
@@ -56,29 +139,28 @@ def without_replay(a, b, folder, push, check_rows):
 
     os.rename(place, place + ".away")
     open(place, "w").close()
+    order(a, "nodes/b/drain")
+    until("a drain that waits for a snapshot", 120, lambda: "work moves only when" in warnings(a))
+    order(a, "nodes/b/undrain")
     b.kill()
-    until("a node that waits for its snapshots", 120, lambda: count(a.log_path, "new rows wait for a snapshot"))
+    until("a node that waits for its snapshots", 120, lambda: "new rows wait for a snapshot" in warnings(a))
+    keys = itertools.cycle(range(100))
+    until("a row of the surviving shard", 120,
+          lambda: b'"times":1' in a.request("GET", f"/views/seen?key={next(keys)}", timeout=1)[2])
     os.remove(place)
     os.rename(place + ".away", place)
     until("the work after the folder is back", 120, lambda: shared([a]))
     push()
     check_rows([a], "a folder that was away")
+    if "recovering" in warnings(a):
+        sys.exit(f"moves: after the recovery, the status says: {warnings(a)}")
     if (rows := a.sql("SELECT n FROM old_sum")) != [{"n": 7}]:
         sys.exit(f"moves: the view of deleted records has {rows}")
 
 
 def main():
     with tempfile.TemporaryDirectory() as folder, members(folder, "abc") as (a, b, c):
-        a.start().wait_ready()
-        until("the first generation", 60, lambda: shared([a]))
-        a.sql(PIPELINE)
-        pusher = Pusher(0, lambda: [a], 1)
-
-        def push():
-            first = 100 * len(pusher.acknowledged)
-            pusher.push(str(first), [{"id": n, "grp": n % 17, "amount": n * 7919 % 201 - 100} for n in range(first, first + 100)])
-            until("the rows", 60, lambda: a.sql("SELECT 1 AS n FROM totals", after=pusher.acknowledged[-1][1]))
-
+        pusher, push = begin(a)
         for name, change, after in (("b joins", b.start, [a, b]), ("c joins", c.start, [a, b, c]), ("b dies", b.kill, [a, c]),
                                     ("c leaves", c.stop, [a])):
             push()
@@ -102,6 +184,10 @@ def main():
                     if rows != [[{"times": 1}]]:
                         sys.exit(f"moves: {name}: {node.name} finds {rows} for the key {key}")
         without_replay(a, b, folder, push, lambda nodes, name: check(nodes, pusher.acknowledged, name))
+    with tempfile.TemporaryDirectory() as folder, members(folder, "abc") as nodes:
+        unfinished_joins(folder, *nodes)
+    with tempfile.TemporaryDirectory() as folder, members(folder, "abc") as nodes:
+        twice_from_one_snapshot(*nodes)
 
 
 if __name__ == "__main__":

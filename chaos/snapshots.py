@@ -153,6 +153,14 @@ def commands(folder, rng):
         covered = [int(line.split()[-1].replace(",", "")) for line in shown.splitlines() if line.strip().startswith("events")]
         if len(covered) != 3 or sum(covered) != load.next_id:
             sys.exit(f"snapshots: {load.next_id} events are covered, but show prints:\n{shown}")
+        if json.loads(node.command("snapshot", "verify", epochs[-1], "--recompute", "--json"))["views"] < 1:
+            sys.exit("snapshots: verify --recompute has compared no view")
+        node.command("snapshot", "delete", kept[0])
+        if kept[0] in [line["epoch"] for line in snapshots(node)]:
+            sys.exit(f"snapshots: {kept[0]} is still kept after delete")
+        node.kill()
+        if "restore" not in (steps := node.start().command("admin", "recovery")):
+            sys.exit(f"snapshots: after a start from a snapshot, admin recovery prints:\n{steps}")
         try:
             sys.exit(f"snapshots: show prints a snapshot that is gone:\n{node.command('snapshot', 'show', epochs[0])}")
         except Refused as refusal:

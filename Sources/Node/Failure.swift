@@ -46,7 +46,7 @@ struct Failure: Error, CustomStringConvertible {
                 .statement(
                     error.code,
                     error.code == "42P01" ? 404 : error.code == "42P07" || error.code == "2BP01" ? 409 : 400)
-            case .execution: .statement(error.code, error.code == "57014" ? 408 : 422)
+            case .execution: .statement(error.code, error.code == "57014" ? 408 : error.code == "XX000" ? 500 : 422)
             case .overload: .overloaded
             case .node(let code): Self.kind(code)
             }

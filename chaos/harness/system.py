@@ -18,6 +18,11 @@ from .network import Loopback, Network
 RULE_BYTES = 128
 
 
+def build_failpoints(library):
+    subprocess.run(["cc", "-O1", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o", library,
+                    Path(__file__).with_name("failpoints.c")], check=True)
+
+
 class Member(Node):
     """A node. `process` is None while the harness has it down."""
 
@@ -112,8 +117,7 @@ class System:
         return self.network.host() if self.network else Loopback()
 
     def start(self, nodes, log):
-        subprocess.run(["cc", "-O1", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o", self.shim,
-                        Path(__file__).with_name("failpoints.c")], check=True)
+        build_failpoints(self.shim)
         self.sinks.mkdir(parents=True)
         self.secret.touch(0o600)
         self.secret.write_text(os.urandom(24).hex())

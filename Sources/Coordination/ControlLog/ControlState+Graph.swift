@@ -28,6 +28,15 @@ extension ControlState {
         return nodes.filter { !kept.contains($0.id) }
     }
 
+    /// Such operators and all that feed them, in order.
+    func feeders(of isWanted: (GraphNode) -> Bool) -> [GraphNode] {
+        var needed: Set<OperatorID> = []
+        for node in nodes.reversed() where isWanted(node) || needed.contains(node.id) {
+            needed.formUnion(node.inputs + [node.id])
+        }
+        return nodes.filter { needed.contains($0.id) }
+    }
+
     /// Relations whose rows depend on the time.
     var clockReaders: Set<String> { readers { if case .temporal = $0.kind { true } else { false } } }
 

@@ -462,8 +462,10 @@ package struct CoordinatorDecisions: Sendable {
     private mutating func assign(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
         let cluster = facts.cluster
         let members = cluster.lives.filter { life in
-            life.isAdmitted && !unreported.contains(life.node)
-                && (life.node == facts.own || (facts.status(life.node) ?? .alive) < .dead)
+            // A suspect keeps the work that it has, but gets none if it is new: all would wait for it.
+            let unfit: MemberStatus = cluster.assignment?.contains(life.node) == false ? .suspect : .dead
+            return life.isAdmitted && !unreported.contains(life.node)
+                && (life.node == facts.own || (facts.status(life.node) ?? .alive) < unfit)
         }
         let staying = members.filter { !$0.isDraining }
         // If all are draining, they stay.
@@ -482,6 +484,8 @@ package struct CoordinatorDecisions: Sendable {
             lastCandidates = nodes
         }
         if !reason.isUrgent, let firstChange, let lastChange {
+            // A join may take long to prepare.
+            place(facts, now: now, into: &effects)
             let due = min(lastChange + settings.settle, firstChange + settings.settleMost)
             guard now >= due else {
                 wake(at: due)

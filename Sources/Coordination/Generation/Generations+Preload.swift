@@ -23,7 +23,7 @@ extension Generations {
         let pool = WorkerPool(
             placement, member: index, log: context.log, files: context.files,
             edgeBytesMax: context.configuration.edgeBytesMax, former: formerWorkers, answers: false)
-        var setup = LaneSetup(nodes: state.nodes(feeding: start.relations), sources: [])
+        var setup = LaneSetup(nodes: state.feeders { start.relations.contains($0.owner) }, sources: [])
         if !start.spread.isEmpty { setup.spread = start.spread }
         let earlier = preloading
         preloading = pool
@@ -39,16 +39,5 @@ extension Generations {
         await pool.close("the snapshot is read")
         if preloading === pool { preloading = nil }
         if let failure { throw failure }
-    }
-}
-
-extension ControlState {
-    /// The operators of these relations, and all that feed them.
-    fileprivate func nodes(feeding names: Set<String>) -> [GraphNode] {
-        var needed: Set<OperatorID> = []
-        for node in nodes.reversed() where names.contains(node.owner) || needed.contains(node.id) {
-            needed.formUnion(node.inputs + [node.id])
-        }
-        return nodes.filter { needed.contains($0.id) }
     }
 }

@@ -30,6 +30,8 @@ internal import Synchronization
     /// known only on the driver.
     private(set) var began = Instant(microseconds: 0)
     var recovery: Int64?
+    /// Why a generation has ended, and which one.
+    private(set) var lastEnd: (generation: Int64, reason: String)?
     let move: MovePreparation
     /// Whether the part's workers are running.
     private(set) var isAtWork = false
@@ -206,10 +208,12 @@ internal import Synchronization
             await group.waitForAll()
             return failure
         }
+        node.snapshots.forgetUnwritten()
         guard let error = failure, !Task.isCancelled else { return }
         // If another driver has fenced a writer, the writer's generation is over, too.
         guard error.code == .superseded || error.code == .stopped, context.cluster != nil else { throw error }
         let reason = await explainEnd(of: part, error)
+        lastEnd = (part.generation, reason)
         node.seat.feed(.broke(generation: part.generation, reason: reason))
         while !Task.isCancelled, node.seat.adopted?.generation == part.generation, !node.seat.hasLeft {
             await partBell.wait()

@@ -10,6 +10,8 @@ internal import Logging
 @NodeActor final class MovePreparation {
     private unowned let node: Coordinator
     private var current: Move?
+    /// When a move last found no snapshot that can be read, and why.
+    private var held: (at: Instant, reason: String)?
 
     private struct Move {
         let next: Assignment
@@ -29,6 +31,12 @@ internal import Logging
     init(_ node: Coordinator) { self.node = node }
 
     private var state: ControlState { node.control.state }
+
+    /// Why work cannot move. Empty if it can, or if nobody has asked lately.
+    var warnings: [String] {
+        guard let held, node.context.now - held.at <= Self.life else { return [] }
+        return ["work moves only when a snapshot can be read: \(held.reason)"]
+    }
 
     /// Whether the assignment may be appended now. If not, the coordinator decides again later: the reason may go away.
     func allows(_ next: Assignment) -> Bool {
@@ -85,7 +93,7 @@ internal import Logging
             let last = max(state.snapshots.last?.epoch ?? .min, node.generations.driver.begunSnapshot)
             node.generations.tellDriver(.moving)
             await wait(before: next, until: deadline) {
-                state.snapshots.last?.epoch ?? .min > last || node.snapshots.unwritten > last
+                state.snapshots.last?.epoch ?? .min > last || node.snapshots.unwritten?.epoch ?? .min > last
             }
         }
         if isJoin, state.derivesViews, !state.snapshots.isEmpty, !Task.isCancelled, isWorking(before: next) {
@@ -95,8 +103,8 @@ internal import Logging
         current?.doneAt = node.context.now
         node.seat.feed(.prepared)
         do { try await Task.sleep(for: .microseconds(Self.life)) } catch { return }
-        // The move was called off. A snapshot ends the wait of those that come by themselves.
-        if isWorking(before: next), node.snapshots.isBehind { node.generations.tellDriver(.wanted) }
+        // The move was called off. A snapshot frees the memory for it, and ends the wait of those that come by themselves.
+        if isWorking(before: next) { node.generations.tellDriver(.wanted) }
     }
 
     private func hasSoundSnapshot() async -> Bool {
@@ -104,12 +112,14 @@ internal import Logging
         for manifest in state.snapshots.reversed() where !Task.isCancelled {
             do throws(CoordinationError) {
                 _ = try await node.snapshots.verify(manifest.epoch, replays: false)
+                held = nil
                 return true
             } catch {
                 reason = error.message
             }
         }
         guard !Task.isCancelled else { return false }
+        held = (node.context.now, reason)
         node.context.logger.warning("work moves only when a snapshot can be read", metadata: ["reason": "\(reason)"])
         return false
     }

@@ -25,6 +25,8 @@ extension NodeSeat {
             throw CoordinationError(
                 .refused, reason ?? "this node is not part of a cluster; start it with --listen")
         }
+        // The request before may have gone to another node.
+        try await node.control.readOn()
         if action == .rebalance, isBalanced { return false }
         let record = try record(of: action, author: own.incarnation, reason: reason)
         _ = try await node.control.decide(.cluster(record))
@@ -58,6 +60,9 @@ extension NodeSeat {
         switch action {
         case .drain(let name, let isDraining):
             let life = try life(name)
+            guard life.isDraining != isDraining else {
+                throw CoordinationError(.conflict, "\"\(name)\" is \(isDraining ? "already" : "not") draining")
+            }
             let staying = node.control.state.cluster.lives.filter {
                 $0.isAdmitted && !$0.isDraining && $0.node != life.node
             }

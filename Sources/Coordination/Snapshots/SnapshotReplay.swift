@@ -27,12 +27,10 @@ struct SnapshotReplay: Sendable {
         views = state.catalog.ordered.filter { relation in
             if case .materializedView = relation.kind { start.relations.contains(relation.name) } else { false }
         }.map(\.name)
-        var needed: Set<OperatorID> = []
-        for node in state.nodes.reversed() {
-            if case .view(let view) = node.kind, views.contains(view.name) { needed.insert(node.id) }
-            if needed.contains(node.id) { needed.formUnion(node.inputs) }
+        nodes = state.feeders { [views] in
+            if case .view(let view) = $0.kind { views.contains(view.name) } else { false }
         }
-        nodes = state.nodes.filter { needed.contains($0.id) }
+        let needed = Set(nodes.map(\.id))
         var sources: [LaneSetup.Source] = []
         for topic in state.orderedTopics {
             let tables = topic.tables.filter { needed.contains($0.node) }
@@ -65,7 +63,7 @@ struct SnapshotReplay: Sendable {
         for name in views where kept[name] != replayed[name] {
             throw CoordinationError(
                 .sourceFailed,
-                "view \"\(name)\" has other rows in the snapshot than after a replay: \(kept[name]?.rows ?? 0) and \(replayed[name]?.rows ?? 0)"
+                "view \"\(name)\" has other rows in the snapshot than after a replay: \(kept[name]?.rows ?? 0) and \(replayed[name]?.rows ?? 0). If a new snapshot differs too, the view is wrong: drop it, create it again, and please report this"
             )
         }
     }

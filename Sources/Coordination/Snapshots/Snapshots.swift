@@ -55,8 +55,8 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     private var isReplaying = false
     /// A generation failed because of one of them.
     private var hasFailed = false
-    /// The epoch of the last snapshot that this node could not write.
-    private(set) var unwritten: Int64 = -1
+    /// The last snapshot that this generation tried, if it could not be written.
+    private(set) var unwritten: (epoch: Int64, reason: String)?
     /// Operators that wait for a snapshot that begins after their request.
     private var waiters: [(after: Int64, continuation: CheckedContinuation<Result<Int64, CoordinationError>, Never>)] =
         []
@@ -232,6 +232,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
                 made: manifest, gone: SnapshotManifest.expired(kept, last: last, retention: state.retention),
                 author: node.seat.own?.incarnation)
             _ = try await node.control.decide(.snapshot(record))
+            unwritten = nil
             // An older request is fulfilled, too.
             finish(manifest.epoch)
             await collect(upTo: manifest.term)
@@ -239,7 +240,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             return .saved(bytes: manifest.bytes, grown: grown)
         } catch {
             guard !Task.isCancelled else { return .saved(bytes: nil) }
-            unwritten = draft.epoch
+            unwritten = (draft.epoch, error.message)
             context.logger.error(
                 "a snapshot was not written; the next one is tried later",
                 metadata: ["epoch": "\(draft.epoch)", "error": "\(error.message)"])
@@ -311,7 +312,10 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
 
     var lines: [SnapshotLine] { state.snapshots.map(SnapshotLine.init) }
 
-    var isFailing: Bool { unwritten > state.snapshots.last?.epoch ?? -1 }
+    var isFailing: Bool { unwritten != nil }
+
+    /// The end of a generation cuts its snapshot short. That says nothing about the store.
+    func forgetUnwritten() { unwritten = nil }
 
     /// Whether a start needs more than the newest snapshot can give.
     var isBehind: Bool {

@@ -21,6 +21,8 @@ extension Reports {
         do throws(CoordinationError) {
             var status = try await cluster.actors.callPort(of: driver, within: .seconds(2)) { try await $0.status() }
             status.logTrouble = context.health.trouble ?? status.logTrouble
+            // A coordinator that is drained hands over the lead, and drives on until the work has moved.
+            for warning in node.generations.move.warnings { status.warnings = (status.warnings ?? []) + [warning] }
             return status
         } catch {
             return await pipeline()
@@ -33,9 +35,25 @@ extension Reports {
         async let warnings = clocks.warnings()
         let facts = await node.generations.part?.group.facts() ?? MemberFacts()
         var status = await status(facts, connectors: await node.connectors.status(await elsewhere))
-        let found = await warnings
+        let found = hindrances + (await warnings)
         if !found.isEmpty { status.warnings = found }
         return status
+    }
+
+    /// What holds up new rows, moves and snapshots. The phase does not show it, because queries are answered meanwhile.
+    private var hindrances: [String] {
+        let generations = node.generations
+        var found: [String] = []
+        if context.cluster != nil, node.phase == .ready, !isReady || (generations.part != nil && !generations.isAtWork)
+        {
+            var text = "the cluster is recovering, so views show their last rows"
+            if let end = generations.lastEnd, end.generation >= state.cluster.generation - 1 {
+                text += ". Generation \(end.generation) has ended: \(end.reason)"
+            }
+            found.append(text)
+        }
+        if let (_, reason) = node.snapshots.unwritten { found.append("the last snapshot was not written: \(reason)") }
+        return found + generations.move.warnings
     }
 
     /// How the last start or change of nodes went, step by step.

@@ -206,7 +206,7 @@ struct AdminRoutes {
         let text = try context.name("epoch")
         guard let epoch = Int64(text), epoch > 0 else {
             throw Failure(
-                .notFound, "there is no snapshot \"\(text.prefix(40))\"", hint: "GET /admin/v1/snapshots lists them.")
+                .notFound, "there is no snapshot \"\(text.prefix(40))\"", hint: "`dataprism snapshot list` lists them.")
         }
         return epoch
     }
