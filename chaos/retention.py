@@ -173,6 +173,51 @@ def unread_upsert_table(node):
     print("  an upsert table without views keeps the records that snapshots lack")
 
 
+def later_sink(node, folder):
+    """Only a snapshot can show what a sink has written. Without one, the sink must not write its rows again."""
+    def written(count):
+        lines = [line for path in folder.glob("*.ndjson") for line in path.read_text().splitlines()]
+        expect("lines that came twice", len(lines) - len(set(lines)), 0)
+        return len(lines) == count
+
+    def add(item):
+        return node.append("stock", [{"item": item}])["token"]
+
+    def restart():
+        node.kill()
+        node.start()
+
+    def keep_only(epoch):
+        for line in json.loads(node.command("snapshot", "list", "--json"))["snapshots"]:
+            if line["epoch"] != epoch:
+                order(node, f"snapshots/{line['epoch']}/delete")
+
+    def is_stopped():
+        return "drop the sink" in json.loads(node.request("GET", "/status")[2])["connectors"]["out"].get("lastError", "")
+
+    folder.mkdir()
+    node.start()
+    totals(node, {"all_stock": (2, None)}, [add(1), add(2)])
+    before = order(node, "snapshots/create")["epoch"]
+    keep_only(before)
+    order(node, "topics/stock/trim?partition=0&below=1")
+    sink = f"CREATE SINK out FROM stock WITH (connector = 'file', path = '{folder}', interval = '100 milliseconds')"
+    node.sql(sink)
+    with open(node.pipeline, "a", encoding="utf-8") as pipeline:
+        pipeline.write(f";{sink}")
+    until("the sink's first file", 120, lambda: written(2))
+    restart()
+    add(3)
+    until("a row after a kill", 120, lambda: written(3))
+
+    keep_only(before)
+    for _ in range(2):
+        restart()
+        until("a sink that says why it has stopped", 120, lambda: written(3) and is_stopped())
+        order(node, "snapshots/create")
+    print("  a later sink writes each row once, and stops if its snapshots are gone")
+
+
 def main():
     with tempfile.TemporaryDirectory(prefix="dataprism-retention-") as folder:
         node = Node(os.path.join(folder, "data"), os.path.join(folder, "pipeline.sql"))
@@ -188,6 +233,13 @@ def main():
             f"CREATE TABLE sales (amount bigint) WITH (partitions = 1); CREATE MATERIALIZED VIEW all_sales AS {TOTAL} sales")
         with watched(node):
             exports(node, pathlib.Path(folder))
+        node = Node(os.path.join(folder, "third"), node.pipeline,
+                    environment={"DATAPRISM_SNAPSHOT_INTERVAL": "3600", "DATAPRISM_SNAPSHOTS_KEPT": "30"})
+        pathlib.Path(node.pipeline).write_text(
+            "CREATE TABLE stock (item integer PRIMARY KEY, amount bigint) WITH (partitions = 1);"
+            f"CREATE MATERIALIZED VIEW all_stock AS {TOTAL} stock")
+        with watched(node):
+            later_sink(node, pathlib.Path(folder, "sink"))
 
 
 if __name__ == "__main__":

@@ -149,7 +149,9 @@ import Testing
             ControlEntry.record(
                 .drop(ControlRecord.Drop(after: -1, names: ["x"], author: author.map { Incarnation($0) })))
         }
-        #expect(state.apply(drop(nil), offset: 1, appendTime: 0) == .rejected("it names no author"))
+        #expect(
+            state.apply(drop(nil), offset: 1, appendTime: 0)
+                == .rejected("a cluster has used this log, so only its nodes change it: run `dataprism node --listen`"))
         #expect(
             state.apply(drop(9), offset: 2, appendTime: 0) == .rejected("its author, life 9, is not current"))
         #expect(

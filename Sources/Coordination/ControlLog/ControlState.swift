@@ -213,7 +213,8 @@ package struct ControlState: Sendable {
             return .rejected("an earlier change is of a later release than this node's build: upgrade this node")
         }
         guard let author else {
-            return cluster.lives.isEmpty && cluster.past.isEmpty ? nil : .rejected("it names no author")
+            if cluster.lives.isEmpty && cluster.past.isEmpty { return nil }
+            return .rejected("a cluster has used this log, so only its nodes change it: run `dataprism node --listen`")
         }
         return cluster.life(author) == nil ? .rejected("its author, life \(author), is not current") : nil
     }

@@ -17,6 +17,10 @@ internal import Logging
     /// When this node first saw each sink, by its number, in nanoseconds of the monotonic clock. Until its task starts,
     /// the sink is behind since then.
     private var due: [Int64: Int64] = [:]
+    /// Sinks that may have written something, by number: the epoch from which the main lane had them then.
+    private var begun: [Int64: Int64] = [:]
+    /// Sinks for which a snapshot was requested, by number.
+    private var waiting: Set<Int64> = []
     /// Rung at each commit, by sink.
     private var bells: [String: Doorbell] = [:]
     /// Rings when other sinks must run.
@@ -39,12 +43,13 @@ internal import Logging
 
     /// Takes over all sinks. Returns the last batch of each.
     func open() async throws(CoordinationError) -> [String: SinkRecord] {
-        logs = [:]
+        (logs, begun, waiting) = ([:], [:], [])
         var records: [String: SinkRecord] = [:]
         for sink in sinks {
             let log = try await open(sink)
             logs[sink.name] = log
             records[sink.name] = log.last
+            if log.last != nil { begun[sink.id] = 0 }
         }
         return records
     }
@@ -53,12 +58,22 @@ internal import Logging
         try await context.retrying { () async throws(LogError) in try await SinkLog(sink, context.log) }
     }
 
+    /// Sinks that were built again after they had begun, by their places in the order of creation. All their rows look
+    /// new, so no snapshot may count them as its own.
+    var rebuilt: [Int64] {
+        let driver = node.generations.driver
+        return sinks.filter { sink in
+            guard let began = begun[sink.id], let since = driver.activeSince[sink.name] else { return false }
+            return since > max(began, driver.start?.last?.epoch ?? 0)
+        }.compactMap { state.catalog[$0.name]?.sequence }
+    }
+
     /// An epoch was committed.
     func committed() {
         for bell in bells.values { bell.ring() }
     }
 
-    /// Relations came or went, or the generation has caught up.
+    /// Relations came or went, a snapshot was made, or the generation has caught up.
     nonisolated func update() { bell.ring() }
 
     /// Runs the sinks while this node drives the generation, until the task is cancelled.
@@ -107,8 +122,15 @@ internal import Logging
             // new.
             if log.last != nil, since > driver.start?.last?.epoch ?? 0 {
                 throw ConnectorError(
-                    "its input was built again; restart the coordinator to continue where the sink stopped")
+                    state.hasCutTables
+                        ? "its input was built again, and the log cannot be replayed to show what it has written; drop the sink and create it again"
+                        : "its input was built again; restart the coordinator to continue where the sink stopped")
             }
+            if log.last == nil, waitsForSnapshot(sink) {
+                (logs[sink.name], begun[sink.id]) = (log, nil)
+                return nil
+            }
+            begun[sink.id] = since
             let bell = Doorbell()
             bells[sink.name] = bell
             failures[sink.name] = nil
@@ -117,10 +139,19 @@ internal import Logging
                 feed: CommittedChanges(sink: sink.name, since: since, node: node, group: group, bell: bell),
                 interval: sink.interval)
         } catch {
-            failures[sink.name] = "\(error)"
+            guard failures.updateValue("\(error)", forKey: sink.name) != "\(error)" else { return nil }
             context.logger.error("the sink cannot start", metadata: ["sink": "\(sink.name)", "error": "\(error)"])
             return nil
         }
+    }
+
+    /// Where records were deleted, only a snapshot can show what a sink has written. So it begins once one has it.
+    private func waitsForSnapshot(_ sink: SinkDefinition) -> Bool {
+        guard state.hasCutTables, node.generations.driver.settings.snapshotInterval != nil,
+            let relation = state.catalog[sink.name], state.snapshots.last?.has(relation) != true
+        else { return false }
+        if waiting.insert(sink.id).inserted { node.generations.tellDriver(.wanted) }
+        return true
     }
 
     /// Waits until all committed changes are written. Returns false if the node stops first.

@@ -233,6 +233,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
                 author: node.seat.own?.incarnation)
             _ = try await node.control.decide(.snapshot(record))
             unwritten = nil
+            node.sinks.update()
             // An older request is fulfilled, too.
             finish(manifest.epoch)
             await collect(upTo: manifest.term)
@@ -254,6 +255,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     ) async throws(CoordinationError) -> (SnapshotManifest, grown: Int) {
         guard let store else { preconditionFailure("without a folder, no snapshot begins") }
         var (manifest, content) = (draft, content)
+        manifest.without += node.sinks.rebuilt.filter { !draft.without.contains($0) }
         let run = run
         let written = try await part.group.perform(WriteSnapshot(run: run.name, epoch: draft.epoch)).flatMap { $0 }
         content.owners = part.placement.owners
