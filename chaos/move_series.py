@@ -38,6 +38,8 @@ VIEWS = [
     "SELECT x FROM (SELECT x + 0 AS x FROM u) t WHERE EXISTS (SELECT 1 FROM e WHERE e.v < t.x - 90)",
     "SELECT * FROM (SELECT g, x, row_number() OVER (PARTITION BY g ORDER BY x DESC, id) AS place FROM u) t WHERE place <= 2",
     "SELECT id, x FROM u ORDER BY x DESC, id LIMIT 7",
+    "SELECT * FROM (SELECT k, v, row_number() OVER (PARTITION BY k ORDER BY v DESC) AS place FROM e) t WHERE place <= 3 AND v > 9",
+    "SELECT k, 100 / (v % 5) AS may_fail FROM (SELECT k, v, rank() OVER (PARTITION BY k ORDER BY v / 10) AS place FROM e) t WHERE place <= 2",
     "SELECT id, sum(x) OVER (PARTITION BY g ORDER BY id) AS running FROM u",
     "SELECT x FROM u UNION SELECT v FROM e",
     "SELECT x FROM u EXCEPT ALL SELECT v FROM e",

@@ -36,7 +36,9 @@ extension Lane {
     /// Begins to write what is kept now, between two steps.
     func beginSnapshot(_ order: SnapshotOrder, to queue: SnapshotQueue) {
         var tables = stateTables
-        if order.derives != true { for index in tables.indices { tables[index].isDerived = false } }
+        let needed = worker.derivedViews.filter { ($0.isOfGroups ? order.derives : order.derivesTops) != true }
+        let names = Set(needed.map { Self.table(ofView: $0.name) })
+        for index in tables.indices where names.contains(tables[index].name) { tables[index].isDerived = false }
         snapshot?.state.giveUp()
         snapshot = nil
         if order.isWhole { for table in tables { table.forgetSnapshots() } }

@@ -207,11 +207,20 @@ package struct SnapshotFile {
 
     // MARK: frames
 
-    /// The bytes as a frame. Packed numbers hardly compress, so frames without text get a faster level.
-    static func frame(_ bytes: [UInt8], hasText: Bool = true) -> [UInt8] {
+    /// How hard zstd tries, as its level.
+    enum Effort: Int32 {
+        case text = -1
+        /// Packed numbers hardly compress.
+        case numbers = -20
+        /// Little more than a copy.
+        case least = -10_000
+    }
+
+    /// The bytes as a frame.
+    static func frame(_ bytes: [UInt8], _ effort: Effort = .text) -> [UInt8] {
         let context = ZSTD_createCCtx()
         defer { ZSTD_freeCCtx(context) }
-        ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, hasText ? -1 : -20)
+        ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, effort.rawValue)
         let bound = ZSTD_compressBound(bytes.count)
         return [UInt8](unsafeUninitializedCapacity: bound) { target, count in
             count = bytes.withUnsafeBytes {

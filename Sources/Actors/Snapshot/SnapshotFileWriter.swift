@@ -16,6 +16,8 @@ package final class SnapshotFileWriter {
     private var places: [Key: Int] = [:]
     private var openBytes = 0
     private var syncedSize = 0
+    /// For each table, how many of its next frames are only copied.
+    private var copiesLeft: [String: Int] = [:]
 
     struct Key: Hashable {
         var table: String
@@ -43,6 +45,8 @@ package final class SnapshotFileWriter {
 
     /// Bytes of a frame before it is compressed, and of all frames that wait for more.
     private static let (frameBytes, openBytesMax) = (64 << 10, 4 << 20)
+    /// If a frame of numbers shrinks by less than a quarter, so many more of its table are only copied.
+    private static let copies = 15
     /// Bytes go to the disk in steps of this size. The log's syncs may have to wait for such a step.
     private static let unsyncedBytesMax = 2 << 20
 
@@ -90,7 +94,7 @@ package final class SnapshotFileWriter {
     }
 
     private func write(_ rows: (key: Key, bytes: [UInt8], vnodes: ClosedRange<Int>)) throws(SnapshotError) {
-        let frame = SnapshotFile.frame(rows.bytes, hasText: rows.key.hasText || !packs)
+        let frame = frame(rows.bytes, of: rows.key)
         blocks.append(
             SnapshotFile.Block(
                 table: rows.key.table, kind: rows.key.kind, list: rows.key.list, vnodes: rows.vnodes, offset: size,
@@ -100,6 +104,17 @@ package final class SnapshotFileWriter {
         guard size - syncedSize >= Self.unsyncedBytesMax else { return }
         guard fdatasync(descriptor) == 0 else { throw SnapshotError(path, "cannot be synced", errno) }
         syncedSize = size
+    }
+
+    private func frame(_ bytes: [UInt8], of key: Key) -> [UInt8] {
+        guard packs, !key.hasText else { return SnapshotFile.frame(bytes, .text) }
+        if let left = copiesLeft[key.table], left > 0 {
+            copiesLeft[key.table] = left - 1
+            return SnapshotFile.frame(bytes, .least)
+        }
+        let frame = SnapshotFile.frame(bytes, .numbers)
+        if bytes.count >= Self.frameBytes, frame.count > bytes.count / 4 * 3 { copiesLeft[key.table] = Self.copies }
+        return frame
     }
 
     private func writeOpen() throws(SnapshotError) {

@@ -8,8 +8,10 @@ package struct SnapshotOrder: Hashable, Sendable, Codable {
     package var isBeforeMove: Bool?
     /// All members can read packed columns.
     package var packs: Bool?
-    /// All members can compute the rows of a ``DerivedView``.
+    /// All members can compute the rows of a ``DerivedView`` from groups.
     package var derives: Bool?
+    /// They can also compute them from the rows of a top-n.
+    package var derivesTops: Bool?
 
     package init(isWhole: Bool) { self.isWhole = isWhole }
 }

@@ -28,6 +28,8 @@ final class SnapshotQueue: Sendable {
     /// Called when there is room again.
     private let wake: @Sendable () -> Void
 
+    /// Before the end, fewer bytes do not wake the writer. It takes the core from a worker each time.
+    private static let wakeBytes = 512 << 10
     /// Bytes of rows from which on the worker pauses.
     private static let bytesMax = 16 << 20
     /// Bytes of rows that wait at most.
@@ -48,14 +50,15 @@ final class SnapshotQueue: Sendable {
     /// Encodes the rows on the worker's thread: they are in its cache, and their memory serves for the next ones.
     func put(_ block: StateBlock) {
         let piece = SnapshotFileWriter.Piece(block, packs: packs)
-        state.withLock { state in
-            guard !state.isAbandoned, !state.isOverfull else { return }
+        let isWorthIt = state.withLock { state in
+            guard !state.isAbandoned, !state.isOverfull else { return false }
             state.blocks.append(piece)
             state.bytes += piece.bytes.count
-            guard state.bytes > Self.bytesMost else { return }
+            guard state.bytes > Self.bytesMost else { return state.bytes >= Self.wakeBytes }
             (state.isOverfull, state.blocks, state.bytes) = (true, [], 0)
+            return true
         }
-        bell.ring()
+        if isWorthIt { bell.ring() }
     }
 
     var isFull: Bool { state.withLock { $0.bytes >= Self.bytesMax } }

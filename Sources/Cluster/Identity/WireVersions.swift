@@ -12,7 +12,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     }
 
     /// The versions that this build writes and reads.
-    package static let current = WireVersions(lowest: 1, highest: 5)
+    package static let current = WireVersions(lowest: 1, highest: 6)
 
     /// The version that a node must speak to read new relations in full. Earlier builds skip what they do not know.
     package static let relations = 2
@@ -25,6 +25,9 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
 
     /// What a node must speak to read snapshots without derived views, and to read its state before it joins.
     package static let derivedViews = 5
+
+    /// What a node must speak to read snapshots without the views of top-n operators.
+    package static let derivedTops = 6
 
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.

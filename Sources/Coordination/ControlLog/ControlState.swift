@@ -552,6 +552,7 @@ package struct ControlState: Sendable {
     package var readsSnapshots: Bool { member(below: WireVersions.snapshots) == nil }
     package var readsPackedSnapshots: Bool { member(below: WireVersions.packedSnapshots) == nil }
     package var derivesViews: Bool { member(below: WireVersions.derivedViews) == nil }
+    package var derivesTops: Bool { member(below: WireVersions.derivedTops) == nil }
 
     /// Records may be deleted if every start that is possible from now on begins behind them.
     private mutating func trim(_ trim: ControlRecord.Trim) -> Verdict {
@@ -601,7 +602,7 @@ package struct ControlState: Sendable {
             for name in readers {
                 if let relation = catalog[name], !snapshot.has(relation) {
                     return
-                        "\"\(name)\" would need its records: the snapshot of epoch \(snapshot.epoch) does not have it"
+                        "\"\(name)\" would need its records: the snapshot of epoch \(snapshot.epoch) does not have it; make snapshots until that one is no longer kept"
                 }
             }
         }

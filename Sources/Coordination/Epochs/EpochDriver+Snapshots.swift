@@ -31,6 +31,7 @@ extension EpochDriver {
         var order = snapshots.order(clock.epoch, now: turn.now, interval: interval)
         order?.packs = turn.fold.readsPackedSnapshots
         order?.derives = turn.fold.derivesViews
+        order?.derivesTops = turn.fold.derivesTops
         return order
     }
 

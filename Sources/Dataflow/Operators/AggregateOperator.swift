@@ -27,8 +27,6 @@ final class AggregateOperator: Operator {
     /// What the groups keep, apart from distinct values; first the hidden minima. The operator holds them, so no
     /// references are counted for each group.
     private var heldStates: [Unmanaged<AggregateState>] = []
-    /// Get the rows of groups that are read from a snapshot; see ``DerivedView``.
-    var listeners: [(Delta) -> Void] = []
 
     private struct Call {
         let call: AggregateCall
@@ -393,8 +391,8 @@ final class AggregateOperator: Operator {
 
     private var states: [AggregateState] { heldStates.map { $0.takeUnretainedValue() } }
 
-    /// One row of a snapshot has all of a group, and the groups are all that was ever emitted and not taken back.
-    var showsWhatItReads: Bool {
+    /// One row of a snapshot must have all of a group.
+    override var showsWhatItReads: Bool {
         !spec.groupBy.isEmpty && distincts.isEmpty && spec.expiry == nil && spec.resultExpiry == nil
             && !states.contains { $0.isKeptAsRows }
     }
@@ -402,8 +400,7 @@ final class AggregateOperator: Operator {
     /// See ``KeyTable/room``.
     var room: Int { keys.room }
 
-    /// Between two epochs: passes on the rows of all groups once more.
-    func showAll(_ emit: (Delta) -> Void) {
+    override func showAll(_ emit: (Delta) -> Void) {
         for start in stride(from: 0, to: keys.slotEnd, by: Delta.rowsMax) {
             DecimalScratch.scoped { emit(rows(of: keys.liveSlots(in: start..<start + Int32(Delta.rowsMax)))) }
         }

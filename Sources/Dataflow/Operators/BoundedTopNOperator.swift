@@ -217,9 +217,7 @@ final class BoundedTopNOperator: Operator {
         captured.withUnsafeBufferPointer { captured in
             for (slot, start, count) in touched {
                 let before = UnsafeBufferPointer(rebasing: captured[start..<start + Int(count)])
-                let now = UnsafeBufferPointer(start: places(slot), count: Int(head(slot).pointee.count))
-                if spec.emitsRowNumber { compareRanks(before, now, &changes) } else { merge(before, now, &changes) }
-                if changes.rows.count >= Delta.rowsMax { pass(&changes, emit) }
+                compare(before, with: slot, &changes, emit)
             }
         }
         pass(&changes, emit)
@@ -229,6 +227,23 @@ final class BoundedTopNOperator: Operator {
         touched.removeAll(keepingCapacity: true)
         captured.removeAll(keepingCapacity: true)
         epoch &+= 1
+    }
+
+    override var showsWhatItReads: Bool { spec.expiry == nil }
+
+    override func showAll(_ emit: (Delta) -> Void) {
+        var changes = Changes()
+        for slot in keys.liveSlots() { compare(UnsafeBufferPointer(start: nil, count: 0), with: slot, &changes, emit) }
+        pass(&changes, emit)
+    }
+
+    @inline(__always)
+    private func compare(
+        _ before: UnsafeBufferPointer<Int32>, with slot: Int32, _ changes: inout Changes, _ emit: (Delta) -> Void
+    ) {
+        let now = UnsafeBufferPointer(start: places(slot), count: Int(head(slot).pointee.count))
+        if spec.emitsRowNumber { compareRanks(before, now, &changes) } else { merge(before, now, &changes) }
+        if changes.rows.count >= Delta.rowsMax { pass(&changes, emit) }
     }
 
     private func pass(_ changes: inout Changes, _ emit: (Delta) -> Void) {

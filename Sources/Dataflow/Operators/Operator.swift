@@ -37,8 +37,17 @@ package class Operator {
     /// Takes rows back that were kept. What came of them has been told.
     func takeBack(_ rows: Delta) {
         process(rows, port: 0) { _ in }
-        flush { _ in }
+        flush { changes in for listener in listeners { listener(changes) } }
     }
+
+    /// Its only table tells all that was ever emitted and not taken back; see ``DerivedView``.
+    var showsWhatItReads: Bool { false }
+
+    /// Between two epochs, if it ``showsWhatItReads``: passes on all its rows once more.
+    func showAll(_ emit: (Delta) -> Void) {}
+
+    /// These get what comes of the rows that are read from a snapshot.
+    final var listeners: [(Delta) -> Void] = []
 
     /// The epoch will never be complete, and every key that it has touched will be dropped: see ``StateUndo``.
     func abandonEpoch() { flush { _ in } }

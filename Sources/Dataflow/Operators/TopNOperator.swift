@@ -173,24 +173,39 @@ final class TopNOperator: Operator {
         var changes = Changes()
         for (slot, before) in touched {
             let now = shown(bags[Int(slot)])
-            if spec.emitsRowNumber, spec.ranking == .rowNumber {
-                compareRanks(before.rows, now.rows, &changes)
-            } else {
-                merge(before, now, &changes)
-            }
+            compare(before, now, &changes)
             if spec.inputIsAppendOnly, spec.ranking != .rowNumber { trim(slot, now) }
         }
-        if !changes.rows.isEmpty {
-            var columns = changes.rows.withUnsafeBufferPointer { rows.gather($0) }
-            if spec.emitsRowNumber { columns.append(Column.bigints(changes.ranks)) }
-            Delta(columns: columns, weights: Column.bigints(changes.weights), count: changes.rows.count).forEachBatch(
-                emit)
-        }
+        pass(changes, emit)
         for row in leaving { rows.remove(row) }
         leaving.removeAll(keepingCapacity: true)
         for (slot, _) in touched where bags[Int(slot)].count == 0 { keys.remove(slot) }
         touched.removeAll(keepingCapacity: true)
         epoch += 1
+    }
+
+    override var showsWhatItReads: Bool { spec.expiry == nil }
+
+    override func showAll(_ emit: (Delta) -> Void) {
+        for start in stride(from: 0, to: keys.slotEnd, by: Delta.rowsMax) {
+            var changes = Changes()
+            for slot in keys.liveSlots(in: start..<start + Int32(Delta.rowsMax)) {
+                compare(Shown(), shown(bags[Int(slot)]), &changes)
+            }
+            pass(changes, emit)
+        }
+    }
+
+    private func pass(_ changes: Changes, _ emit: (Delta) -> Void) {
+        guard !changes.rows.isEmpty else { return }
+        var columns = changes.rows.withUnsafeBufferPointer { rows.gather($0) }
+        if spec.emitsRowNumber { columns.append(Column.bigints(changes.ranks)) }
+        Delta(columns: columns, weights: Column.bigints(changes.weights), count: changes.rows.count).forEachBatch(emit)
+    }
+
+    private func compare(_ before: Shown, _ now: Shown, _ changes: inout Changes) {
+        guard spec.emitsRowNumber, spec.ranking == .rowNumber else { return merge(before, now, &changes) }
+        compareRanks(before.rows, now.rows, &changes)
     }
 
     /// Rows that keep their rank are not emitted.

@@ -1,22 +1,26 @@
-/// A view whose rows follow from the groups of an aggregate, by filters and projections alone.
+/// A view whose rows follow from the groups of an aggregate or the rows of a top-n, by filters and projections alone.
 ///
-/// Snapshots leave its rows out, which halves them. A start makes the rows again while it reads the groups.
+/// Snapshots leave its rows out, which halves them. A start makes the rows again while it reads that operator's.
 ///
 /// What counts as derived is part of the snapshots' format: later releases may add cases, but must not take any away.
 package struct DerivedView {
     package let name: String
-    /// The name of the aggregate's table.
+    /// The name of the operator's table.
     package let source: String
-    fileprivate let aggregate: AggregateOperator
+    fileprivate let origin: Operator
     fileprivate let steps: [Operator]
     /// Each group has a row, unless it has an error.
     fileprivate let keepsAll: Bool
 
-    /// From now on, `table` gets the rows of all groups that are read, by way of `thread`. Unless it `isInherited`, it
-    /// also gets those of the groups that the aggregate has now.
+    /// Builds that speak less than wire version 6 can compute only these.
+    package var isOfGroups: Bool { origin is AggregateOperator }
+
+    /// From now on, `table` gets what comes of all rows that the operator reads, by way of `thread`. Unless it
+    /// `isInherited`, it also gets the rows that the operator shows now.
     fileprivate func fill(_ table: StateTable, isInherited: Bool, on thread: SecondThread) {
+        let aggregate = keepsAll && !isInherited ? origin as? AggregateOperator : nil
         func put(_ rows: Delta) {
-            let room = keepsAll && !isInherited ? aggregate.room : 0
+            let room = aggregate?.room ?? 0
             thread.add(bytes: rows.byteCount) {
                 table.keys?.reserve(room)
                 do throws(StateError) {
@@ -31,14 +35,14 @@ package struct DerivedView {
             steps[step].process(rows, port: 0) { pass($0, from: step + 1) }
         }
         func take(_ rows: Delta) { rows.forEachBatch { pass($0, from: 0) } }
-        if !isInherited { aggregate.showAll(take) }
-        aggregate.listeners.append(take)
+        if !isInherited { origin.showAll(take) }
+        origin.listeners.append(take)
     }
 }
 
 extension Worker {
     /// The views that may take over a former worker's rows, once the operators have taken over these tables. The others
-    /// get all their rows from an aggregate that is read anew.
+    /// get all their rows from an operator that is read anew.
     package func heirs(after inherited: Set<String>) -> [String: StatePlace] {
         let filled = Set(derivedViews.filter { !inherited.contains($0.source) }.map(\.name))
         return outletPlaces.filter { !filled.contains($0.key) }
@@ -60,7 +64,7 @@ extension Worker {
         }
         defer {
             filler.finish()
-            for view in views { view.aggregate.listeners = [] }
+            for view in views { view.origin.listeners = [] }
         }
         try load()
     }
@@ -74,11 +78,9 @@ extension Worker {
             else { return nil }
             var (steps, input): ([Operator], OperatorID) = ([], spec.inputs[0])
             while let node = nodes[input], let operation = node.operation {
-                if let aggregate = operation as? AggregateOperator, aggregate.showsWhatItReads,
-                    case .columns = places.place(ofTable: 0, node.spec)
-                {
+                if operation.showsWhatItReads, case .columns = places.place(ofTable: 0, node.spec) {
                     return DerivedView(
-                        name: view.name, source: "\(input.rawValue).0", aggregate: aggregate, steps: steps.reversed(),
+                        name: view.name, source: "\(input.rawValue).0", origin: operation, steps: steps.reversed(),
                         keepsAll: !steps.contains { $0 is FilterOperator })
                 }
                 guard operation is FilterOperator || operation is ProjectOperator else { break }

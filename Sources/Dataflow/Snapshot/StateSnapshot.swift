@@ -25,6 +25,8 @@ package final class StateSnapshot {
         let end: Int32
         /// Of a growing table: the eras of its new rows. The numbers of these rows take the place of slots.
         var eras: ClosedRange<UInt32>?
+        /// All rows from `seen` to `end` are such.
+        var isDense = false
         /// The run's slots by band, and how many of them are left. Bands below `band` are written.
         var found: [[Int32]] = []
         var left = 0
@@ -70,7 +72,7 @@ package final class StateSnapshot {
             }
             if !isCompact { growth.forgetSnapshots() }
             if growth.savedEra == 0 { begin(table) }
-            (part.eras, part.seen) = growth.beginSnapshot()
+            (part.eras, part.seen, part.isDense) = growth.beginSnapshot(end: part.end)
             if !isCompact { growth.forgetSnapshots() }
             growth.writeRest = { [unowned self, unowned part] in while self.advance(part) {} }
         }
@@ -126,7 +128,11 @@ package final class StateSnapshot {
             rowCount += names.count
         } else if part.seen < part.end, part.band == nil, part.left < Self.runKeys {
             let range = part.seen..<min(part.seen + Self.slotsMax, part.end)
-            if let eras = part.eras, let (numbers, slots) = part.table.growing?.added(in: range, eras: eras) {
+            if part.isDense, !part.isSorted {
+                // To look at each row would be half of the work.
+                let numbers = Array(range)
+                sort(numbers, by: numbers, part)
+            } else if let eras = part.eras, let (numbers, slots) = part.table.growing?.added(in: range, eras: eras) {
                 sort(numbers, by: slots, part)
             } else {
                 let slots = part.keys.unwrittenSlots(in: range)
@@ -172,7 +178,7 @@ package final class StateSnapshot {
             if band > first, max(slots.count, count) >= Self.bandKeysMin { break }
             guard count > 0 else { continue }
             // A large band is cut into equal blocks.
-            let most = part.isSorted || part.table.store != nil ? Self.keysMax : Delta.rowsMax
+            let most = part.isSorted || part.table.store != nil && part.eras == nil ? Self.keysMax : Delta.rowsMax
             let share = count / ((count - 1) / most + 1)
             // As an array, the suffix would be found by going through all slots.
             slots += part.found[band].suffix(share) as ArraySlice

@@ -13,12 +13,15 @@ extension Arrangement {
         private(set) var savedEra: UInt32 = 0
         /// No later row has a lower number.
         private var firstUnsaved: Int32 = 0
+        /// How many later rows there are. It counts only while ``savedEra`` is not 0: undoing drops rows.
+        private var unsavedCount = 0
         /// Finishes the snapshot that is being written, because stored rows are about to change.
         var writeRest: (() -> Void)?
 
         /// Returns the era of these new rows.
         func add(_ numbers: UnsafeBufferPointer<Int32>) -> UInt32 {
             firstUnsaved = numbers.reduce(firstUnsaved, min)
+            unsavedCount += numbers.count
             return era
         }
 
@@ -28,10 +31,12 @@ extension Arrangement {
             return era - 1
         }
 
-        /// Returns the eras of the rows to write, and the number from which on they lie.
-        func beginSnapshot() -> (eras: ClosedRange<UInt32>, first: Int32) {
-            let found = (savedEra + 1...endEra(), firstUnsaved)
-            (savedEra, firstUnsaved) = (found.0.upperBound, .max)
+        /// Returns the eras of the rows to write, the number from which on they lie, and whether nothing else lies
+        /// between there and `end`.
+        func beginSnapshot(end: Int32) -> (eras: ClosedRange<UInt32>, first: Int32, isDense: Bool) {
+            let isDense = savedEra > 0 && Int(end) - Int(firstUnsaved) == unsavedCount
+            let found = (savedEra + 1...endEra(), firstUnsaved, isDense)
+            (savedEra, firstUnsaved, unsavedCount) = (found.0.upperBound, .max, 0)
             return found
         }
 

@@ -12,8 +12,19 @@ import Testing
     {
         var aggregate = OperatorKind.Aggregate(groupBy: [0], calls: [call], inputIsAppendOnly: false)
         aggregate.expiry = expiry
+        return try cluster(of: .aggregate(aggregate), columns: columns)
+    }
+
+    private static func top(isAppendOnly: Bool, expiry: Expiry? = nil) -> OperatorKind {
+        .topN(
+            OperatorKind.TopN(
+                partitionBy: [0], orderBy: [SortKey(column: 1, descending: true, nullsFirst: true)], limit: 2,
+                ranking: .rowNumber, emitsRowNumber: false, inputIsAppendOnly: isAppendOnly, expiry: expiry))
+    }
+
+    private static func cluster(of kind: OperatorKind, columns: [Int] = [1, 0]) throws -> Cluster {
         let kinds: [OperatorKind] = [
-            .source(table: "t"), .exchange(key: [0]), .aggregate(aggregate),
+            .source(table: "t"), .exchange(key: [0]), kind,
             .project(columns.map { .column($0, type: .bigint) }), .view(.init(name: "v", key: [])),
         ]
         let cluster = Cluster(workers: 1, seed: 1)
@@ -48,6 +59,20 @@ import Testing
         found.add(table.rows(asOf: 1))
         if !isInherited { expected.add(cluster.outlets[0].views["v", default: []]) }
         #expect(found == expected && table.rowCount == (isInherited ? 0 : 100))
+    }
+
+    @Test(arguments: [false, true]) func theViewOfATopIsDerivedUnlessItsRowsExpire(_ isAppendOnly: Bool) throws {
+        let expiring = Self.top(isAppendOnly: isAppendOnly, expiry: Expiry(column: 0, offset: 0, sources: ["t"]))
+        #expect(try Self.cluster(of: expiring).workers[0].derivedViews.isEmpty)
+        let cluster = try Self.cluster(of: Self.top(isAppendOnly: isAppendOnly))
+        #expect(cluster.workers[0].derivedViews.map(\.isOfGroups) == [false])
+        cluster.run([OperatorID(1): (0..<300).map { (row: [Datum.bigint($0 % 100), .bigint($0)], weight: Int64(1)) }])
+        let table = ViewTable(types: Self.types, key: [])
+        cluster.workers[0].fillDerivedViews({ table.stateTable(name: $0, place: .columns([1])) }, inherited: []) {}
+        var (found, expected) = (Bag(), Bag())
+        found.add(table.rows(asOf: 1))
+        expected.add(cluster.outlets[0].views["v", default: []])
+        #expect(found == expected && table.rowCount == 200)
     }
 
     /// Older builds get the rows, all of them. A reader that expects rows must not take the view for empty.
