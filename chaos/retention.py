@@ -12,8 +12,11 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import threading
+import time
 
 from cluster import until
+from moves import members, shared
 from node import Node, Refused, binary, watched
 
 TOTAL = "SELECT count(*) AS n, sum(amount) AS amount FROM"
@@ -24,6 +27,9 @@ CREATE TABLE timed (ts timestamp, amount bigint) WITH (event_time = 'ts', partit
 CREATE MATERIALIZED VIEW all_sales AS {TOTAL} sales;
 CREATE MATERIALIZED VIEW all_timed AS {TOTAL} timed;
 """
+STOCK = f"""
+CREATE TABLE stock (item integer PRIMARY KEY, amount bigint) WITH (partitions = 1);
+CREATE MATERIALIZED VIEW all_stock AS {TOTAL} stock"""
 LATER = "".join(f"CREATE MATERIALIZED VIEW later_{name} AS {TOTAL} {name};\n" for name in ("sales", "stock", "timed"))
 
 
@@ -218,6 +224,58 @@ def later_sink(node, folder):
     print("  a later sink writes each row once, and stops if its snapshots are gone")
 
 
+def view_after_loss(node):
+    """The newest snapshot is lost. A view that only it had gets the rows of the table from the one before."""
+    def snapshot(item):
+        totals(node, {"all_stock": (item, None)}, node.append("stock", [{"item": item}])["token"])
+        return order(node, "snapshots/create")["epoch"]
+
+    node.start()
+    for item in range(1, 6):
+        snapshot(item)
+    order(node, "topics/stock/trim?partition=0&below=1")
+    # The next process begins other files.
+    node.kill()
+    before = set(pathlib.Path(node.data).rglob("*.state"))
+    node.start()
+    view = f"CREATE MATERIALIZED VIEW IF NOT EXISTS later_stock AS {TOTAL} stock"
+    until("a view", 120, lambda: node.sql(view) is not None)
+    snapshot(6)
+    node.kill()
+    for path in set(pathlib.Path(node.data).rglob("*.state")) - before:
+        path.unlink()
+    with open(node.pipeline, "a", encoding="utf-8") as pipeline:
+        pipeline.write(f";{view}")
+    totals(node.start(), {"all_stock": (6, None), "later_stock": (6, None), "stock": (6, None)})
+    print("  a view whose only snapshot is lost is built from the one before")
+
+
+def moves_while_trimming(nodes):
+    """A generation must end even while it deletes records and asks for snapshots. With many tables, it mostly does."""
+    a, tables, tokens, stop = nodes[0], [f"t{number}" for number in range(24)], [], threading.Event()
+
+    def push():
+        while not stop.wait(0.02):
+            for table in tables:
+                tokens.append(until("a push", 120, lambda table=table: a.append(table, [{"amount": 1}], key=str(len(tokens))))["token"])
+
+    for node in nodes:
+        node.start().wait_ready()
+    until("three nodes", 120, lambda: shared(nodes))
+    a.sql("".join(f"CREATE TABLE {table} (amount bigint) WITH (retention = '0 seconds', partitions = 1);" for table in tables)
+          + f"CREATE MATERIALIZED VIEW all_sales AS {TOTAL} ({' UNION ALL '.join(f'SELECT amount FROM {table}' for table in tables)}) t")
+    pusher = threading.Thread(target=push, daemon=True)
+    pusher.start()
+    for number in range(8):
+        time.sleep(1.2)
+        until("the order", 120, lambda number=number: order(a, "nodes/c/undrain" if number % 2 else "nodes/c/drain"))
+        until("the move", 120, lambda number=number: shared(nodes if number % 2 else nodes[:2]))
+    stop.set()
+    pusher.join()
+    totals(a, {"all_sales": (len(tokens), len(tokens))}, tokens[-len(tables):])
+    print("  work moves eight times while records are deleted")
+
+
 def main():
     with tempfile.TemporaryDirectory(prefix="dataprism-retention-") as folder:
         node = Node(os.path.join(folder, "data"), os.path.join(folder, "pipeline.sql"))
@@ -235,11 +293,15 @@ def main():
             exports(node, pathlib.Path(folder))
         node = Node(os.path.join(folder, "third"), node.pipeline,
                     environment={"DATAPRISM_SNAPSHOT_INTERVAL": "3600", "DATAPRISM_SNAPSHOTS_KEPT": "30"})
-        pathlib.Path(node.pipeline).write_text(
-            "CREATE TABLE stock (item integer PRIMARY KEY, amount bigint) WITH (partitions = 1);"
-            f"CREATE MATERIALIZED VIEW all_stock AS {TOTAL} stock")
+        pathlib.Path(node.pipeline).write_text(STOCK)
         with watched(node):
             later_sink(node, pathlib.Path(folder, "sink"))
+        node = Node(os.path.join(folder, "fourth"), node.pipeline, environment={"DATAPRISM_SNAPSHOT_INTERVAL": "3600"})
+        pathlib.Path(node.pipeline).write_text(STOCK)
+        with watched(node):
+            view_after_loss(node)
+    with tempfile.TemporaryDirectory(prefix="dataprism-retention-") as folder, members(folder, "abc") as nodes:
+        moves_while_trimming(nodes)
 
 
 if __name__ == "__main__":

@@ -125,8 +125,12 @@ def heal(node, folder, rng):
     status, _, body = node.request("POST", f"/admin/v1/snapshots/{epoch}/verify", timeout=120)
     if status == 200 or "snapshot create" not in str(body):
         sys.exit(f"snapshots: the check of a damaged snapshot answers {status}: {body}")
+    if any(line["epoch"] == epoch and "damage" not in line for line in snapshots(node)):
+        sys.exit(f"snapshots: the list does not say that the snapshot of epoch {epoch} is damaged")
     epoch = until("a snapshot", 120, lambda: order(node, "snapshots/create"))["epoch"]
     order(node, f"snapshots/{epoch}/verify")
+    if any(line["epoch"] == epoch and "damage" in line for line in snapshots(node)):
+        sys.exit(f"snapshots: the list calls the snapshot of epoch {epoch} damaged")
 
 
 def count(path, text):

@@ -169,13 +169,25 @@ package actor SQLSession {
         return results
     }
 
+    /// A sink that has written rows does not go on by itself when its view is built again.
+    private static func sinkNotice(_ view: String, _ catalog: Catalog) -> String? {
+        var (readers, sinks): (Set<String>, [String]) = ([view], [])
+        for relation in catalog.ordered where relation.dependencies.contains(where: readers.contains) {
+            readers.insert(relation.name)
+            if case .sink = relation.kind { sinks.append("\"\(relation.name)\"") }
+        }
+        guard !sinks.isEmpty else { return nil }
+        return
+            "these sinks may need your help to go on: \(sinks.joined(separator: ", ")); see `dataprism admin connectors`"
+    }
+
     private func execute(_ bound: BoundStatement, _ catalog: Catalog) async throws(SessionError) -> StatementResult {
         switch bound {
         case .create, .drop: preconditionFailure("changes of the catalog were taken before")
         case .nothing(let notice): return StatementResult(.skipped, notice: notice)
         case .resume(let name):
             try await platform.resume(name)
-            return StatementResult(.session("ALTER MATERIALIZED VIEW"))
+            return StatementResult(.session("ALTER MATERIALIZED VIEW"), notice: Self.sinkNotice(name, catalog))
         case .insert(let plan): return try await insert(plan, catalog)
         case .query(let plan, let relations):
             let isLookUp =

@@ -41,7 +41,8 @@ package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible 
         self.init(.node(error.code), Self.state(of: error.code), error.message)
         if let progress = error.progress { message += " (\(progress.done) of \(progress.total) records)" }
         if error.code == .sourceFailed {
-            hint = "Put back what is missing and start the node again, or drop the source and create it anew."
+            hint =
+                "Put back what is missing and start the node again. If a source has lost a file, you can also drop that source and create it anew. If a snapshot is damaged, `dataprism snapshot verify` has it replaced."
         }
     }
 

@@ -1,18 +1,20 @@
 import Actors
 import Dataflow
 import Foundation
+import Simulation
 import Synchronization
 import Testing
 
-/// Keeps the headers of what is posted.
+/// Keeps what is posted.
 private final class Listener: Poster {
-    private let state = Mutex<[[String]]>([])
-    var headers: [[String]] { state.withLock { $0 } }
+    private let state = Mutex<[(headers: [String], body: String)]>([])
+    var headers: [[String]] { state.withLock { $0.map(\.headers) } }
+    var bodies: [String] { state.withLock { $0.map(\.body) } }
 
     func post(
         _ body: [UInt8], to url: String, headers: [(name: String, value: String)]
     ) throws(ConnectorError) -> (status: Int, text: String) {
-        state.withLock { $0.append(headers.map { "\($0.name)=\($0.value)" }) }
+        state.withLock { $0.append((headers.map { "\($0.name)=\($0.value)" }, String(decoding: body, as: UTF8.self))) }
         return (204, "")
     }
 }
@@ -40,6 +42,50 @@ private final class Listener: Poster {
         #expect(
             try await Self.headers("Authorization: Bearer a:b\ncontent-type: text/plain\n")
                 == [["Idempotency-Key=out-7-1-0", "Authorization=Bearer a:b", "content-type=text/plain"]])
+    }
+
+    /// The bug: after a move, equal rows of two workers are one entry, and the same keys bring other rows.
+    @Test func aBatchThatComesAgainHasTheSameRequests() async throws {
+        let sink = SinkDefinition(
+            name: "out", id: 7, connector: "http", options: ["url": "http://localhost:1", "batch_rows": "20"],
+            columns: [ColumnSchema(name: "k", type: .bigint)], key: [], isAppendOnly: true)
+        let builder = ColumnBuilder(type: .bigint)
+        for key in Int64(0)..<100 { builder.append(Datum.bigint(key)) }
+        let rows = Delta(columns: [builder.finish()], count: 100)
+        let merged = Consolidation.consolidate([rows, rows], types: [.bigint])
+        var record = Self.batch.record
+        var requests: [[[String]]] = []
+        for changes in [[rows, rows], merged] {
+            let listener = Listener()
+            let target = try HTTPConnector.target(sink, SinkContext(folders: .all, poster: listener))
+            record.note = try await target.prepare(SinkBatch(record: record, changes: changes))
+            try await target.publish(SinkBatch(record: record, changes: changes))
+            requests.append(listener.headers + [listener.bodies])
+        }
+        #expect(requests[0] == requests[1] && requests[0].count == 11)
+    }
+
+    /// The bug: a snapshot has only a part of a batch that has arrived, and that part comes again with the batch's key.
+    @Test func aBatchThatHasArrivedDoesNotComeAgain() async throws {
+        let sink = SinkDefinition(
+            name: "out", id: 7, connector: "http", options: ["url": "http://localhost:1"],
+            columns: [ColumnSchema(name: "k", type: .bigint), ColumnSchema(name: "v", type: .text)], key: [0],
+            isAppendOnly: false)
+        let (log, input) = (MemoryLog(gap: 1), ModelInput(seed: 1, epochs: 20))
+        var counts: [Int] = []
+        for _ in 0..<2 {
+            let listener = Listener()
+            let task = SinkTask(
+                sink, target: try HTTPConnector.target(sink, SinkContext(folders: .all, poster: listener)),
+                log: try await SinkLog(sink, log), feed: input, interval: .zero)
+            await withTaskGroup(of: Void.self) { group in
+                group.addTask { await task.run() }
+                await input.end.wait()
+                group.cancelAll()
+            }
+            counts.append(listener.bodies.count)
+        }
+        #expect(counts[0] > 0 && counts[1] == 0)
     }
 
     /// The bug: an error that shows the secret.

@@ -108,6 +108,8 @@ final class Mortal: SinkTarget {
         rng = Mutex(SinkRandom(seed: seed))
     }
 
+    var knowsArrival: Bool { target.knowsArrival }
+
     private func live() throws(ConnectorError) {
         if rng.withLock({ Int.random(in: 0..<6, using: &$0) }) == 0 { throw ConnectorError("died", isFinal: true) }
     }

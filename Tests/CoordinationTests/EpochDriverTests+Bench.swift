@@ -45,7 +45,7 @@ extension EpochDriverTests {
             _ last: EpochRecord? = nil, sinks: [String: SinkRecord] = [:], snapshot: SnapshotStart? = nil
         ) {
             handle(.begin(with: []))
-            handle(.opened(.init(term: 7, last: last, clock: nil, sinks: sinks, snapshot: snapshot)))
+            handle(.opened(.init(term: 7, last: last, clock: clock, sinks: sinks, snapshot: snapshot)))
         }
 
         /// New records, which the driver finds when it looks.

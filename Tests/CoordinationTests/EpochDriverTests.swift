@@ -82,6 +82,23 @@ import Testing
         #expect(bench.driver.committed.epoch == 9)
     }
 
+    /// The bug: a sink wrote while the clock was ahead. The replay stops there, and `now()` stays ahead in all views.
+    @Test(arguments: [false, true]) func aSinkDoesNotBringBackAClockThatWasAhead(_ readsClock: Bool) {
+        var bench = Bench()
+        var recent = Fixture.view("recent", id: 2, of: table)
+        recent.graph.nodes[0].kind = .temporal(.init(bounds: [.init(kind: .before, column: 0, offset: 5)]))
+        bench.deploy([table, recent, Fixture.sink("s", id: 4, of: readsClock ? recent : table)])
+        (bench.end, bench.clock) = (100, 1_000)
+        let ahead = SinkPoint(epoch: 5, frontier: frontier(70).token, clock: 9_000)
+        bench.open(
+            EpochRecord(epoch: 9, frontier: frontier(100), controlVersion: 0, generation: 2, term: 5),
+            sinks: ["s": SinkRecord(writer: 0, from: nil, to: ahead)])
+        #expect(bench.plans.contains { $0.clock == 9_000 } == readsClock)
+        let rebuilt = bench.plans.flatMap { $0.setAside ?? [] }.flatMap(\.names)
+        #expect(Set(rebuilt) == (readsClock ? ["recent", "s"] : []))
+        #expect(bench.notices.last?.activeSince["recent"] != nil)
+    }
+
     @Test func aTableIsActiveAtOnceAndAViewWithTheNextEpoch() {
         var bench = Bench()
         bench.open()
@@ -475,13 +492,14 @@ import Testing
     }
 
     /// The bug: during an upgrade, the older nodes end because they cannot read what the newer ones have written.
-    @Test(arguments: [3, 4, 5]) func columnsArePackedOnlyIfAllMembersReadThem(wire: Int) throws {
+    @Test(arguments: [3, 4, 5, 6]) func columnsArePackedOnlyIfAllMembersReadThem(wire: Int) throws {
         var bench = Bench(snapshotInterval: 1)
         bench.deploy([table, Fixture.view("v", id: 2, of: table)])
         bench.change(try OtherBuildsTests.join("other", wire: wire))
         bench.open()
         #expect(bench.plans.last?.snapshot?.packs == (wire >= 4))
-        #expect(bench.plans.last?.snapshot?.derives == (wire == 5))
+        #expect(bench.plans.last?.snapshot?.derives == (wire >= 5))
+        #expect(bench.plans.last?.snapshot?.derivesTops == (wire >= 6))
     }
 
     /// A node that joins reads the move's snapshot. A newer one would make that useless.

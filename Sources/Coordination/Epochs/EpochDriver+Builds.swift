@@ -30,7 +30,8 @@ extension EpochDriver {
             setup.sources.append(LaneSetup.Source(topic, tables: tables, keeping: activation.tables))
         }
         let lane = LaneID(nextLane)
-        if let table = setup.takeRows(of: inputs.tables, in: lane, below: clock.frontier, turn.fold) {
+        if let table = setup.takeRows(of: inputs.tables, in: lane, below: clock.frontier, avoid: passedOver, turn.fold)
+        {
             return refuse(activation, without: table, &turn)
         }
         nextLane += 1

@@ -290,6 +290,8 @@ package struct EpochDriver: Sendable {
     var interrupted: Replay?
     /// What the generation began with, if it was a snapshot.
     private(set) var origin: SnapshotStart?
+    /// The epochs of the newer snapshots that it could not begin with.
+    private(set) var passedOver: Set<Int64> = []
     var snapshots = SnapshotClock()
     /// Nodes in the main lane whose state has moved: see ``StateMove``.
     var spread: Set<OperatorID> = []
@@ -428,6 +430,7 @@ package struct EpochDriver: Sendable {
         term = opening.term
         time = opening.clock
         origin = opening.snapshot
+        passedOver = Set(turn.fold.snapshots.map(\.epoch).filter { $0 > opening.snapshot?.manifest.epoch ?? .min })
         // Everything accepted until now is in the control state, so it belongs to the generation from its start.
         let idle = turn.fold.idle
         let building = beginning(from: origin, opening.last, turn.fold).subtracting(idle)

@@ -8,12 +8,12 @@ internal import Logging
 @NodeActor final class Sinks {
     unowned let node: Coordinator
     let context: NodeContext
-    /// The logs of all sinks. They are opened when the generation begins, so that no earlier driver can continue. Each
-    /// sink's task takes its own.
-    private var logs: [String: SinkLog] = [:]
+    /// The logs of all sinks, by number: a later sink may get the same name. They are opened when the generation begins,
+    /// so that no earlier driver can continue. Each sink's task takes its own.
+    private var logs: [Int64: SinkLog] = [:]
     private var running: [String: SinkTask] = [:]
-    /// Why a sink's task cannot start.
-    private var failures: [String: String] = [:]
+    /// Why a sink's task cannot start, by its number.
+    private var failures: [Int64: String] = [:]
     /// When this node first saw each sink, by its number, in nanoseconds of the monotonic clock. Until its task starts,
     /// the sink is behind since then.
     private var due: [Int64: Int64] = [:]
@@ -47,7 +47,7 @@ internal import Logging
         var records: [String: SinkRecord] = [:]
         for sink in sinks {
             let log = try await open(sink)
-            logs[sink.name] = log
+            logs[sink.id] = log
             records[sink.name] = log.last
             if log.last != nil { begun[sink.id] = 0 }
         }
@@ -58,15 +58,16 @@ internal import Logging
         try await context.retrying { () async throws(LogError) in try await SinkLog(sink, context.log) }
     }
 
-    /// Sinks that were built again after they had begun, by their places in the order of creation. All their rows look
-    /// new, so no snapshot may count them as its own.
-    var rebuilt: [Int64] {
+    /// Whether a sink was built again after it had begun. Then all its rows look new: only a replay or an earlier
+    /// snapshot shows what it has written.
+    private func isRebuilt(_ sink: SinkDefinition) -> Bool {
         let driver = node.generations.driver
-        return sinks.filter { sink in
-            guard let began = begun[sink.id], let since = driver.activeSince[sink.name] else { return false }
-            return since > max(began, driver.start?.last?.epoch ?? 0)
-        }.compactMap { state.catalog[$0.name]?.sequence }
+        guard let began = begun[sink.id], let since = driver.activeSince[sink.name] else { return false }
+        return since > max(began, driver.start?.last?.epoch ?? 0)
     }
+
+    /// Those sinks by their places in the order of creation. No snapshot may count them as its own.
+    var rebuilt: [Int64] { sinks.filter(isRebuilt).compactMap { state.catalog[$0.name]?.sequence } }
 
     /// An epoch was committed.
     func committed() {
@@ -84,6 +85,7 @@ internal import Logging
                 let driver = node.generations.driver
                 let sinks = sinks
                 due = Dictionary(uniqueKeysWithValues: sinks.map { ($0.id, behindSince($0)) })
+                (logs, failures) = (logs.filter { due[$0.key] != nil }, failures.filter { due[$0.key] != nil })
                 let wanted = sinks.filter { sink in
                     driver.isCaughtUp && driver.activeSince[sink.name].map { $0 <= driver.committed.epoch } == true
                 }
@@ -115,34 +117,38 @@ internal import Logging
             let configuration = context.configuration
             let target = try ConnectorRegistry.target(
                 sink, SinkContext(folders: configuration.fileFolders, poster: configuration.poster ?? NoPoster()))
-            let log = if let log = logs.removeValue(forKey: sink.name) { log } else { try await open(sink) }
-            let driver = node.generations.driver
-            guard let since = driver.activeSince[sink.name] else { return nil }
-            // Only a replay shows what a sink has already written. For a sink that is built later, all rows would look
-            // new.
-            if log.last != nil, since > driver.start?.last?.epoch ?? 0 {
-                throw ConnectorError(
-                    state.hasCutTables
-                        ? "its input was built again, and the log cannot be replayed to show what it has written; drop the sink and create it again"
-                        : "its input was built again; restart the coordinator to continue where the sink stopped")
-            }
+            let log = if let log = logs.removeValue(forKey: sink.id) { log } else { try await open(sink) }
+            guard let since = node.generations.driver.activeSince[sink.name] else { return nil }
+            begun[sink.id] = log.last == nil ? nil : begun[sink.id] ?? 0
+            if let last = log.last, isRebuilt(sink) { throw ConnectorError(advice(forRebuilt: sink, last)) }
             if log.last == nil, waitsForSnapshot(sink) {
-                (logs[sink.name], begun[sink.id]) = (log, nil)
+                logs[sink.id] = log
                 return nil
             }
             begun[sink.id] = since
             let bell = Doorbell()
             bells[sink.name] = bell
-            failures[sink.name] = nil
+            failures[sink.id] = nil
             return SinkTask(
                 sink, target: target, log: log,
                 feed: CommittedChanges(sink: sink.name, since: since, node: node, group: group, bell: bell),
                 interval: sink.interval)
         } catch {
-            guard failures.updateValue("\(error)", forKey: sink.name) != "\(error)" else { return nil }
+            guard failures.updateValue("\(error)", forKey: sink.id) != "\(error)" else { return nil }
             context.logger.error("the sink cannot start", metadata: ["sink": "\(sink.name)", "error": "\(error)"])
             return nil
         }
+    }
+
+    private func advice(forRebuilt sink: SinkDefinition, _ last: SinkRecord) -> String {
+        let now = node.generations.driver.committed.clock ?? .max
+        if state.clockReaders.contains(sink.name), [last.from, last.to].contains(where: { $0?.clock ?? .min > now }) {
+            return "it has written rows by a clock that was ahead; drop the sink and create it again"
+        }
+        let driver = context.cluster == nil ? "the node" : "the coordinator"
+        return state.hasCutTables
+            ? "its input was built again, and the log cannot be replayed to show what it has written; drop the sink and create it again"
+            : "its input was built again; restart \(driver) to continue where the sink stopped"
     }
 
     /// Where records were deleted, only a snapshot can show what a sink has written. So it begins once one has it.
@@ -159,8 +165,9 @@ internal import Logging
     /// - Throws: `sourceFailed` if a sink cannot start.
     func waitUntilWritten() async throws(CoordinationError) -> Bool {
         while node.phase != .stopped, !Task.isCancelled {
-            if let (name, reason) = failures.min(by: { $0.key < $1.key }) {
-                throw CoordinationError(.sourceFailed, "sink \"\(name)\" cannot start: \(reason)")
+            for sink in sinks {
+                guard let reason = failures[sink.id] else { continue }
+                throw CoordinationError(.sourceFailed, "sink \"\(sink.name)\" cannot start: \(reason)")
             }
             var isWritten = true
             let epoch = node.generations.driver.committed.epoch
@@ -186,9 +193,17 @@ internal import Logging
             status.lag = (MonotonicClock.nanoseconds - behindSince(sink)) / 1_000
             if let task = running[sink.name] {
                 status = await task.status
-            } else if let failure = failures[sink.name] {
+            } else if let failure = failures[sink.id] {
                 status.state = .stopped
                 status.lastError = failure
+            } else if let reason = state.suspension(of: sink.name)
+                ?? node.generations.driver.lostReason(sink.name, state)
+            {
+                (status.state, status.lastError) = (.waiting, reason)
+            } else if waiting.contains(sink.id) {
+                (status.state, status.lastError) = (
+                    .waiting, "records were deleted, so it begins once a snapshot has it"
+                )
             }
             status.node = node.seat.own?.name.text
             found[sink.name] = status

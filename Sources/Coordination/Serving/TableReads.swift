@@ -124,7 +124,9 @@ internal import Logging
             }
             read.setup.sources.append(LaneSetup.Source(topic, tables: own, keeping: []))
         }
-        if let table = read.setup.takeRows(of: Set(tables), in: read.lane, below: frontier, state) {
+        if let table = read.setup.takeRows(
+            of: Set(tables), in: read.lane, below: frontier, avoid: node.snapshots.damaged, state)
+        {
             throw CoordinationError(.refused, state.cutReason(table))
         }
         return read

@@ -106,17 +106,19 @@ extension ControlState.Topic {
 
 extension LaneSetup {
     /// Lets those of the upsert tables whose first records are gone begin with the newest snapshot below `frontier`.
-    /// Returns one of them if there is no such snapshot.
+    /// Those to `avoid` come last. Returns one of the tables if there is no such snapshot.
     mutating func takeRows(
-        of tables: Set<String>, in lane: LaneID, below frontier: Frontier, _ fold: ControlState
+        of tables: Set<String>, in lane: LaneID, below frontier: Frontier, avoid: Set<Int64>, _ fold: ControlState
     ) -> String? {
         let tables = fold.cutUpsertTables(among: tables)
         guard !tables.isEmpty else { return nil }
         let partitions = starts.keys
-        let usable = fold.snapshots(withRowsOf: tables).last { snapshot in
+        let usable = fold.snapshots(withRowsOf: tables).filter { snapshot in
             partitions.allSatisfy { snapshot.frontier[$0] <= frontier[$0] }
         }
-        guard let snapshot = usable else { return tables.min() }
+        guard let snapshot = usable.last(where: { !avoid.contains($0.epoch) }) ?? usable.last else {
+            return tables.min()
+        }
         rows = SnapshotRows(epoch: snapshot.epoch, tables: tables, lane: lane)
         for (place, source) in sources.enumerated() {
             for index in source.tables.indices where tables.contains(source.tables[index].schema.name) {

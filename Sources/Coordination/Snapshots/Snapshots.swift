@@ -15,6 +15,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     package var bytes: Int
     package var isWhole: Bool
     package var files: Int
+    /// What the node that answers found wrong when it last read the files. nil if nothing, or if it has not read them.
+    package var damage: String?
 
     /// How far it covers each partition, in order.
     package var covered: [(partition: String, end: Int64)] {
@@ -23,7 +25,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         }
     }
 
-    init(_ manifest: SnapshotManifest) {
+    init(_ manifest: SnapshotManifest, damage: String?) {
+        self.damage = damage
         (epoch, frontier, time, bytes) = (manifest.epoch, manifest.frontier, manifest.time, manifest.bytes)
         (isWhole, files) = (manifest.files.count == 1, manifest.allFiles.count)
     }
@@ -51,6 +54,8 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     private var run: (name: String, term: Int64) = ("", 0)
     /// Snapshots that could not be read. Another process may be able to, and an import mends them.
     private var unreadable: Set<SnapshotManifest> = []
+    /// What was wrong with kept snapshots when this node last read their files.
+    private var damage: [SnapshotManifest: String] = [:]
     /// A snapshot is being compared with the log. That takes as much memory as the pipeline.
     private var isReplaying = false
     /// A generation failed because of one of them.
@@ -153,6 +158,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             text = try await store.text(run: manifest.run, epoch: manifest.epoch)
         } catch {
             if waits, error.isTemporary, await store.hasWorked { throw await Self.postponed(error) }
+            if !error.isTemporary { note(manifest, damage: error.message) }
             throw CoordinationError(.log, error.message)
         }
         return try ControlCodec.decodeValue(Array(text.utf8))
@@ -209,9 +215,15 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     /// A worker could not read the snapshot's files. The next generation begins with an older one.
     func giveUp(_ epoch: Int64, _ error: CoordinationError) {
         unreadable.formUnion(state.snapshots.filter { $0.epoch == epoch })
+        for manifest in state.snapshots where manifest.epoch == epoch { note(manifest, damage: error.message) }
         hasFailed = true
         context.logger.error(
             "a snapshot cannot be read", metadata: ["epoch": "\(epoch)", "error": "\(error.message)"])
+    }
+
+    private func note(_ manifest: SnapshotManifest, damage found: String?) {
+        damage[manifest] = found
+        damage = damage.filter { state.snapshots.contains($0.key) }
     }
 
     /// Whether a generation has ended only because a snapshot could not be read.
@@ -312,7 +324,10 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
 
     // MARK: Operators
 
-    var lines: [SnapshotLine] { state.snapshots.map(SnapshotLine.init) }
+    var lines: [SnapshotLine] { state.snapshots.map { SnapshotLine($0, damage: damage[$0]) } }
+
+    /// The epochs of the snapshots that this node has found damaged.
+    var damaged: Set<Int64> { Set(damage.keys.map(\.epoch)) }
 
     var isFailing: Bool { unwritten != nil }
 
@@ -331,7 +346,10 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             throw CoordinationError(
                 .refused, "the node that drives the epochs has no folder for snapshots; start it with --snapshots")
         }
-        guard node.generations.leads, node.generations.driver.isCaughtUp else { throw node.served.catchingUp }
+        // The end of a generation answers those that wait. Nothing would answer a later one.
+        guard node.generations.leads, node.generations.isAtWork, node.generations.driver.isCaughtUp else {
+            throw node.served.catchingUp
+        }
         guard state.readsSnapshots else {
             throw CoordinationError(.refused, "a node runs a build that cannot read snapshots: upgrade that node first")
         }
@@ -405,9 +423,11 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         } catch {
             if error.isTemporary { throw CoordinationError(.log, error.message) }
             context.logger.error("a snapshot is damaged", metadata: ["epoch": "\(epoch)", "error": "\(error.message)"])
+            note(manifest, damage: error.message)
             if state.snapshots.last?.allFiles.contains(where: files.contains) == true { await reportDamage() }
             throw CoordinationError(.sourceFailed, error.message)
         }
+        note(manifest, damage: nil)
         guard replays else { return check }
         guard !isReplaying else {
             throw CoordinationError(.logBusy, "another snapshot is being compared; try again soon")

@@ -51,7 +51,7 @@ extension AdminCommand {
                 return
             }
             TableText.show(
-                ["table", "connector", "node", "state", "records", "restarts", "behind", "error"],
+                ["table", "connector", "node", "state", "records", "restarts", "behind", "last error"],
                 lines.map { line in
                     [
                         line.table, line.connector, line.node ?? "", line.state.rawValue, Display.count(line.records),

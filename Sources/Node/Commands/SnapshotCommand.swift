@@ -52,7 +52,8 @@ struct SnapshotCommand: AsyncParsableCommand {
                         "\(line.epoch)",
                         format.string(from: Date(timeIntervalSince1970: Double(line.time) / 1e6))
                             .replacing("T", with: " "),
-                        Display.count(Int64(line.bytes)), "\(line.files)", line.isWhole ? "whole" : "changes",
+                        Display.count(Int64(line.bytes)), "\(line.files)",
+                        (line.isWhole ? "whole" : "changes") + (line.damage == nil ? "" : ", damaged"),
                     ]
                 }, numbers: [0, 2, 3])
         }
@@ -87,6 +88,7 @@ struct SnapshotCommand: AsyncParsableCommand {
             print(
                 "epoch \(line.epoch): \(line.files) files, \(Display.count(Int64(line.bytes))) bytes written, \(line.isWhole ? "whole" : "adds to earlier files")"
             )
+            if let damage = line.damage { print(TableText.printable("damaged: \(damage)")) }
             TableText.show(
                 ["partition", "covered"], line.covered.map { [$0.partition, Display.count($0.end)] }, numbers: [1])
         }

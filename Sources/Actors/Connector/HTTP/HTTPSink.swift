@@ -30,15 +30,23 @@ actor HTTPSink: SinkTarget {
         rowsMax = Int(try options.integer("batch_rows") ?? 1)
     }
 
+    nonisolated var knowsArrival: Bool { false }
+
     /// It is unknown whether the last batch arrived.
     func open(_ last: SinkRecord?) -> Bool { last == nil }
 
-    func prepare(_ batch: SinkBatch) -> String? { nil }
+    /// The note is the number of requests. With other workers, the same batch may count its rows otherwise.
+    func prepare(_ batch: SinkBatch) -> String? { "\(slices(of: batch))" }
+
+    private func slices(of batch: SinkBatch) -> Int {
+        batch.record.note.flatMap { Int($0) }.map { max($0, 1) }
+            ?? SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax)
+    }
 
     func publish(_ batch: SinkBatch) async throws(ConnectorError) {
         let epoch = batch.record.to.epoch
         if begun.epoch != epoch { begun = (epoch, 0) }
-        let text = SinkText(batch, of: sink, format, rowsMax: rowsMax)
+        let text = SinkText(batch, of: sink, format, slices: slices(of: batch))
         while begun.slices < text.sliceCount {
             var body = text.header
             let count = text.rows(ofSlice: begun.slices).append(to: &body)

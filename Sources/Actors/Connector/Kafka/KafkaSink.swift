@@ -52,6 +52,8 @@ package actor KafkaSink: SinkTarget {
         isExact = sink.values.text("delivery") == "exactly_once"
     }
 
+    package nonisolated var knowsArrival: Bool { isExact }
+
     private func id(_ producer: String) -> String { "dataprism.sink.\(sink.name).\(producer)" }
 
     package func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {

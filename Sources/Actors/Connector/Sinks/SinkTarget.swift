@@ -16,6 +16,14 @@ package protocol SinkTarget: Sendable {
 
     /// Makes the batch visible. A second call has no further effect.
     func publish(_ batch: SinkBatch) async throws(ConnectorError)
+
+    /// Whether ``open(_:)`` can find out that a batch has arrived. If not, the log notes it. After that the workers may
+    /// forget the batch's rows, one after the other, so a snapshot may have only some of them.
+    var knowsArrival: Bool { get }
+}
+
+extension SinkTarget {
+    package var knowsArrival: Bool { true }
 }
 
 /// A committed epoch, with everything that a replay needs to stop there.
@@ -42,6 +50,9 @@ package struct SinkRecord: Sendable, Hashable {
     package var to: SinkPoint
     /// By what the target finds out whether the batch has arrived; without spaces.
     package var note: String?
+
+    /// The note of a batch that has arrived at a target which cannot tell.
+    static let arrived = "arrived"
 
     package init(writer: Int64, from: SinkPoint?, to: SinkPoint, note: String? = nil) {
         self.writer = writer
@@ -85,6 +96,12 @@ package struct SinkBatch: Sendable {
     }
 
     package var rowCount: Int { changes.reduce(0) { $0 + $1.count } }
+    /// The rows that come or go. Equal ones count as often as they occur.
+    var changeCount: Int64 {
+        changes.reduce(0) { sum, delta in
+            sum + (delta.weights?.withValues(as: Int64.self) { $0.reduce(0) { $0 + abs($1) } } ?? Int64(delta.count))
+        }
+    }
     /// How much memory the rows take. As text, they take about as much.
     var byteCount: Int { changes.reduce(0) { $0 + $1.byteCount } }
 }

@@ -49,6 +49,8 @@ package actor SinkTask {
     /// How far a batch is.
     private enum Stage {
         case taken, prepared, recorded
+        /// It has arrived, but only this task knows that.
+        case published
         /// Its publication has failed: it may have arrived or not.
         case doubtful
     }
@@ -162,14 +164,7 @@ package actor SinkTask {
             batch.record.note = try await target.prepare(batch)
             return (batch, .prepared)
         case .prepared:
-            if batch.record != recorded {
-                do throws(LogError) {
-                    try await log.append(batch.record)
-                } catch {
-                    throw ConnectorError(error)
-                }
-                recorded = batch.record
-            }
+            try await record(batch.record)
             return (batch, .recorded)
         case .recorded:
             do throws(ConnectorError) {
@@ -178,17 +173,31 @@ package actor SinkTask {
                 pending = (batch, .doubtful)
                 throw error
             }
+            if !target.knowsArrival { return (batch, .published) }
+        case .published:
+            batch.record.note = SinkRecord.arrived
+            try await record(batch.record)
         case .doubtful:
             guard try await target.open(batch.record) else { return (batch, .taken) }
         }
         complete = max(complete, taken)
-        state.records += Int64(batch.rowCount)
+        state.records += batch.changeCount
         return nil
+    }
+
+    private func record(_ record: SinkRecord) async throws(ConnectorError) {
+        guard record != recorded else { return }
+        do throws(LogError) {
+            try await log.append(record)
+        } catch {
+            throw ConnectorError(error)
+        }
+        recorded = record
     }
 
     private func open() async throws(ConnectorError) {
         let last = log.last
-        if try await !target.open(last), let last {
+        if try await !target.open(last?.note == SinkRecord.arrived ? nil : last), let last {
             let (_, changes) = try await feed.changes(after: last.from?.epoch ?? 0, upTo: last.to)
             pending = (SinkBatch(record: last, changes: changes), .taken)
         }
