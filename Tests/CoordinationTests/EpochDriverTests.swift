@@ -93,9 +93,9 @@ import Testing
         bench.open(
             EpochRecord(epoch: 9, frontier: frontier(100), controlVersion: 0, generation: 2, term: 5),
             sinks: ["s": SinkRecord(writer: 0, from: nil, to: ahead)])
-        #expect(bench.plans.contains { $0.clock == 9_000 } == readsClock)
+        #expect(!bench.plans.contains { $0.clock == 9_000 })
         let rebuilt = bench.plans.flatMap { $0.setAside ?? [] }.flatMap(\.names)
-        #expect(Set(rebuilt) == (readsClock ? ["recent", "s"] : []))
+        #expect(Set(rebuilt) == (readsClock ? ["s"] : []))
         #expect(bench.notices.last?.activeSince["recent"] != nil)
     }
 

@@ -100,7 +100,7 @@ extension EpochDriver {
             setAside: takeAsides())
         plan.viewTime = viewTime(upTo: replay.bounds.mapValues(\.end), after: reached, turn.fold)
         if let stop, replay.isStop {
-            plan.clock = isAhead(stop) && !readsClock(stop, turn.fold) ? nil : stop.clock
+            plan.clock = isAhead(stop) ? nil : stop.clock
             plan.cuts = Dictionary(uniqueKeysWithValues: stop.sinks.map { ($0, stop.epoch) })
         }
         phase = .replaying(replay)
@@ -110,8 +110,15 @@ extension EpochDriver {
     /// The stop's clock was ahead, and has gone back since. No operator can follow it back.
     private func isAhead(_ stop: Stop) -> Bool { stop.clock ?? .min > time ?? .max }
 
-    private func readsClock(_ stop: Stop, _ fold: ControlState) -> Bool {
-        !fold.clockReaders.subtracting(fold.idle).isDisjoint(with: stop.sinks)
+    /// So the replay has not shown what the sinks of such stops have written, if they read the clock. They begin anew.
+    private mutating func rebuildSinks(of stops: [Stop], _ turn: inout Turn) {
+        let ahead = stops.filter(isAhead).flatMap(\.sinks)
+        guard !ahead.isEmpty else { return }
+        let sinks = turn.fold.clockReaders.intersection(ahead).filter { activeSince[$0] != nil }
+        guard !sinks.isEmpty else { return }
+        let absent = Set(turn.fold.catalog.relations.keys).filter { activeSince[$0] == nil }
+        setAside(sinks, &turn)
+        build(again: sinks, beside: absent, turn.fold)
     }
 
     mutating func replayed(_ replay: Replay, _ stepReports: [StepReport], _ turn: inout Turn) {
@@ -152,7 +159,7 @@ extension EpochDriver {
     private mutating func begin(_ turn: inout Turn) {
         guard let start else { preconditionFailure("a generation begins with something") }
         for name in start.relations { activeSince[name] = committed.epoch }
-        if start.stops.contains(where: { isAhead($0) && readsClock($0, turn.fold) }) { turnBack(&turn) }
+        rebuildSinks(of: start.stops, &turn)
         // Constant rows and aggregates of nothing appear with the first epoch. What was set aside leaves with it.
         isForced = !asides.isEmpty || start.last == nil && !nodes.isEmpty
         if isCovered(startEnds), !isForced { catchUp(&turn) }

@@ -20,10 +20,10 @@ internal import Synchronization
     var epochWriter: (any LogWriter)?
     /// The offset after the last epoch record.
     var epochsEnd: Int64 = 0
-    /// The newest generation in which an edge has broken, and why.
+    /// The newest generation that was broken off, and why.
     private nonisolated let broken = Mutex<(generation: Int64, reason: String)>((0, ""))
-    /// Why this node can take part in no generation. nil while it can.
-    private nonisolated let resignation = Mutex<CoordinationError?>(nil)
+    /// The snapshot that this node cannot get at, and why. Then it can take part in no generation.
+    private nonisolated let resignation = Mutex<(epoch: Int64, error: CoordinationError)?>(nil)
     nonisolated let exchangeCounters = ExchangeCounters()
     nonisolated let formerWorkers = FormerWorkers()
     /// When this node's part in the generation began, and how many microseconds it took to catch up. The latter is
@@ -120,8 +120,8 @@ internal import Synchronization
             edgeBytesMax: min(context.configuration.edgeBytesMax, max(memory.others / 8 / edges, Self.edgeBytesMin)),
             memory: ViewMemory(limit: memory.views), former: context.cluster == nil ? nil : formerWorkers)
         return LocalMember(pool, files: context.files, memory: memory, snapshots: node.snapshots.store) {
-            [weak self] error in
-            self?.resignation.withLock { $0 = error }
+            [weak self] epoch, error in
+            self?.resignation.withLock { $0 = (epoch, error) }
             self?.partBell.ring()
         }
     }
@@ -137,7 +137,7 @@ internal import Synchronization
         let member = localMember(placement, index: index)
         let exchange = RemoteExchange(fabric: member.pool.fabric, nodes: nodes, counters: exchangeCounters) {
             [weak self] reason in
-            self?.exchangeBroke(assignment.generation, reason)
+            self?.breakOff(assignment.generation, reason)
         }
         member.pool.fabric.attach(exchange)
         cluster.acceptEdges(exchange)
@@ -150,8 +150,8 @@ internal import Synchronization
             leads: node.seat.gate?.driver == own, exchange: exchange)
     }
 
-    /// Called from any thread when an edge has broken. From then on, the generation's results may be incomplete.
-    private nonisolated func exchangeBroke(_ generation: Int64, _ reason: String) {
+    /// Ends a generation of a cluster, from any thread. Once an edge has broken, its results may be incomplete.
+    nonisolated func breakOff(_ generation: Int64, _ reason: String) {
         broken.withLock { broken in
             if generation > broken.generation { broken = (generation, reason) }
         }
@@ -235,7 +235,11 @@ internal import Synchronization
     private func untilOver(_ part: Part) async -> Outcome {
         guard context.cluster != nil else { return .background }
         while !Task.isCancelled {
-            if let error = resignation.withLock({ $0 }) { return .broken(error) }
+            if let (epoch, error) = resignation.withLock({ $0.take() }) {
+                // It is not this node's fault if the snapshot was deleted meanwhile.
+                await node.control.readNews()
+                if state.snapshots.contains(where: { $0.epoch == epoch }) { return .broken(error) }
+            }
             guard node.seat.adopted?.generation == part.generation, !node.seat.hasLeft else { return .over }
             let broken = self.broken.withLock { $0 }
             if broken.generation == part.generation {
@@ -310,8 +314,11 @@ internal import Synchronization
         guard let part, part.generation == generation, node.seat.gate?.generation == generation else {
             // The log may already hold what the caller knows.
             node.control.bell.ring()
+            let own = part?.generation ?? 0
             throw CoordinationError(
-                .superseded, "this node takes part in generation \(part?.generation ?? 0), not in \(generation)")
+                .superseded,
+                own == generation
+                    ? "generation \(own) is over" : "this node takes part in generation \(own), not in \(generation)")
         }
         return part
     }

@@ -8,8 +8,8 @@ package actor LocalMember: Member {
     /// nil if this node has no folder for snapshots.
     nonisolated let snapshots: SnapshotStore?
     private nonisolated let memory: MemoryBudget
-    /// Ends this node, because it cannot do its share.
-    nonisolated let resign: @Sendable (CoordinationError) -> Void
+    /// Ends this node, because it cannot get at the snapshot of an epoch.
+    nonisolated let resign: @Sendable (_ epoch: Int64, CoordinationError) -> Void
     /// Of the main lane, per worker of this node.
     var shards: [ShardSet]
     /// Of lanes that build aside.
@@ -17,7 +17,7 @@ package actor LocalMember: Member {
 
     package init(
         _ pool: WorkerPool, files: FileThread, memory: MemoryBudget = MemoryBudget(), snapshots: SnapshotStore? = nil,
-        resign: @escaping @Sendable (CoordinationError) -> Void = { _ in }
+        resign: @escaping @Sendable (Int64, CoordinationError) -> Void = { _, _ in }
     ) {
         self.resign = resign
         self.memory = memory

@@ -249,6 +249,7 @@ struct RestoreLane: MemberCommand {
             if await store?.hasWorked != true, !Task.isCancelled {
                 let remedy = "Give it the same --snapshots as the other nodes, and access to that place"
                 member.resign(
+                    source.epoch,
                     CoordinationError(.refused, "this node cannot read the cluster's snapshots: \(error). \(remedy)"))
             }
             throw await Snapshots.postponed(error)

@@ -95,9 +95,15 @@ internal import Logging
                     bells[name] = nil
                 }
                 for sink in wanted where running[sink.name] == nil {
-                    guard let task = await start(sink, part.group) else { continue }
+                    guard let task = await start(sink, part) else { continue }
                     running[sink.name] = task
-                    group.addTask { await task.run() }
+                    group.addTask {
+                        await task.run()
+                        guard await task.isFenced else { return }
+                        // A former driver may have woken up. Only a new generation can go on behind what that wrote.
+                        await self.node.generations.breakOff(
+                            part.generation, "another node has opened sink \"\(sink.name)\"")
+                    }
                 }
                 await bell.wait()
             }
@@ -112,12 +118,15 @@ internal import Logging
         return time
     }
 
-    private func start(_ sink: SinkDefinition, _ group: WorkerGroup) async -> SinkTask? {
+    private func start(_ sink: SinkDefinition, _ part: Part) async -> SinkTask? {
         do {
             let configuration = context.configuration
             let target = try ConnectorRegistry.target(
                 sink, SinkContext(folders: configuration.fileFolders, poster: configuration.poster ?? NoPoster()))
-            let log = if let log = logs.removeValue(forKey: sink.id) { log } else { try await open(sink) }
+            var log = logs.removeValue(forKey: sink.id)
+            // Opening it fences whoever writes it now. And what a later driver has written says nothing about this one.
+            if log == nil, await drives(part) { log = try await open(sink) }
+            guard let log, await drives(part) else { return nil }
             guard let since = node.generations.driver.activeSince[sink.name] else { return nil }
             begun[sink.id] = log.last == nil ? nil : begun[sink.id] ?? 0
             if let last = log.last, isRebuilt(sink) { throw ConnectorError(advice(forRebuilt: sink, last)) }
@@ -131,13 +140,20 @@ internal import Logging
             failures[sink.id] = nil
             return SinkTask(
                 sink, target: target, log: log,
-                feed: CommittedChanges(sink: sink.name, since: since, node: node, group: group, bell: bell),
+                feed: CommittedChanges(sink: sink.name, since: since, node: node, group: part.group, bell: bell),
                 interval: sink.interval)
         } catch {
             guard failures.updateValue("\(error)", forKey: sink.id) != "\(error)" else { return nil }
             context.logger.error("the sink cannot start", metadata: ["sink": "\(sink.name)", "error": "\(error)"])
             return nil
         }
+    }
+
+    /// Whether the control log still lets this node drive the generation.
+    private func drives(_ part: Part) async -> Bool {
+        guard context.cluster != nil else { return true }
+        await node.control.readNews()
+        return node.seat.adopted?.generation == part.generation
     }
 
     private func advice(forRebuilt sink: SinkDefinition, _ last: SinkRecord) -> String {

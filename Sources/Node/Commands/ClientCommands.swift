@@ -67,7 +67,11 @@ struct NodeClient {
         if let reason = Self.handshakeReason(error) {
             return "TLS with \(url) failed (\(reason)); nodes serve plain HTTP, so write http:// instead of https://"
         }
-        if error is HTTPParserError || error as? HTTPClientError == .remoteConnectionClosed {
+        if error as? HTTPClientError == .remoteConnectionClosed {
+            return
+                "\(url) closed the connection; the node may have stopped. If this is its --listen port, use its --http port instead"
+        }
+        if error is HTTPParserError {
             return "\(url) does not answer in HTTP; if this is a node's --listen port, use its --http port instead"
         }
         return "no node answers at \(url) (\(Self.reason(error))); start one with: dataprism dev FILE.sql"

@@ -47,6 +47,9 @@ package actor SinkTask {
     private var recorded: SinkRecord?
 
     /// How far a batch is.
+    /// It has stopped because another process has opened the sink's log.
+    package private(set) var isFenced = false
+
     private enum Stage {
         case taken, prepared, recorded
         /// It has arrived, but only this task knows that.
@@ -190,6 +193,7 @@ package actor SinkTask {
         do throws(LogError) {
             try await log.append(record)
         } catch {
+            isFenced = error.code == .fenced
             throw ConnectorError(error)
         }
         recorded = record

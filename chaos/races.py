@@ -1,0 +1,75 @@
+#!/usr/bin/env python3
+"""Things that happen to a cluster at a bad moment. No node may end, and no sink may stay stuck.
+
+  chaos/races.py
+"""
+
+import contextlib
+import os
+import signal
+import sqlite3
+import sys
+import tempfile
+from pathlib import Path
+
+from cluster import check, log_of, until
+from harness.system import RULE_BYTES, build_failpoints
+from moves import begin, members, shared
+from snapshots import count, order, snapshots
+
+
+def deleted_while_read(folder, a, b):
+    """The snapshot that a node starts from is deleted. The node has done nothing wrong, and must take the one before."""
+    library, rule = os.path.join(folder, "failpoints.so"), Path(folder, "b.rule")
+    build_failpoints(library)
+    for node in (a, b):
+        node.extra = ["--snapshots", os.path.join(folder, "disk", "snapshots"), "--snapshot-interval", "3600"]
+    pusher, push = begin(a)
+    b.start()
+    until("two nodes", 120, lambda: shared([a, b]))
+    for _ in range(2):
+        push()
+        order(a, "snapshots/create")
+    for node in (a, b):
+        node.kill()
+    rule.write_bytes(b"snapshot.read.before=pause@1".ljust(RULE_BYTES, b"\0"))
+    b.environment |= {"LD_PRELOAD": library, "DATAPRISM_FAILPOINTS": str(rule)}
+    b.start()
+    until("a read of b", 120, lambda: count(b.log_path, "failpoint:"))
+    a.start()
+    until("the deletion", 120, lambda: order(a, f"snapshots/{snapshots(a)[-1]['epoch']}/delete") is not None)
+    b.process.send_signal(signal.SIGCONT)
+    until("two nodes again", 120, lambda: b.process.poll() is not None or shared([a, b]))
+    if b.process.poll() is not None:
+        sys.exit("races: b has ended because its snapshot was deleted")
+    push()
+    check([a, b], pusher.acknowledged, "a deleted snapshot")
+    print("  a node whose snapshot is deleted goes on")
+
+
+def fenced_sink(folder, a):
+    """A former coordinator wakes up and opens the log of a sink. That fences the present one."""
+    def written(wanted):
+        return sum(len(path.read_text().splitlines()) for path in Path(folder).glob("out-*.ndjson")) == wanted
+
+    _, push = begin(a)
+    a.sql(f"CREATE SINK out FROM events WITH (connector = 'file', path = '{folder}', interval = '100 milliseconds')")
+    push()
+    until("the first rows", 120, lambda: written(100))
+    with contextlib.closing(sqlite3.connect(Path(log_of(folder).removeprefix("embedded:"), "log.sqlite"), timeout=60)) as log, log:
+        if log.execute("UPDATE writers SET epoch = epoch + 1 WHERE id LIKE '_dataprism.sink.%'").rowcount != 1:
+            sys.exit("races: the log has no writer of the sink")
+    push()
+    until("rows after the sink was fenced", 120, lambda: written(200))
+    print("  a sink that was fenced goes on, and writes each row once")
+
+
+def main():
+    with tempfile.TemporaryDirectory() as folder, members(folder, "ab") as nodes:
+        deleted_while_read(folder, *nodes)
+    with tempfile.TemporaryDirectory() as folder, members(folder, "a") as nodes:
+        fenced_sink(folder, *nodes)
+
+
+if __name__ == "__main__":
+    main()
