@@ -160,6 +160,8 @@ def cost(_, arguments):
         ("the best three bids of each auction", TOP, "auction", 4), ("a join that keeps every bid", JOIN, "bid.auction", 3),
         ("each record changes another key", PIPELINE, in_turn(arguments.keys), 5),
     ):
+        if arguments.job not in name:
+            continue
         ratios, rates = [], []
         for number in range(arguments.rounds):
             found = {way: one_fill(pipeline, arguments.records // part, key, *way) for way in (ways[::-1] if number % 2 else ways)}
@@ -240,6 +242,7 @@ def main():
     parser.add_argument("--keys", type=int, default=10_000_000)
     parser.add_argument("--kills", type=int, default=5)
     parser.add_argument("--rounds", type=int, default=7, help="of cost and move")
+    parser.add_argument("--job", default="", help="of cost: only the jobs with this text in their name")
     arguments = parser.parse_args()
     for name in arguments.parts or parts:
         with tempfile.TemporaryDirectory() as folder, members(folder, "abcd") as nodes:

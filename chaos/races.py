@@ -5,11 +5,13 @@
 """
 
 import contextlib
+import json
 import os
 import signal
 import sqlite3
 import sys
 import tempfile
+from datetime import datetime, timezone
 from pathlib import Path
 
 from cluster import check, log_of, until
@@ -64,11 +66,57 @@ def fenced_sink(folder, a):
     print("  a sink that was fenced goes on, and writes each row once")
 
 
+def clock_ahead(folder, a):
+    """A sink writes while the clock is a day ahead. No later start may bring that time back."""
+    def recent(wanted):
+        return a.sql("SELECT count(*) AS n FROM recent") == [{"n": wanted}]
+
+    def sink(name):
+        a.sql(f"CREATE SINK {name} FROM recent WITH (connector = 'file', path = '{folder}', interval = '100 milliseconds')")
+
+    def written(name, wanted):
+        return sum(len(path.read_text().splitlines()) for path in Path(folder).glob(f"{name}-*.ndjson")) == wanted
+
+    def is_stopped():
+        return "clock that was ahead" in json.loads(a.request("GET", "/status")[2])["connectors"]["early"].get("lastError", "")
+
+    def push(number):
+        row = {"id": number, "at": datetime.now(timezone.utc).isoformat()}
+        until("a push", 120, lambda: a.append("visits", [row], key=str(number)))
+
+    library, rule = os.path.join(folder, "failpoints.so"), Path(folder, "a.rule")
+    build_failpoints(library)
+    rule.write_bytes(bytes(RULE_BYTES))
+    a.environment |= {"LD_PRELOAD": library, "DATAPRISM_FAILPOINTS": str(rule)}
+    a.extra = ["--snapshots", "none"]
+    begin(a)
+    a.sql("CREATE TABLE visits (id bigint, at timestamptz);"
+          "CREATE MATERIALIZED VIEW recent AS SELECT id FROM visits WHERE at > now() - interval '1 hour'")
+    sink("early")
+    push(1)
+    until("the row", 120, lambda: written("early", 1))
+    with open(rule, "r+b", buffering=0) as file:
+        file.write(b"clock.read.after=shift@86400")
+        until("the end of the row", 120, lambda: written("early", 2))
+        file.seek(0)
+        file.write(bytes(RULE_BYTES))
+    until("the right time", 120, lambda: recent(1) and is_stopped())
+    sink("late")
+    until("a later sink", 120, lambda: written("late", 1))
+    a.kill()
+    a.start()
+    push(2)
+    until("new rows after a start", 120, lambda: recent(2) and written("late", 2) and written("early", 2) and is_stopped())
+    print("  only the sink that wrote by a wrong clock stops")
+
+
 def main():
     with tempfile.TemporaryDirectory() as folder, members(folder, "ab") as nodes:
         deleted_while_read(folder, *nodes)
     with tempfile.TemporaryDirectory() as folder, members(folder, "a") as nodes:
         fenced_sink(folder, *nodes)
+    with tempfile.TemporaryDirectory() as folder, members(folder, "a") as nodes:
+        clock_ahead(folder, *nodes)
 
 
 if __name__ == "__main__":
