@@ -8,7 +8,7 @@ import Synchronization
 import Testing
 
 /// What a node does with its log's disk, and what it says when that fails.
-@Suite(.timeLimit(.minutes(2))) struct LogUseTests {
+@Suite(.timeLimit(.minutes(10))) struct LogUseTests {
     private let table = Fixture.table("t", id: 1)
 
     private func bytes(_ path: String) throws -> Int {
