@@ -11,7 +11,7 @@ import signal
 import sqlite3
 import sys
 import tempfile
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 from cluster import check, log_of, until
@@ -81,7 +81,7 @@ def clock_ahead(folder, a):
         return "clock that was ahead" in json.loads(a.request("GET", "/status")[2])["connectors"]["early"].get("lastError", "")
 
     def push(number):
-        row = {"id": number, "at": datetime.now(timezone.utc).isoformat()}
+        row = {"id": number, "at": datetime.now(UTC).isoformat()}
         until("a push", 120, lambda: a.append("visits", [row], key=str(number)))
 
     library, rule = os.path.join(folder, "failpoints.so"), Path(folder, "a.rule")
