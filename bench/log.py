@@ -25,7 +25,7 @@ def main():
     binary = os.path.join(os.path.dirname(sys.argv[1]), "LogStress")
     if not os.path.exists(binary):
         root = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-        subprocess.run(["swift", "build", "-c", "release", "--product", "LogStress"], cwd=root, check=True)
+        subprocess.run([os.path.join(root, "scripts", "swift"), "build", "-c", "release", "--product", "LogStress"], cwd=root, check=True)
     appends, reads = [], []
     for _ in range(RUNS):
         # Beside the package, not in /tmp, which may be memory.
