@@ -83,7 +83,7 @@ class Sample:
     peak_mb: float
     rows: list[Row] | None = None
     # Dataprism's sinks: the number of rows and the checksum of each.
-    sinks: list[tuple[int, str]] = field(default_factory=list)
+    sinks: list[tuple[int, int]] = field(default_factory=list)
 
 
 def binary(name: str = "dataprism") -> str:

@@ -56,7 +56,8 @@ class Postgres:
             time.sleep(0.05)
 
     def client(self, program: str, *arguments: str) -> list[str]:
-        return [str(PROGRAMS / program), "-h", "127.0.0.1", "-p", str(self.port), "-U", "postgres", *arguments]
+        return [str(PROGRAMS / program), "-h", "127.0.0.1", "-p", str(self.port), "-U", "postgres", *arguments,
+                "postgres" if program == "pgbench" else "--dbname=postgres"]
 
     def sql(self, text: str) -> list[list[str]]:
         out, *_ = measured(self.client("psql", "-X", "-q", "-t", "-A", "-c", text))

@@ -31,9 +31,9 @@ class Race:
     samples: dict[str, list[Sample]] = field(default_factory=dict)
     # The first engine with rows, and the first with sinks.
     expected: tuple[str, list[Row]] | None = None
-    sinks: tuple[str, list[tuple[int, str]]] | None = None
+    sinks: tuple[str, list[tuple[int, int]]] | None = None
 
-    def check(self, engine: str, rows: list[Row] | None, sinks: list[tuple[int, str]] | None = None) -> None:
+    def check(self, engine: str, rows: list[Row] | None, sinks: list[tuple[int, int]] | None = None) -> None:
         if rows is not None:
             if not self.expected:
                 self.expected = engine, rows

@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 from decimal import Decimal
 from pathlib import Path
-from typing import NoReturn, Self
+from typing import Any, NoReturn, Self
 
 from .common import WORKERS, Row, Sample, cpu_seconds, free_port, peak_mb
 
@@ -81,10 +81,13 @@ class Server:
         lines = self.request("POST", f"/sql?after={after}" if after else "/sql", text).decode().split("\n")
         return [tuple(decode(line).values()) for line in lines if line]
 
-    def wait_for(self, records: int) -> list[tuple[int, str]]:
+    def status(self) -> dict[str, Any]:
+        return json.loads(self.request("GET", "/status"))
+
+    def wait_for(self, records: int) -> list[tuple[int, int]]:
         """Waits until all views have so many records of the sources. Returns the sinks' totals."""
         while True:
-            status = json.loads(self.request("GET", "/status"))
+            status = self.status()
             sources, views = status["sources"].values(), status["views"].values()
             for part in [*sources, *views]:
                 if part.get("failure"):
@@ -92,12 +95,15 @@ class Server:
             for connector in status["connectors"].values():
                 if connector.get("lastError"):
                     self.fail(connector["lastError"])
-            read = sum(source["counters"]["read"] for source in sources)
+            # The frontier has the offsets that queries see.
+            served = sum(int(partition.rsplit(".", 1)[1]) for partition in status["frontier"].split("~")[1:])
+            read = min(served, sum(source["counters"]["read"] for source in sources))
             if read >= records and not any(source["lag"] for source in sources) and all(view["isActive"] for view in views):
                 for source in sources:
                     if refused := self.sql(f'SELECT * FROM "{source["topic"]}.dead" LIMIT 1'):
                         self.fail(f"a record was refused: {refused[0]}")
-                return [(sink["rows"], sink["checksum"]) for _, sink in sorted(status["sinks"].items())]
+                # In one status, the sinks' totals may be older than the sources' counters.
+                return [(sink["rows"], sink["checksum"]) for _, sink in sorted(self.status()["sinks"].items())]
             # Each question costs the server CPU time, so ask seldom while the end is far.
             left = (time.monotonic() - self.started) * (records - read) / read if read else 0
             self.pause(min(max(left / 3, 0.03), 0.5))

@@ -18,9 +18,17 @@ RUNS = 1
 GENERATOR = "tpchgen-cli==4.0.0"
 
 
+def generate(scale: float, folder: Path) -> None:
+    subprocess.run([installed(GENERATOR) / "tpchgen-cli", "--quiet", "--scale-factor", f"{scale:g}", "--output-dir", folder],
+                   check=True)
+    # At some small scales, a key of partsupp comes twice. An upsert table keeps only the last row, and DuckDB would keep both.
+    path = folder / "partsupp.tbl"
+    lines = {tuple(line.split(b"|", 2)[:2]): line for line in path.read_bytes().splitlines(keepends=True)}
+    path.write_bytes(b"".join(lines.values()))
+
+
 def data(scale: float) -> Path:
-    return dataset(f"tpch-{scale:g}", lambda folder: subprocess.run(
-        [installed(GENERATOR) / "tpchgen-cli", "--quiet", "--scale-factor", f"{scale:g}", "--output-dir", folder], check=True))
+    return dataset(f"tpch-{scale:g}", partial(generate, scale))
 
 
 def statements(name: str) -> list[str]:

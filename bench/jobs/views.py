@@ -46,7 +46,7 @@ def ready(server: Server, _: int) -> None:
 # What is done, how often in a round, and the ratio that it must not exceed.
 ACTIONS: dict[str, tuple[Callable[[Server, int], object], int, float | None]] = {
     "push": (push, 300, 1.5), "push, and read its view": (push_and_read, 100, 1.5), "CREATE": (create, 10, 3),
-    "/readyz": (ready, 500, None)}
+    "/readyz": (ready, 200, None)}
 
 
 def measure(server: Server, action: Callable[[Server, int], object], times: int) -> tuple[float, float]:
