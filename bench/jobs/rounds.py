@@ -135,6 +135,12 @@ def races(session: Session, jobs: list[Job], runs: int, goals: list[tuple[str, s
             result.show()
             reached += [Goal(f"{job.name}-{way}, to {peer}", result.speed(OURS[way], peer), must, aim)
                         for way, peer, must, aim in goals if session.has_peers and way in job.pipelines]
+    if session.has_peers:
+        print("Dataprism's whole process counts. Of DuckDB, only the statements count.")
+    if flink:
+        print("Of Flink, only the worker process counts, without the job's start and without Java's compiler.")
+        if session.scale < 1 or session.warm_ups < 1:
+            print("With so few records to warm up, Flink may be cold, and the ratios to it too high.")
     return reached
 
 

@@ -100,8 +100,9 @@ class Server:
             read = min(served, sum(source["counters"]["read"] for source in sources))
             if read >= records and not any(source["lag"] for source in sources) and all(view["isActive"] for view in views):
                 for source in sources:
-                    if refused := self.sql(f'SELECT * FROM "{source["topic"]}.dead" LIMIT 1'):
-                        self.fail(f"a record was refused: {refused[0]}")
+                    if any(source["counters"][reason] for reason in ("late", "skewed", "malformed")):
+                        first = self.sql(f'SELECT * FROM "{source["topic"]}.dead" LIMIT 1')
+                        self.fail(f"records were refused, such as {first}")
                 # In one status, the sinks' totals may be older than the sources' counters.
                 return [(sink["rows"], sink["checksum"]) for _, sink in sorted(self.status()["sinks"].items())]
             # Each question costs the server CPU time, so ask seldom while the end is far.
