@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Writes the list of what a release's README, manual and OpenAPI document name, for `interface` to try.
+"""Writes the list of what a release's manual, help and OpenAPI document name, for `interface` to try.
 
-  Tests/Compatibility/promise.py e9ccacb
+  DATAPRISM=/path/to/that/dataprism Tests/Compatibility/promise.py d059294
 
 What is committed here is never made again: a later release gets a list of its own.
 """
@@ -11,8 +11,11 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(HERE)), "chaos"))
+from node import Node, binary, watched
 
 
 def read(release, path):
@@ -26,10 +29,12 @@ def manual(release, *pages):
     return "\n".join(read(release, page) for page in pages if page in names)
 
 
-def routes(source):
-    """The OpenAPI document of the source: per method and path its parameters and the statuses that it names."""
-    text = source.split('"""')[1].replace('\\\\', '\\')
-    document = json.loads(text)
+def routes():
+    """The OpenAPI document of a node: per method and path its parameters and the statuses that it names."""
+    with tempfile.TemporaryDirectory(prefix="dataprism-promise-") as folder:
+        node = Node(os.path.join(folder, "data"), os.path.join(HERE, "pipeline.sql"))
+        with watched(node):
+            document = json.loads(node.start().request("GET", "/openapi.json")[2])
     known = document["components"]["parameters"]
     found = {}
     for path, operations in document["paths"].items():
@@ -40,21 +45,31 @@ def routes(source):
     return found
 
 
-def commands(*pages):
-    """The commands of the pages' examples with their flags, and the flags that the text names besides."""
-    used, named = {}, set()
-    for page in pages:
-        for line in re.findall(r"^dataprism .*|`dataprism [^`]*`", page, re.MULTILINE):
-            words = re.sub(r"'[^']*'", "X", line.strip("`")).split()[1:]
-            path = []
-            for word in words:
-                if not re.fullmatch(r"[a-z]+", word) or len(path) == 2:
-                    break
-                path.append(word)
-            flags = {word.split("=")[0] for word in words if re.match(r"--?[a-z]", word)}
-            used.setdefault(" ".join(path), set()).update(flags)
-        named |= set(re.findall(r"`(--[a-z-]+)", page))
-    return {path: sorted(flags) for path, flags in sorted(used.items())}, sorted(named)
+def commands(command, path=()):
+    """Every command of the help with its flags."""
+    shown = [argument for argument in command.get("arguments", []) if argument["shouldDisplay"]]
+    names = [name for argument in shown for name in argument.get("names", [])]
+    found = {" ".join(path): sorted(("--" if name["kind"] == "long" else "-") + name["name"] for name in names)}
+    for inner in command.get("subcommands", []):
+        if inner["shouldDisplay"]:
+            found |= commands(inner, (*path, inner["commandName"]))
+    return found
+
+
+def options(page):
+    """The options of each connector, with the values that the reference lists. Those that all tables have are under `http`."""
+    found = {}
+    tables, sinks = page[page.index("<!-- connectors"):page.index("<!-- end of connectors")].split("### Connectors of sinks")
+    for kind, text in (("table", tables), ("sink", sinks)):
+        connector = "http"
+        for line in text.splitlines():
+            if heading := re.match(r"\*\*`(\w+)`", line):
+                connector = heading[1]
+                found.setdefault(f"{kind} {connector}", {})
+            elif row := re.match(r"\| `(\w+)`", line):
+                values = re.findall(r"`([^`]+)`", line.partition("One of ")[2])
+                found.setdefault(f"{kind} {connector}", {})[row[1]] = values
+    return found
 
 
 def functions(page):
@@ -73,20 +88,20 @@ def functions(page):
 
 
 def words(page):
-    """The words that the page names as code before its list of differences from PostgreSQL."""
-    spans = re.findall(r"`([^`]+)`", page[:page.index("## Differences")])
+    """The words that the page names as code before its list of differences from PostgreSQL, except in examples."""
+    spans = re.findall(r"`([^`]+)`", re.sub(r"```.*?```", "", page[:page.index("## Differences")], flags=re.DOTALL))
     return sorted({word.lower() for span in spans for word in re.findall(r"[A-Za-z_0-9]*[A-Za-z_][A-Za-z_0-9]*", span)})
 
 
 def main():
     release = sys.argv[1]
-    readme = read(release, "README.md") + "\n" + manual(release, "docs/start.md", "docs/deployment.md", "docs/operating.md", "docs/log.md")
-    # Up to e9ccacb, the page about SQL also had the functions and the connectors.
-    sql = manual(release, "docs/connectors.md", "docs/sql.md", "docs/functions.md")
-    used, named = commands(readme, sql)
-    promise = {"routes": routes(read(release, "Sources/Node/HTTP/OpenAPIDocument.swift")), "commands": used, "flags": named,
-               "settings": sorted(set(re.findall(r"DATAPRISM_[A-Z]+", readme))),
-               "statements": re.findall(r"```sql\n(.*?)```", readme, re.DOTALL), "words": [" ".join(words(sql))], "functions": functions(sql)}
+    pages = [f"docs/{name}.md" for name in ("start", "deployment", "operating", "log", "snapshots", "security")]
+    guide = read(release, "README.md") + "\n" + manual(release, *pages)
+    told = json.loads(subprocess.run([binary(), "--experimental-dump-help"], capture_output=True, text=True, check=True).stdout)
+    promise = {"routes": routes(), "commands": commands(told["command"]), "flags": sorted(set(re.findall(r"`(--[a-z-]+)", guide))),
+               "settings": sorted(set(re.findall(r"DATAPRISM_[A-Z_]+", guide))), "options": options(read(release, "docs/connectors.md")),
+               "statements": re.findall(r"```sql\n(CREATE .*?)```", guide, re.DOTALL), "words": [" ".join(words(read(release, "docs/sql.md")))],
+               "functions": functions(read(release, "docs/functions.md"))}
     with open(os.path.join(HERE, f"{release}-interface.json"), "w", encoding="utf-8") as file:
         parts = []
         for name, value in promise.items():

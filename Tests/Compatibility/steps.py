@@ -1,0 +1,259 @@
+"""Takes a node through the steps that a release has stored beside a data directory, and compares each answer with that of the release.
+
+An archive has `data`, `pipeline.sql`, the folder `sinks`, and `steps.json`: the steps with their answers, and the requests that the sinks had sent.
+"""
+
+import collections
+import csv
+import http.server
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import tarfile
+import tempfile
+import threading
+import time
+
+HERE = pathlib.Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent.parent / "chaos"))
+from node import Node, binary, watched
+from snapshots import order
+
+WAIT_SECONDS = 120
+# The address of a sink is stored, but a test needs a free port. So a preloaded library leads this address to the test's own server.
+STORED_SERVER = "http://127.59.29.4:32594"
+DETOUR = """
+#define _GNU_SOURCE
+#include <arpa/inet.h>
+#include <dlfcn.h>
+#include <stdlib.h>
+int connect(int socket, const struct sockaddr *address, socklen_t size) {
+    struct sockaddr_in own = {AF_INET, htons(atoi(getenv("TEST_SERVER_PORT"))), {htonl(INADDR_LOOPBACK)}};
+    const struct sockaddr_in *asked = (const void *)address;
+    if (address->sa_family == AF_INET && asked->sin_addr.s_addr == inet_addr("127.59.29.4")) address = (const void *)&own;
+    return ((int (*)(int, const struct sockaddr *, socklen_t))dlsym(RTLD_NEXT, "connect"))(socket, address, size);
+}
+"""
+
+
+class Mismatch(Exception):
+    """This build does not do what the release did."""
+
+
+def library(path: pathlib.Path, source: str) -> str:
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", path, "-x", "c", "-"], input=source, text=True, check=True)
+    return str(path)
+
+
+def wait_for(complaint) -> None:
+    """Waits until the function has nothing to complain of."""
+    end = time.monotonic() + WAIT_SECONDS
+    while found := complaint():
+        if time.monotonic() > end:
+            raise Mismatch(f"after {WAIT_SECONDS} s: {found}")
+        time.sleep(0.1)
+
+
+def difference(expected: list[str], found: list[str]) -> str:
+    wanted, got = collections.Counter(expected), collections.Counter(found)
+    lines = [f"\n    missing: {line}" for line in sorted((wanted - got).elements())[:5]]
+    lines += [f"\n    new:     {line}" for line in sorted((got - wanted).elements())[:5]]
+    return "".join(lines)
+
+
+class Server(http.server.ThreadingHTTPServer):
+    """What HTTP sinks post to. It notes every request. `room` says how many more of a sink it takes; it refuses the others."""
+
+    def __init__(self, requests: list[dict]) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.requests, self.room = list(requests), {}
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+
+    def __exit__(self, *details: object) -> None:
+        self.shutdown()
+        super().__exit__(*details)
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        size, sink = int(self.headers["Content-Length"]), self.path[1:]
+        body = self.rfile.read(size)
+        if len(body) < size:
+            return
+        is_taken = self.server.room.get(sink, 1) > 0
+        if sink in self.server.room:
+            self.server.room[sink] -= 1
+        self.server.requests.append({"sink": sink, "key": self.headers["Idempotency-Key"], "type": self.headers["Content-Type"],
+                                     "body": body.decode(), "taken": is_taken})
+        self.send_response(204 if is_taken else 503)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+def records(text: str, is_csv: bool) -> list[dict[str, str]]:
+    """Rows with all values as texts, so that both formats compare with the answer of a query."""
+    if is_csv:
+        return list(csv.DictReader(text.splitlines()))
+    return [json.loads(line, parse_int=str, parse_float=str) for line in text.splitlines()]
+
+
+def fold(sink: str, changes: list[dict[str, str]], key: list[str]) -> list[str]:
+    """The rows that these changes leave. Raises if one of them changes nothing: it came twice, or the one before it is missing."""
+    keyed, counted = {}, collections.Counter()
+    for change in changes:
+        is_removed = change.pop("_deleted", False) in (True, "true", "t")
+        row = json.dumps(change, sort_keys=True)
+        place = tuple(change[name] for name in key)
+        has_it = keyed.get(place) == row if key else counted[row] > 0
+        if is_removed and not has_it:
+            raise Mismatch(f"{sink} removes a row that it has not written: {row}")
+        if key and has_it and not is_removed:
+            raise Mismatch(f"{sink} writes a row twice: {row}")
+        if key:
+            keyed[place] = None if is_removed else row
+        else:
+            counted[row] += -1 if is_removed else 1
+    return sorted([row for row in keyed.values() if row] + list(counted.elements()))
+
+
+class Player(Node):
+    """A node in the folder of an archive. Each kind of step is a method; what it returns is compared."""
+
+    def __init__(self, folder: pathlib.Path, server: Server, preload: str, workers: int, tokens: list[str]) -> None:
+        # Snapshots come only where a step asks for one.
+        super().__init__(str(folder / "data"), None, workers=workers, environment={
+            "DATAPRISM_SNAPSHOT_INTERVAL": "3600", "LD_PRELOAD": preload, "TEST_SERVER_PORT": str(server.server_port)})
+        self.folder, self.server, self.tokens = folder, server, list(tokens)
+        self.binary = os.path.abspath(binary())
+
+    def begin(self, *command: str, wait: bool = True) -> None:
+        with open(self.log_path, "ab") as log:
+            self.process = subprocess.Popen(
+                [self.binary, *command, "--data", "data", "--http", f"127.0.0.1:{self.port}", "--workers", str(self.workers)],
+                cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
+        if wait:
+            self.wait_ready(WAIT_SECONDS)
+
+    def post(self, path: str, body: str, headers: dict[str, str] | None = None) -> str:
+        """The answer, once it is more than "try again"."""
+        end = time.monotonic() + WAIT_SECONDS
+        while True:
+            status, _, answer = self.request("POST", path, body.encode(), headers, timeout=WAIT_SECONDS)
+            if status == 200:
+                return answer.decode()
+            if status not in (503, 504) or time.monotonic() > end:
+                raise Mismatch(f"{body[:200]} is answered {status}: {answer.decode()}")
+            time.sleep(0.1)
+
+    def status(self) -> dict:
+        return json.loads(self.request("GET", "/status")[2])
+
+    def rows(self, query: str) -> list[str]:
+        return sorted(self.post("/sql?" + "&".join(f"after={token}" for token in self.tokens), query).splitlines())
+
+    def changes(self, sink: str) -> list[dict[str, str]]:
+        """All that a sink has delivered, in its order. A request that came again counts once."""
+        files = [path for place in ("taken", "sinks") for path in sorted((self.folder / place).glob(f"{sink}-*"))]
+        names = [path.name for path in files]
+        if len(set(names)) < len(names) or names != sorted(names):
+            raise Mismatch(f"a file of {sink} came twice, or out of order: {names}")
+        batches, first, taken = [records(path.read_text(), path.suffix == ".csv") for path in files], {}, set()
+        for request in [request for request in self.server.requests if request["sink"] == sink]:
+            before = first.setdefault(request["key"], request)
+            if (before["type"], before["body"]) != (request["type"], request["body"]):
+                raise Mismatch(f"a request came again with another body: {before}, then {request}")
+            if request["taken"] and request["key"] not in taken:
+                taken.add(request["key"])
+                batches.append(records(request["body"], request["type"] == "text/csv"))
+        return [change for batch in batches for change in batch]
+
+    # MARK: Steps
+
+    def push(self, topic: str, text: str, key: str) -> list[str]:
+        answer = json.loads(self.post(f"/topics/{topic}/records", text, {"Idempotency-Key": key}))
+        self.tokens.append(answer["token"])
+        return [f"{name}: {answer.get(name)}" for name in ("records", "accepted", "malformed", "repeated")]
+
+    def execute(self, statements: str) -> None:
+        self.rows("SELECT 1")
+        self.post("/sql", statements)
+
+    def query(self, query: str) -> list[str]:
+        return self.rows(query)
+
+    def snapshot(self) -> None:
+        self.rows("SELECT 1")
+        order(self, f"snapshots/{order(self, 'snapshots/create')['epoch']}/verify")
+
+    def restart(self, how: str, more_workers: int) -> None:
+        if how == "kill":
+            self.kill()
+        elif code := self.stop(WAIT_SECONDS):
+            raise Mismatch(f"SIGTERM ends the node with {code}")
+        self.workers += more_workers
+        self.begin("node")
+
+    def suspended(self, view: str) -> list[str]:
+        status, _, answer = self.request("POST", "/sql", f"SELECT * FROM {view}".encode())
+        reason = self.status()["views"][view].get("failure", "")
+        return [f"status: {status}", f"says suspended: {b'suspended' in answer}", f"keeps the reason: {'ended a node twice' in reason}"]
+
+    def delivered(self, sink: str, query: str, key: list[str], may_stop: bool = False) -> None:
+        """The sink's changes add up to the rows of the query, and every request that was begun has arrived."""
+        expected = sorted(json.dumps(row, sort_keys=True) for row in records("\n".join(self.rows(query)), False))
+
+        def complaint() -> str:
+            found = fold(sink, self.changes(sink), key)
+            if may_stop and self.status()["connectors"][sink]["state"] == "stopped":
+                return f"{sink} has stopped with wrong rows: {difference(expected, found)}" if set(found) - set(expected) else ""
+            requests = [request for request in self.server.requests if request["sink"] == sink]
+            if lost := {request["key"] for request in requests} - {request["key"] for request in requests if request["taken"]}:
+                return f"{sink} has not repeated the requests {sorted(lost)}"
+            return f"{sink} differs from {query}: {difference(expected, found)}" if found != expected else ""
+
+        wait_for(complaint)
+
+    def file(self, name: str) -> list[str]:
+        """The lines of a sink's file, with their numbers."""
+        path = self.folder / "sinks" / name
+        wait_for(lambda: "" if path.exists() else f"there is no file {name}")
+        return [f"{number}: {line}" for number, line in enumerate(path.read_text().splitlines())]
+
+    def no_parts(self) -> None:
+        wait_for(lambda: " ".join(f"{path.name} is left" for path in (self.folder / "sinks").glob(".*.part")))
+
+
+def play(archive: pathlib.Path, workers: int, corrections: dict) -> int:
+    """Opens the archive and takes its steps. Returns how many answers were compared."""
+    with tempfile.TemporaryDirectory(prefix="dataprism-compatibility-") as name:
+        folder = pathlib.Path(name)
+        with tarfile.open(archive) as packed:
+            packed.extractall(folder, filter="data")
+        story = json.loads((folder / "steps.json").read_text())
+        # A reader has taken the finished files away. They must not come again.
+        (folder / "taken").mkdir()
+        for path in (folder / "sinks").glob("[!.]*"):
+            path.rename(folder / "taken" / path.name)
+        wrong = []
+        with Server(story["requests"]) as server:
+            player = Player(folder, server, library(folder / "detour.so", DETOUR), workers, story["tokens"])
+            with watched(player):
+                # The file of the pipeline must still count as unchanged.
+                player.begin("dev", "pipeline.sql")
+                for number, step in enumerate(story["steps"]):
+                    what = f"step {number}, {step['do']} {str(step['with'])[:160]}"
+                    try:
+                        found = getattr(player, step["do"])(*step["with"])
+                    except Mismatch as mismatch:
+                        raise Mismatch("\n  ".join([*wrong[:10], f"{what}: {mismatch}"])) from None
+                    expected = corrections.get(str(number), {}).get("rows", step["answer"])
+                    if found != expected:
+                        wrong.append(f"{what}: {difference(expected, found)}")
+        if wrong:
+            raise Mismatch("\n  ".join([f"{len(wrong)} answers differ", *wrong[:10]]))
+        return sum(step["answer"] is not None for step in story["steps"])
