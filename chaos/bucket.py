@@ -13,11 +13,11 @@ import io
 import logging
 import os
 import random
-import subprocess
 import sys
 import tempfile
 import threading
 
+import venvs
 from cluster import Member, until
 from moves import shared
 from node import ROOT, free_port, log_of, watched
@@ -165,11 +165,8 @@ def run(bucket, a, b):
 
 
 def main():
-    python = os.path.join(VENV, "bin", "python")
     if sys.prefix != VENV:
-        if not os.path.exists(python):
-            subprocess.run([sys.executable, "-m", "venv", VENV], check=True)
-        subprocess.run([python, "-m", "pip", "install", "-q", "--no-compile", "--disable-pip-version-check", "moto[s3]==5.2.1", "flask==3.1.3", "flask-cors==6.0.2"], check=True)
+        python = venvs.install(VENV, "moto[s3]==5.2.1", "flask==3.1.3", "flask-cors==6.0.2")
         os.execv(python, [python, *sys.argv])
     os.environ.update(AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET, AWS_SESSION_TOKEN=TOKEN, AWS_REGION=REGION,
                       AWS_EC2_METADATA_DISABLED="true", DATAPRISM_SNAPSHOTS="s3://state/our shop/café", DATAPRISM_SNAPSHOT_INTERVAL="3600")

@@ -18,6 +18,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import until
+from harness.disk import use_own_mounts
 from live import Live
 from node import Node, Refused
 
@@ -85,6 +86,7 @@ def main():
     parser.add_argument("--megabytes", type=int, default=48)
     parser.add_argument("--nodes", type=int)
     arguments = parser.parse_args()
+    use_own_mounts()
     folder = tempfile.mkdtemp(prefix="dataprism-full-")
     disk = os.path.join(folder, "disk")
     os.mkdir(disk)

@@ -126,6 +126,12 @@ def environment(**more):
     return {**os.environ, "LD_LIBRARY_PATH": install(), **more}
 
 
+def variables(broker: Broker) -> dict[str, str]:
+    """What tells scripts and Swift tests to use a broker that runs."""
+    return {"LD_LIBRARY_PATH": install(), "KAFKA_BROKERS": broker.address, "KAFKA_PID": str(broker.process.pid),
+            "TEST_LOG": f"kafka://{broker.address}/test"}
+
+
 def main():
     arguments = sys.argv[1:]
     kept = arguments.pop(1) if arguments[:1] == ["--data"] else None
@@ -134,8 +140,7 @@ def main():
     os.makedirs(folder, exist_ok=True)
     broker = Broker(os.path.join(folder, "data")).start()
     try:
-        command = subprocess.Popen(arguments, env=environment(
-            KAFKA_BROKERS=broker.address, KAFKA_PID=str(broker.process.pid), TEST_LOG=f"kafka://{broker.address}/test"))
+        command = subprocess.Popen(arguments, env=os.environ | variables(broker))
         # Ctrl-C reaches the command, too, which then needs the broker to stop in order.
         signal.signal(signal.SIGINT, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, lambda *_: command.terminate())

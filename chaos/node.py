@@ -16,29 +16,26 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
 def binary():
     """The release build's dataprism; $DATAPRISM names another."""
-    if os.environ.get("DATAPRISM"):
-        return os.environ["DATAPRISM"]
-    path = subprocess.run(["swift", "build", "-c", "release", "--show-bin-path"], cwd=ROOT, capture_output=True, text=True,
-                          check=True).stdout.strip()
-    return os.path.join(path, "dataprism")
+    return os.environ.get("DATAPRISM") or os.path.join(ROOT, ".build", "release", "dataprism")
 
 
+# Below those of outgoing connections: one of these would take a port before the node listens there.
+# `cluster up` takes the ports behind the first one, too, so there are gaps.
+PORTS = range(10_000, 32_000, 4)
 given_ports = set()
 
 
 def free_port():
-    """A port below those of outgoing connections: one of these would take it before the node listens there."""
-    while True:
-        port = random.SystemRandom().randrange(10_000, 32_000)
-        if port in given_ports:
-            continue
+    """Tests that run side by side each have a part of the ports, which $TEST_PORTS names as FIRST-END."""
+    part = os.environ.get("TEST_PORTS")
+    ports = range(*map(int, part.split("-")), PORTS.step) if part else PORTS
+    while left := [port for port in ports if port not in given_ports]:
+        port = random.SystemRandom().choice(left)
         given_ports.add(port)
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-                return port
-            except OSError:
-                pass
+        with socket.socket() as probe, contextlib.suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            return port
+    raise RuntimeError(f"no port from {ports.start} to {ports.stop - 1} is left")
 
 
 def log_of(folder):

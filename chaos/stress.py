@@ -8,20 +8,16 @@ import threading
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 WAIT_SECONDS = 60
-BINARY = []
 
 
 def binary():
     """The release build's LogStress; $LOGSTRESS names another."""
     if os.environ.get("LOGSTRESS"):
         return os.environ["LOGSTRESS"]
-    if not BINARY:
-        folder = subprocess.run(["swift", "build", "-c", "release", "--show-bin-path"], cwd=ROOT, capture_output=True, text=True,
-                                check=True).stdout.strip()
-        BINARY.append(os.path.join(folder, "LogStress"))
-        if not os.path.exists(BINARY[0]):
-            subprocess.run(["swift", "build", "-c", "release", "--product", "LogStress"], cwd=ROOT, check=True)
-    return BINARY[0]
+    path = os.path.join(ROOT, ".build", "release", "LogStress")
+    if not os.path.exists(path):
+        subprocess.run(["scripts/swift", "build", "-c", "release", "--product", "LogStress"], cwd=ROOT, check=True)
+    return path
 
 
 def build_shim(folder):

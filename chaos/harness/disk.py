@@ -4,7 +4,20 @@ import contextlib
 import errno
 import os
 import subprocess
+import sys
 import time
+
+OWN_MOUNTS = "DATAPRISM_TEST_OWN_MOUNTS"
+
+
+def use_own_mounts() -> None:
+    """Starts the script again in a mount namespace, if that is allowed. Its mounts then end with it.
+
+    Otherwise the namespace of another test could copy a mount, and keep it alive after it was unmounted.
+    """
+    unshare = ["unshare", "--mount"]
+    if OWN_MOUNTS not in os.environ and subprocess.run([*unshare, "true"], capture_output=True).returncode == 0:
+        os.execvpe(unshare[0], [*unshare, sys.executable, *sys.argv], os.environ | {OWN_MOUNTS: "1"})
 
 
 class Disk:

@@ -1,0 +1,31 @@
+#!/usr/bin/env python3
+"""Python environments for the tools that tests need. Several processes may ask for the same one at once.
+
+  chaos/venvs.py FOLDER PACKAGE...
+"""
+
+import fcntl
+import subprocess
+import sys
+from pathlib import Path
+
+
+def install(folder: str | Path, *packages: str) -> Path:
+    """Makes the environment, unless it has just these packages. Returns its Python."""
+    folder = Path(folder).absolute()
+    python, done = folder / "bin" / "python", folder / "packages"
+    folder.mkdir(parents=True, exist_ok=True)
+    with open(folder / "lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (python.exists() and done.exists() and done.read_text().split() == list(packages)):
+            subprocess.run([sys.executable, "-m", "venv", folder], check=True)
+            subprocess.run([python, "-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check",
+                            *packages], check=True)
+            done.write_text("\n".join(packages))
+    return python
+
+
+if __name__ == "__main__":
+    if len(sys.argv) < 3:
+        sys.exit(__doc__)
+    install(*sys.argv[1:])
