@@ -1,15 +1,18 @@
 import ClusterSimulation
+import Glibc
 import Testing
 
 /// Clusters of 3 to 50 nodes from seeds, on a virtual clock, network and log. A failing seed prints itself, shrunk; replay it
 /// with `Simulate --seed N`. That the checks can fail is shown by mutants, each of which must be caught.
 @Suite(.serialized) struct ClusterSimulationTests {
+    /// `SIMULATION_SEEDS` in the environment asks for fewer seeds. Not everything occurs then.
     @Test func seedsHold() {
-        let (coverage, failures) = SimulationRun.all(1_000..<3_000)
+        let count: UInt64 = getenv("SIMULATION_SEEDS").flatMap { UInt64(String(cString: $0)) } ?? 2_000
+        let (coverage, failures) = SimulationRun.all(1_000..<(1_000 + count))
         print(coverage.text)
         for seed in failures.prefix(2) { print(Simulation.report(seed: seed)) }
         #expect(failures.isEmpty)
-        #expect(coverage.missing.isEmpty, "never occurred: \(coverage.missing)")
+        if count >= 2_000 { #expect(coverage.missing.isEmpty, "never occurred: \(coverage.missing)") }
     }
 
     @Test(arguments: Mutant.allCases)
