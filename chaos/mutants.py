@@ -65,10 +65,10 @@ MUTANTS = {
         1, "kill", "Actors/Connector/Sinks/SinkTask.swift", "position = last?.to",
         "position = ON ? last?.from : last?.to"),
     "reuse-offset": Mutant(
-        1, "slow-disk", APPENDS, "result = try await target.writer.append(appends, idempotency: stored)",
-        """var given = try await target.writer.append(appends, idempotency: stored)
+        1, "slow-disk", APPENDS, "written = (RecordPlaces(placed, result).locations, result.appendTime)",
+        """var given = result
         if ON, given.firstOffsets[0] > 0, Planted.once() { given.firstOffsets[0] -= 1 }
-        result = given"""),
+        written = (RecordPlaces(placed, given).locations, given.appendTime)"""),
     "forget-key": Mutant(
         1, "slow-disk", APPENDS, "let stored = idempotency.map",
         "let stored = (ON ? nil : idempotency).map"),
@@ -104,9 +104,15 @@ def build():
         shutil.copytree(Path(ROOT, name), root / name)
     for path in Path(ROOT).glob("Package.*"):
         shutil.copy2(path, root)
+    shutil.copytree(Path(ROOT, "scripts"), root / "scripts", dirs_exist_ok=True)
     plant(root)
-    subprocess.run(["swift", "build", "-c", "release", "--product", "dataprism"], cwd=root, check=True)
+    subprocess.run(["scripts/swift", "build", "-c", "release", "--product", "dataprism"], cwd=root, check=True)
     return root / ".build/release/dataprism"
+
+
+def faults(nodes: int, nemesis: str, seed: int = 1) -> list[str]:
+    """The options of chaos/run that catch a mutant. `make test` has these runs, too."""
+    return [f"--seed={seed}", f"--nodes={nodes}", f"--nemesis={nemesis}", "--faults=4", "--hold=2"]
 
 
 def run(name, options):
@@ -115,8 +121,7 @@ def run(name, options):
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="dataprism-mutants-") as folder:
         ended = subprocess.run(
-            [Path(ROOT, "chaos/run"), f"--seed={options.seed}", f"--nodes={nodes}", f"--nemesis={nemesis}", "--faults=4",
-             "--hold=2", "--patience=20", f"--keep={folder}/run"],
+            [Path(ROOT, "chaos/run"), *faults(nodes, nemesis, options.seed), "--patience=20", f"--keep={folder}/run"],
             env=os.environ | {"DATAPRISM": str(options.binary.resolve()), "DATAPRISM_MUTANT": name},
             stdout=subprocess.PIPE, text=True, check=False)
         found = checkers.violations(history.load(Path(folder, "run/history.ndjson")))

@@ -1,0 +1,33 @@
+"""Fixtures for tests with real processes. `folder` is in side_by_side.py, which also ends all processes of a test."""
+
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import kafka
+import pytest
+from support import Cluster, Single
+
+
+@pytest.fixture
+def node(folder: Path) -> Single:
+    """A node without a cluster. `node.deploy(statements)` starts it."""
+    return Single(folder)
+
+
+@pytest.fixture
+def cluster(folder: Path) -> Cluster:
+    """A cluster without nodes. `a, b = cluster.start(2)` gives it some."""
+    return Cluster(folder)
+
+
+@pytest.fixture
+def broker(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[kafka.Broker]:
+    """A Kafka broker that runs. Scripts, Swift tests and the `cluster` of this test keep their log there."""
+    handler = signal.getsignal(signal.SIGTERM)
+    broker = kafka.Broker(str(folder / "broker"))
+    signal.signal(signal.SIGTERM, handler)
+    for name, value in kafka.variables(broker.start()).items():
+        monkeypatch.setenv(name, value)
+    yield broker
+    broker.stop()

@@ -1,0 +1,109 @@
+"""What tests with real processes share. conftest.py makes fixtures of it."""
+
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TypeVar
+
+import cluster
+import moves
+import processes
+import pytest
+from node import ROOT, Node, free_port
+
+# Only a failure takes this long, so it can be far more than the slowest machine needs.
+PATIENCE_SECONDS = 120
+Found = TypeVar("Found")
+
+
+def until(what: str, test: Callable[[], Found]) -> Found:
+    """The one way to wait: asks until `test` returns something true, and returns that.
+
+    A node that does not answer, or refuses, is asked again. Tests never sleep.
+    """
+    __tracebackhide__ = True
+    try:
+        return cluster.until(what, PATIENCE_SECONDS, test)
+    except SystemExit as failure:
+        reason = str(failure).removeprefix("cluster: ")
+    pytest.fail(reason)
+
+
+class Single(Node):
+    """A node without a cluster: `dataprism dev`."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(str(folder / "data"), str(folder / "pipeline.sql"))
+
+    def deploy(self, pipeline: str) -> "Single":
+        """Starts it with these statements, and waits until it is ready."""
+        Path(self.pipeline).write_text(pipeline)
+        return self.start(wait=PATIENCE_SECONDS)
+
+
+class Cluster:
+    """Nodes that share a log. They find each other there."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.members: list[cluster.Member] = []
+
+    def add(self, *options: str) -> cluster.Member:
+        """One more node, named a, b, c and so on. It is not started yet."""
+        name = chr(ord("a") + len(self.members))
+        member = cluster.Member(str(self.folder), name, free_port(), f"127.0.0.1:{free_port()}")
+        member.extra = list(options)
+        self.members.append(member)
+        return member
+
+    def start(self, count: int, *options: str) -> list[cluster.Member]:
+        """Starts so many more nodes, and waits until they have work."""
+        started = [self.add(*options).start() for _ in range(count)]
+        self.settle()
+        return started
+
+    def settle(self) -> None:
+        """Waits until just the nodes that run share the work."""
+        running = [member for member in self.members if member.process and member.process.poll() is None]
+        until(f"work for {', '.join(member.name for member in running)}", lambda: moves.shared(running))
+
+
+def run(*command: str | Path, environment: Mapping[str, str] | None = None) -> tuple[int, str]:
+    """Runs a command in the repository's root. Its exit code and its output, which a failure also shows."""
+    others = processes.children()
+    # A file, not a pipe: a process that the command leaves behind could hold a pipe open.
+    with tempfile.TemporaryFile() as output:
+        process = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
+                                   env={**os.environ, "PYTHONUNBUFFERED": "1", **(environment or {})})
+        try:
+            while process.returncode is None:
+                try:
+                    process.wait(1)
+                except subprocess.TimeoutExpired:
+                    # The command may wait for the end of an orphan.
+                    processes.bury(processes.children() - others - {process.pid})
+        finally:
+            output.seek(0)
+            text = output.read().decode(errors="replace")
+            sys.stdout.write(f"$ {' '.join(map(str, command))}\n{text}")
+    return process.returncode, text
+
+
+def telling_lines(text: str) -> str:
+    """The first failures of Swift tests, or else the last line."""
+    lines = text.strip().splitlines()
+    return "\n".join(line[:300] for line in [line for line in lines if "✘" in line][:4] or lines[-1:])
+
+
+def succeed(*command: str | Path, environment: Mapping[str, str] | None = None) -> str:
+    """Runs a command that must end with 0. A script that cannot try anything here says why, and the test is skipped."""
+    code, text = run(*command, environment=environment)
+    if code != 0:
+        pytest.fail(f"exit code {code}: {telling_lines(text)}", pytrace=False)
+    if skipped := re.search(r"^[\w-]+: (?:skipped|not tried): .*", text, re.MULTILINE):
+        pytest.skip(skipped[0])
+    return text

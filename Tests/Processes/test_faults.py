@@ -1,0 +1,55 @@
+"""Real nodes under load and seeded faults, with every answer checked: chaos/run. See docs/reliability.md."""
+
+import re
+
+import mutants
+import pytest
+from harness.runner import PASSED, VOID
+from support import run, succeed
+
+CLUSTER_FAULTS = "kill-coordinator,pause,partition,power-cut,flip-snapshot,join,drain,rolling-restart,point-kill,point-error"
+
+
+def chaos(*options):
+    """A void run broke no rule, but too few of its faults took effect. It gets a second try."""
+    for _ in range(2):
+        code, text = run("chaos/run", *options)
+        if code != VOID:
+            break
+        if "0 of 0 faults" in text and (reason := re.search("chaos: not possible here: .*", text)):
+            pytest.skip(reason[0])
+    assert code == PASSED
+
+
+@pytest.mark.seconds(15)
+@pytest.mark.parametrize("nodes, nemesis", sorted({mutant[:2] for mutant in mutants.MUTANTS.values()}))
+def test_run_that_catches_mutants(nodes, nemesis):
+    """chaos/mutants.py shows that each of its planted faults fails one of these."""
+    chaos(*mutants.faults(nodes, nemesis))
+
+
+@pytest.mark.seconds(1)
+def test_mutants_can_be_planted():
+    succeed("chaos/mutants.py", "--check")
+
+
+@pytest.mark.seconds(20)
+def test_node_killed_during_ingest():
+    chaos("--nodes=1", "--duration=10", "--rate=400", "--nemesis=kill,point-kill")
+
+
+@pytest.mark.seconds(70)
+def test_cluster():
+    """Each fault comes once, however fast the machine is."""
+    chaos("--hold=1", "--rate=15", "--mutants", f"--nemesis={CLUSTER_FAULTS}")
+
+
+@pytest.mark.long
+@pytest.mark.seconds(80)
+def test_cluster_for_a_minute():
+    chaos("--duration=60", "--hold=2", "--mutants", f"--nemesis={CLUSTER_FAULTS}")
+
+
+@pytest.mark.seconds(30)
+def test_cluster_on_kafka():
+    chaos("--log=kafka", "--nemesis=kill-coordinator,join")

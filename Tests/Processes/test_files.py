@@ -1,0 +1,85 @@
+"""Files that are large, missing, cut off, unusable or replaced.
+
+`dataprism run` ends with an error that names them, and a node says everywhere which source has stopped.
+"""
+
+import gzip
+import os
+
+import pytest
+from node import binary
+from support import run, until
+
+pytestmark = pytest.mark.seconds(2)
+PARTS = "name;colour;id\nbolt;red;1\nnut;blue;2\n"
+
+
+def pipeline(path, options="", columns="id bigint, name text"):
+    return (f"CREATE TABLE parts ({columns}) WITH (connector = 'file', path = '{path}'{options});\n"
+            "CREATE MATERIALIZED VIEW all_parts AS SELECT count(*) AS parts, max(name) AS name FROM parts;\n")
+
+
+def job(path, options="", **more):
+    """`dataprism run` over a file: its exit code, and all that it prints."""
+    path.with_name("job.sql").write_text(pipeline(path, options, **more))
+    return run(binary(), "run", path.with_name("job.sql"), "--data", path.with_name("data"))
+
+
+def test_job_shows_its_rows_and_which_column_is_left_out(folder):
+    (path := folder / "parts.csv").write_text(PARTS)
+    code, text = job(path, ", format = 'csv'")
+    assert code == 0 and "2 | nut" in text and 'no column is named "colour"' in text
+
+
+def test_job_fails_if_every_record_is_refused(folder):
+    (path := folder / "parts.csv").write_text(PARTS)
+    code, text = job(path, ", format = 'csv'", columns="name bigint, colour bigint")
+    assert code == 1 and 'all records of "parts" were refused' in text
+
+
+def test_missing_file_is_named(folder):
+    code, text = job(path := folder / "gone.json")
+    assert code == 1 and str(path) in text
+
+
+def test_file_that_is_cut_off_is_named(folder):
+    packed = gzip.compress(os.urandom(3000).hex().encode() + b"\n" + b'{"id":1}\n' * 9)
+    (path := folder / "parts.csv").write_bytes(packed[:len(packed) // 2])
+    code, text = job(path)
+    assert code == 1 and str(path) in text and "ends within" in text
+
+
+def test_virtual_file_of_more_than_64_mb_is_read_to_its_end(folder):
+    line = b'{"id":7,"name":"a part with a name of some length, so that few lines make a large file"}\n'
+    lines = (64 << 20) // len(line) + 50_000
+    (path := folder / "large.json").write_bytes(line * lines)
+    code, text = job(path, ", storage = 'virtual'")
+    assert code == 0 and str(lines) in text.split()
+
+
+def test_replaced_file_stops_its_source(node, folder):
+    (path := folder / "grows.json").write_text('{"id":1,"name":"bolt"}\n')
+    node.deploy(pipeline(path, ", storage = 'virtual', follow = 'true'"))
+    until("the first row", lambda: node.sql("SELECT parts FROM all_parts") == [{"parts": 1}])
+    path.rename(folder / "grows.json.1")
+    path.write_text('{"id":2,"name":"nut"}\n')
+    until("an answer that names the source",
+          lambda: node.request("GET", "/views/all_parts")[1].get("dataprism-stale") == "parts")
+    _, status = run(binary(), "status", "--url", f"http://{node.host}:{node.port}")
+    assert "replaced" in status and "stored" in status
+    until("a line in the node's output", lambda: "parts has stopped: " in node.tail())
+
+
+def test_sink_deletes_unfinished_files_of_earlier_writers_only(node, folder):
+    """A writer that was replaced while it stood still must not delete what its successor has prepared."""
+    (out := folder / "out").mkdir()
+    node.deploy(f"CREATE TABLE t (n int); CREATE SINK s FROM t WITH (connector = 'file', path = '{out}', interval = '0 s')")
+    mark = until("the sink's mark", lambda: next(out.glob("*.sink"), None)).name.removesuffix("sink")
+    node.stop()
+    earlier, later = (out / f"{mark}77.{writer}.part" for writer in (0, 999))
+    earlier.touch()
+    later.touch()
+    node.start().append("t", [{"n": 1}])
+    until("the end of the earlier writer's file", lambda: not earlier.exists())
+    node.stop()
+    assert later.exists()

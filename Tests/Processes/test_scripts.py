@@ -1,0 +1,78 @@
+"""Scripts that test one thing each, and can also be run by hand. Each says what it does in its first lines."""
+
+import pytest
+from support import succeed
+
+LONG, ALONE, BUILT = pytest.mark.long, pytest.mark.alone, pytest.mark.built
+# `cluster up` looks for free ports from 7701 on. Two that look at once find the same.
+UP = pytest.mark.holds("cluster-up")
+# schemathesis keeps files in the repository's root.
+SCHEMATHESIS = pytest.mark.holds("schemathesis")
+
+
+def script(name, seconds, command, *marks):
+    return pytest.param(command, id=name, marks=[pytest.mark.seconds(seconds), *marks])
+
+
+SCRIPTS = [
+    # Interfaces
+    script("console", 5, "Tests/Console/run"),
+    script("openapi", 60, "Tests/OpenAPI/run 5", SCHEMATHESIS),
+    script("openapi-long", 120, "Tests/OpenAPI/run", SCHEMATHESIS, LONG),
+    script("alerts", 5, "Tests/Alerts/run"),
+    script("hostile-text", 30, "Tests/HostileText/run"),
+    script("slow-and-greedy-clients", 45, "Tests/Clients/run"),
+    script("demo", 45, "scripts/demo --once --data {folder}/demo --http 0", UP),
+    script("package-in-a-fresh-system", 120, "Tests/Package/run", BUILT, ALONE, LONG),
+    # Earlier releases
+    script("compatibility-of-stored-data", 50, "Tests/Compatibility/run"),
+    script("compatibility-of-the-interface", 60, "Tests/Compatibility/interface"),
+    script("two-wire-versions", 40, "chaos/rolling.py --mixed --nodes 2"),
+    # It builds the earlier release first, once in a clone.
+    script("upgrade-of-a-cluster", 1400, "Tests/Compatibility/upgrade", ALONE, LONG),
+    # Views and their state
+    script("nexmark", 15, "bench/oracle/check.py --events 5000"),
+    script("nexmark-long", 40, "bench/oracle/check.py --events 20000", LONG),
+    script("bad-views", 40, "chaos/bad_views.py"),
+    script("state-beyond-memory", 25, "chaos/state_disk.py"),
+    script("record-that-ends-the-process", 40, "chaos/traps.py"),
+    script("retention", 50, "chaos/retention.py"),
+    # Snapshots
+    script("snapshots", 20, "chaos/snapshots.py --rounds 3 --cluster-rounds 1"),
+    script("snapshots-long", 45, "chaos/snapshots.py --rounds 6 --cluster-rounds 3", LONG),
+    script("snapshots-in-a-bucket", 90, "chaos/bucket.py"),
+    # Sinks
+    script("sinks", 15, "chaos/sinks.py --rounds 3"),
+    script("sinks-long", 30, "chaos/sinks.py --rounds 6", LONG),
+    script("sinks-of-a-cluster", 30, "chaos/sinks.py --rounds 3 --nodes 2", UP),
+    # Clusters
+    script("up-and-down", 45, "chaos/updown.py", UP),
+    script("races", 20, "chaos/races.py"),
+    script("moves", 50, "chaos/moves.py"),
+    script("series-of-moves", 25, "chaos/move_series.py --rounds 1"),
+    script("series-of-moves-long", 40, "chaos/move_series.py", LONG),
+    script("strangers", 40, "chaos/strangers.py"),
+    script("other-http2-peers", 20, "Tests/TransportPeer/run", BUILT),
+    # The disk and the embedded log
+    script("disk-full", 10, "chaos/disk_full.py"),
+    script("disk-full-in-a-cluster", 20, "chaos/disk_full.py --nodes 3"),
+    script("log-syncs", 10, "chaos/sync-shim/run --kills 5 --appends 1000", BUILT),
+    script("log-syncs-long", 20, "chaos/sync-shim/run", BUILT, LONG),
+    script("log-of-three-processes", 25, "chaos/schedules.py --schedules 100", BUILT),
+    script("log-of-three-processes-long", 240, "chaos/schedules.py", BUILT, LONG),
+    script("log-after-power-cuts", 10, "chaos/power-cut/run 3", BUILT),
+    script("log-after-power-cuts-long", 20, "chaos/power-cut/run 10", BUILT, LONG),
+    # Kafka
+    script("kafka-nexmark", 15, "chaos/kafka.py bench/oracle/check.py --events 5000 q0 q3 q5"),
+    script("kafka-up-and-down", 60, "chaos/kafka.py chaos/updown.py", UP, LONG),
+    script("kafka-sinks", 60, "chaos/sinks.py --kafka --rounds 3"),
+    script("kafka-sinks-long", 80, "chaos/sinks.py --kafka --rounds 6", LONG),
+    script("kafka-connector", 60, "chaos/kafka_connector.py"),
+    script("kafka-tls", 10, "chaos/kafka_tls.py"),
+    script("kafka-four-hosts", 60, "chaos/hosts.py --seconds 5", LONG),
+]
+
+
+@pytest.mark.parametrize("command", SCRIPTS)
+def test_script(command, folder):
+    succeed(*(word.format(folder=folder) for word in command.split()))
