@@ -1,22 +1,28 @@
 # Dataprism. `make demo` and `make test` do all set-up themselves on Debian 12 with Swift 6.3.
 SHELL := /bin/bash
 PORT ?= 7070
-BIN = $(shell swift build -c release --show-bin-path)
+BIN = .build/release
 QUIET = 2>&1 | { grep -v 'unhandled; explicitly declare\|/CMakeLists.txt$$' || true; }
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build package install demo test oracle check format simulate mutants chaos bench bench-peers clean
+.PHONY: help setup build debug package install demo quick test test-all oracle check format simulate mutants chaos bench bench-peers clean
 
 help: ## lists the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
 
-setup: ## installs the system packages that are missing
-	@scripts/setup
+setup: ## installs the system packages that building and testing need
+	@scripts/setup build test
 
-build: setup ## builds the dataprism command in release mode
-	@set -o pipefail; swift build -c release --product dataprism $(QUIET)
+build: ## builds the command, as .build/release/dataprism
+	@scripts/setup build
+	@set -o pipefail; scripts/swift build -c release --product dataprism $(QUIET)
+
+debug: ## builds the command without optimisation, as .build-quick/debug/dataprism
+	@scripts/setup build
+	@set -o pipefail; scripts/swift build --scratch-path .build-quick --product dataprism $(QUIET)
 
 package: build ## makes a Debian package that needs no Swift: apt install ./dataprism_*.deb
+	@scripts/setup package
 	@packaging/deb
 
 PREFIX ?= /usr/local
@@ -27,6 +33,7 @@ install: build ## installs the command, completions, a systemd unit and an examp
 	@echo "$(DESTDIR)$(TARGET)/bin/dataprism"
 
 demo: build ## boots three nodes with examples/auctions.sql, adds one, kills one, and shows that the views stay right; LOG=kafka: on a broker
+	@scripts/setup demo
 	@exec $(if $(filter kafka,$(LOG)),chaos/kafka.py --data data/demo-kafka) scripts/demo --data data/demo$(if $(LOG),-$(LOG)) --http $(PORT)
 
 check: setup ## lints Swift and scripts, and checks the import graph, without a build
@@ -37,16 +44,22 @@ check: setup ## lints Swift and scripts, and checks the import graph, without a 
 format: ## formats all Swift files
 	@swift format --in-place --parallel --recursive Package.swift Sources Tests
 
-test: setup check ## builds once in release mode and runs every test
+quick: ## builds and runs only the Swift tests that FILTER names, without optimisation: make quick FILTER=RowStoreTests
+	@scripts/quick "$$FILTER"
+
+test: setup check ## runs the linters, the Swift tests, and each capability with real processes
 	@scripts/test
+
+test-all: setup check ## as test, and also the long and repeated runs
+	@scripts/test --all
 
 SEEDS ?= 2000
 simulate: setup ## simulates SEEDS clusters from seeds 0 on, and prints what occurred
-	@set -o pipefail; swift build -c release --product Simulate $(QUIET)
+	@set -o pipefail; scripts/swift build -c release --product Simulate $(QUIET)
 	@SWIFT_BACKTRACE=enable=no $(BIN)/Simulate $(SEEDS)
 
 mutants: setup ## plants each mistake of Mutant.swift in the simulated clusters, and prints which of SEEDS seeds catches it
-	@set -o pipefail; swift build -c release --product Simulate $(QUIET)
+	@set -o pipefail; scripts/swift build -c release --product Simulate $(QUIET)
 	@SWIFT_BACKTRACE=enable=no $(BIN)/Simulate --mutants $(SEEDS)
 
 chaos: build ## kills, stops, loads and restarts clusters of real processes for about an hour, and prints what it took; with OPTIONS, runs only chaos/run
@@ -65,15 +78,16 @@ else
 endif
 
 oracle: setup ## compares everything with PostgreSQL at length: 100 000 expressions, 5 000 queries, TPC-H at scale 0.1
-	@set -o pipefail; swift build -c release --build-tests $(QUIET)
-	@ORACLE=full SWIFT_BACKTRACE=enable=no swift test -c release --skip-build --filter OracleTests
+	@set -o pipefail; scripts/swift build -c release --product dataprismPackageTests $(QUIET)
+	@ORACLE=full SWIFT_BACKTRACE=enable=no $(BIN)/dataprismPackageTests.xctest --testing-library swift-testing --filter OracleTests
 
 bench: build ## runs the benchmarks and prints them beside the peers' figures
-	@set -o pipefail; swift build -c release --product LogStress $(QUIET)
+	@set -o pipefail; scripts/swift build -c release --product LogStress $(QUIET)
 	@bench/run
 
-bench-peers: build ## runs Flink (needs Java 17), DuckDB and a C bound on the NDJSON job, in turn with Dataprism
+bench-peers: build ## runs the same jobs on Dataprism, Flink (needs Java 17), DuckDB and PostgreSQL, in turn
+	@scripts/setup test bench
 	@bench/run peers
 
 clean: ## removes what was built, and the demo's data
-	@rm -rf .build data bench/data dataprism_*.deb
+	@rm -rf .build .build-quick data bench/data dataprism_*.deb

@@ -13,9 +13,12 @@ let strict: [SwiftSetting] = [
     .treatAllWarnings(as: .error),
 ]
 
-/// Of Dataflow: its operators and builders are classes that one worker's thread uses alone, so the run-time checks of exclusive access
+/// Of the engine: its operators and builders are classes that one worker's thread uses alone, so the run-time checks of exclusive access
 /// to their properties find nothing, and cost a tenth to a fifth of a query. The compiler's own checks stay.
 let unchecked: [SwiftSetting] = [.unsafeFlags(["-enforce-exclusivity=unchecked"])]
+
+/// Of Values: the loops of other modules inline and specialise its functions as if they were their own.
+let inlined: [SwiftSetting] = [.unsafeFlags(["-enable-cmo-everything"], .when(configuration: .release))]
 
 /// Of tests that leave the work to the modules: without optimisation they compile in half the time.
 let plain: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
@@ -27,7 +30,6 @@ let package = Package(
     ],
     dependencies: [
         .package(url: "https://github.com/apple/swift-argument-parser.git", from: "1.8.2"),
-        .package(url: "https://github.com/apple/swift-collections.git", from: "1.6.0"),
         .package(url: "https://github.com/apple/swift-configuration.git", from: "1.4.0", traits: ["JSON", "YAML"]),
         .package(url: "https://github.com/apple/swift-http-types.git", from: "1.8.0", traits: []),
         .package(url: "https://github.com/apple/swift-log.git", from: "1.16.2"),
@@ -50,7 +52,7 @@ let package = Package(
         .target(name: "CMalloc"),
         .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),
         .target(
-            name: "CSimdJSON",
+            name: "CRecords",
             cxxSettings: [.unsafeFlags(["-O3", "-std=c++17"])],
             linkerSettings: [.linkedLibrary("simdjson"), .linkedLibrary("stdc++")]
         ),
@@ -63,9 +65,15 @@ let package = Package(
         .target(
             name: "Log", dependencies: ["CFutex", "CMalloc", "CRdkafka", "CSQLite", "CZstd", "CXXHash"],
             swiftSettings: strict),
+        .target(name: "Values", swiftSettings: strict + unchecked + inlined),
         .target(
-            name: "Dataflow", dependencies: ["CCrypto", "CMalloc", "CRE2", "CSimdJSON", "CUTF8Proc", "CXXHash"],
+            name: "Functions", dependencies: ["Values", "CCrypto", "CMalloc", "CRE2", "CUTF8Proc"],
             swiftSettings: strict + unchecked),
+        .target(name: "Plans", dependencies: ["Values"], swiftSettings: strict),
+        .target(
+            name: "Dataflow", dependencies: ["Values", "Functions", "Plans", "CMalloc", "CXXHash"],
+            swiftSettings: strict + unchecked),
+        .target(name: "Reading", dependencies: ["Dataflow", "CRecords"], swiftSettings: strict + unchecked),
         .target(name: "SQL", dependencies: ["Dataflow", "CPgQuery"], swiftSettings: strict),
         .target(
             name: "Cluster",
@@ -81,20 +89,20 @@ let package = Package(
         .target(
             name: "Actors",
             dependencies: [
-                "Log", "Dataflow", "Cluster", "CZstd", "CZlib", .product(name: "Logging", package: "swift-log"),
+                "Log", "Dataflow", "Reading", "CZstd", "CZlib", .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: strict
         ),
         .target(
             name: "Coordination",
-            dependencies: ["Log", "Dataflow", "Cluster", "Actors", .product(name: "Logging", package: "swift-log")],
+            dependencies: ["Log", "Dataflow", "Reading", "Cluster", "Actors", .product(name: "Logging", package: "swift-log")],
             swiftSettings: strict
         ),
-        .target(name: "Session", dependencies: ["SQL", "Coordination", "Dataflow", "Log"], swiftSettings: strict),
+        .target(name: "Session", dependencies: ["SQL", "Coordination", "Dataflow", "Reading", "Log"], swiftSettings: strict),
         .executableTarget(
             name: "Node",
             dependencies: [
-                "Log", "Dataflow", "Cluster", "SQL", "Actors", "Coordination", "Session", "CEdit",
+                "Log", "Dataflow", "Reading", "Cluster", "SQL", "Actors", "Coordination", "Session", "CEdit",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "AsyncHTTPClient", package: "async-http-client"),
                 .product(name: "Configuration", package: "swift-configuration"),
@@ -121,14 +129,16 @@ let package = Package(
             name: "Simulate", dependencies: ["ClusterSimulation"], path: "Tests/Simulate", swiftSettings: strict),
         .testTarget(name: "SQLTests", dependencies: ["Actors", "SQL", "Dataflow"], swiftSettings: strict + plain),
         .testTarget(
-            name: "DataflowTests", dependencies: ["Dataflow", "CXXHash"],
+            name: "DataflowTests", dependencies: ["Dataflow", "Reading", "CXXHash"],
             exclude: [
                 "Expressions/cases.tsv", "Expressions/type_cases.tsv", "Expressions/generate_cases.py",
                 "Expressions/generate_type_cases.py", "Expressions/json_cases.tsv",
-                "Expressions/generate_json_cases.py",
+                "Expressions/generate_json_cases.py", "Expressions/array_cases.tsv",
+                "Expressions/generate_array_cases.py", "Expressions/range_cases.tsv",
+                "Expressions/generate_range_cases.py",
             ], swiftSettings: strict),
         .testTarget(
-            name: "ActorsTests", dependencies: ["Actors", "Log", "Dataflow", "Simulation"],
+            name: "ActorsTests", dependencies: ["Actors", "Log", "Dataflow", "Reading", "Simulation"],
             swiftSettings: strict + plain),
         .testTarget(
             name: "CoordinationTests",
@@ -153,7 +163,7 @@ let package = Package(
         .testTarget(
             name: "NodeTests",
             dependencies: [
-                "Node", "Coordination", "Dataflow", "Log", "Session", "Simulation", "CZlib", "CZstd",
+                "Node", "Coordination", "Dataflow", "Reading", "Log", "Session", "Simulation", "CZlib", "CZstd",
                 .product(name: "Hummingbird", package: "hummingbird"),
                 .product(name: "Logging", package: "swift-log"),
             ],
@@ -181,12 +191,18 @@ let package = Package(
         .executableTarget(
             name: "LogStress", dependencies: ["Log", "CZstd"], path: "Tests/LogStress", swiftSettings: strict),
         .testTarget(
-            name: "OracleTests", dependencies: ["Actors", "SQL", "Dataflow", "CSQLite", "PostgresOracle"],
+            name: "OracleTests", dependencies: ["Actors", "SQL", "Dataflow", "Reading", "CSQLite", "PostgresOracle"],
             exclude: [
                 "Edges/numbers-and-texts.txt", "Edges/pattern-groups.txt", "Edges/patterns-paths-intervals.txt",
                 "Edges/times-jsonb-arrays.txt", "Edges/wide-numerics.txt", "Analysts/calendars.txt",
                 "Analysts/cohorts.txt", "Analysts/documents.txt", "Analysts/funnels.txt", "Analysts/islands.txt",
                 "Analysts/pivots.txt", "Analysts/retail.txt", "Analysts/running.txt", "Analysts/shapes.txt",
+ "Edges/array-shapes.txt",
             ], swiftSettings: strict),
     ]
 )
+
+// SwiftPM links all test targets into one program. scripts/quick names the only ones that it wants built.
+if let wanted = Context.environment["DATAPRISM_TESTS"]?.split(separator: ",") {
+    package.targets.removeAll { $0.isTest && !wanted.contains($0.name[...]) }
+}

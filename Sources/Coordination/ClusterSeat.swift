@@ -1,4 +1,4 @@
-package import Actors
+internal import Actors
 package import Cluster
 
 /// What a process needs to be a node of a cluster: its identity, and the ways to reach the other nodes.

@@ -167,6 +167,9 @@ package import Logging
         (control.state.catalog, control.state.catalogVersion)
     }
 
+    /// The tables that read a topic, in order of creation.
+    package func tables(of topic: String) -> [TableSchema] { control.state.topics[topic]?.tables.map(\.schema) ?? [] }
+
     /// Creates a relation, and returns the new catalog version once the relation is active. The status shows its
     /// progress.
     ///
@@ -231,7 +234,8 @@ package import Logging
     // MARK: Operators
 
     /// The pipeline's status from the node that drives the epochs, or from this node if that one cannot be reached.
-    package func status() async -> PipelineStatus { await reports.driversPipeline() }
+    /// If it `isBrief`, it may lack the views and sinks, which take time for each one.
+    package func status(isBrief: Bool = false) async -> PipelineStatus { await reports.driversPipeline(isBrief: isBrief) }
     /// How long each step of the last start or change of nodes took.
     package func recovery() async throws(CoordinationError) -> [RecoveryStep] { try await reports.recovery() }
     /// This node's own share of the status.

@@ -30,12 +30,6 @@ package struct RecordSet: Sendable, Equatable {
         self.places = places
     }
 
-    /// Sets where the records were in their request, in order.
-    package mutating func note(places: [Int32]) {
-        precondition(places.count == lengths.count)
-        self.places = places
-    }
-
     package var count: Int { lengths.count }
 
     package mutating func append(key: UnsafeRawBufferPointer?, value: UnsafeRawBufferPointer?) {
@@ -60,6 +54,39 @@ package struct RecordSet: Sendable, Equatable {
         }
         bytes.append(contentsOf: other.bytes)
         lengths.append(contentsOf: other.lengths)
+    }
+
+    /// Divides the records into `count` sets, in order. `parts` has the set of each record. With `first`, the sets know
+    /// their records' places, which begin there.
+    package func split(by parts: [UInt16], into count: Int, placesFrom first: Int?) -> [RecordSet] {
+        // Sorts the records' numbers by set: counts them, then places them.
+        var ends: [Int] = Array(repeating: 0, count: count + 1)
+        for part in parts { ends[Int(part) + 1] += 1 }
+        for part in 0..<count { ends[part + 1] += ends[part] }
+        var order: [Int32] = Array(repeating: 0, count: parts.count)
+        var starts: [Int] = Array(repeating: 0, count: parts.count + 1)
+        for (number, part) in parts.enumerated() {
+            order[ends[Int(part)]] = Int32(truncatingIfNeeded: number)
+            ends[Int(part)] += 1
+            starts[number + 1] = starts[number] + Int(max(lengths[number].key, 0)) + Int(max(lengths[number].value, 0))
+        }
+        return (0..<count).map { part in
+            let numbers: ArraySlice<Int32> = order[(part == 0 ? 0 : ends[part - 1])..<ends[part]]
+            let size: Int = numbers.reduce(0) { $0 + starts[Int($1) + 1] - starts[Int($1)] }
+            let packed: [UInt8] = Array(unsafeUninitializedCapacity: size) { target, used in
+                bytes.withUnsafeBufferPointer { source in
+                    guard let source = source.baseAddress, let target = target.baseAddress else { return }
+                    for number in numbers {
+                        let (start, end): (Int, Int) = (starts[Int(number)], starts[Int(number) + 1])
+                        (target + used).update(from: source + start, count: end - start)
+                        used += end - start
+                    }
+                }
+            }
+            return RecordSet(
+                bytes: packed, lengths: numbers.map { lengths[Int($0)] },
+                places: first.map { first in numbers.map { Int32(truncatingIfNeeded: first) &+ $0 } } ?? [])
+        }
     }
 
     /// Each record as a copied key and value, for tests and small sets.

@@ -1,5 +1,6 @@
 internal import Dataflow
 internal import Log
+internal import Reading
 internal import SQL
 
 /// The rows of an INSERT, as the same records that a push would make.

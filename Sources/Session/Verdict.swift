@@ -1,5 +1,6 @@
 package import Dataflow
 package import Log
+internal import Reading
 
 /// What becomes of appended records, as far as this is known at once. It decodes them just as the sources of their
 /// topic will.
@@ -59,6 +60,7 @@ package struct Verdict: Sendable {
         var schema = table
         schema.eventTime?.lateness = .max
         let decoder = SourceDecoder(schema: schema, partition: 0, explainsSkew: true)
+        decoder.needs = schema.sourceColumns.map { _ in .nothing }
         records.lengths.withUnsafeBytes { lengths in
             records.bytes.withUnsafeBytes { bytes in
                 guard let lengthBase = lengths.baseAddress else { return }

@@ -3,6 +3,7 @@
 import Actors
 import Dataflow
 import Log
+import Reading
 import Testing
 
 @Suite struct KafkaRecordTests {

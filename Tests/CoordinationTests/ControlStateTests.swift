@@ -84,8 +84,8 @@ import Testing
 
     @Test func skipsAndReportsUnknownKinds() throws {
         var state = ControlState()
-        let bytes = Array(#"{"version":7,"kind":"teleport","body":{}}"#.utf8)
-        #expect(ControlCodec.decode(bytes) == .unknown(kind: "teleport", version: 7))
+        let bytes = Array(#"{"version":8,"kind":"teleport","body":{}}"#.utf8)
+        #expect(ControlCodec.decode(bytes) == .unknown(kind: "teleport", version: 8))
         #expect(isRejected(state.apply(ControlCodec.decode(bytes), offset: 0, appendTime: 0)))
         #expect(isRejected(state.apply(ControlCodec.decode(Array("{".utf8)), offset: 1, appendTime: 0)))
         #expect(state.rejections.count == 2)

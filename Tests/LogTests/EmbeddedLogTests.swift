@@ -45,11 +45,39 @@ struct EmbeddedLogTests {
         for places in [[0], [3, 4, 200, 70_000], [127, 128, 16_384], []] as [[Int32]] {
             var set = RecordSet()
             for place in places { set.append(value: Array("value \(place)".utf8)) }
-            if places.isEmpty { set.append(value: [1]) } else { set.note(places: places) }
+            if places.isEmpty { set.append(value: [1]) } else { set = RecordSet(bytes: set.bytes, lengths: set.lengths, places: places) }
             sets.append(set)
             _ = try await writer.append([PartitionAppend(partition: .init("t", 0), records: set)], idempotency: nil)
         }
         #expect(try await log.read(.init("t", 0), from: 0, bytesMax: 1 << 20).map(\.records) == sets)
+        await log.close()
+    }
+
+    @Test("large batches read the same from memory, from the disk and in another process")
+    func recentBatches() async throws {
+        let directory = try TemporaryDirectory()
+        defer { directory.remove() }
+        let (log, other) = (try EmbeddedLog(directory: directory.path), try EmbeddedLog(directory: directory.path))
+        for round in 0..<2 as Range<UInt8> {
+            // The second topic of this name has other records at the same offsets.
+            try await log.createTopic("t", TopicConfiguration(partitions: 1))
+            let writer = try await log.openWriter("w")
+            var sets: [RecordSet] = []
+            for (number, size) in [40_000, 10, 50_000, 60_000].enumerated() {
+                var set = RecordSet()
+                set.append(value: Array(repeating: UInt8(number) + 10 * round, count: size))
+                sets.append(set)
+                _ = try await writer.append([PartitionAppend(partition: .init("t", 0), records: set)], idempotency: nil)
+            }
+            for reader in [log, log, other] {
+                let first = try await reader.read(.init("t", 0), from: 0, bytesMax: 100_000)
+                #expect(first.map(\.records) == Array(sets[..<3]))
+                guard round == 1 else { continue }
+                #expect(try await reader.read(.init("t", 0), from: 3, bytesMax: 1).map(\.records) == [sets[3]])
+            }
+            try await log.deleteTopic("t")
+        }
+        await other.close()
         await log.close()
     }
 

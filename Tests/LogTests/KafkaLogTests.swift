@@ -2,7 +2,7 @@ import Log
 import Testing
 
 extension LogConformanceTests {
-    /// What is Kafka's alone: gaps, records of others, a broker that stands still. Run with `chaos/kafka.py swift test …`. One after the other with
+    /// What is Kafka's alone: gaps, records of others, a broker that stands still. Run with `chaos/kafka.py make quick …`. One after the other with
     /// the conformance tests, since all have the same broker.
     @Suite("A log in Kafka", .enabled(if: KafkaBroker.brokers != nil), .timeLimit(.minutes(2)))
     struct KafkaLogTests {

@@ -6,7 +6,7 @@ import Testing
 /// append, lets a fenced writer in or moves an offset fails here.
 @Suite("Event log conformance", .serialized, .timeLimit(.minutes(2)))
 struct LogConformanceTests {
-    /// Kafka if there is a broker: `chaos/kafka.py swift test …` starts one.
+    /// Kafka if there is a broker: `chaos/kafka.py make quick …` starts one.
     static let backends: [Backend] = KafkaBroker.brokers == nil ? [.embedded] : [.embedded, .kafka]
 
     enum Backend: String, Sendable, CustomTestStringConvertible {

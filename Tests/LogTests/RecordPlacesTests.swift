@@ -7,7 +7,7 @@ import Testing
     private func set(_ values: [String], _ places: [Int32] = []) -> RecordSet {
         var set = RecordSet()
         for value in values { set.append(value: Array(value.utf8)) }
-        if !places.isEmpty { set.note(places: places) }
+        if !places.isEmpty { set = RecordSet(bytes: set.bytes, lengths: set.lengths, places: places) }
         return set
     }
 

@@ -1,6 +1,7 @@
 import Coordination
 import Dataflow
 import Foundation
+import Reading
 import Testing
 
 @testable import Node

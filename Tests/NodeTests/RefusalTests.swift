@@ -1,6 +1,7 @@
 import Dataflow
 import Foundation
 import Log
+import Reading
 import Session
 import Testing
 

@@ -1,4 +1,5 @@
 import Dataflow
+import Reading
 
 /// Snapshots, and pipelines that start from them.
 ///
@@ -121,7 +122,6 @@ extension PipelineHarness {
                     try load(moves.files, former, tables + views.filter { !$0.isDerived }, index, count, heritage)
                 }
             }
-            for view in outlets[index].views.values { view.finish(epoch: epoch) }
         }
         for (table, times) in point.times {
             guard case .table(let schema) = catalog[table]?.kind else { continue }

@@ -1,5 +1,6 @@
 import Actors
 import Dataflow
+import Reading
 import SQL
 
 /// Runs compiled pipelines on several workers in one thread, with a seeded order of everything that may happen.
@@ -193,16 +194,28 @@ final class PipelineHarness {
         }
         var shares = [[String: [TopicRecord]]](repeating: [:], count: workerCount)
         for record in records { shares[record.partition % workerCount][record.table, default: []].append(record) }
-        run(batches: try shares.map { try batches(of: $0) }, watermarks: watermarks)
+        run(pushes: try zip(shares, workers).map { try pushes(of: $0, for: $1) }, watermarks: watermarks)
     }
 
     /// Processes one epoch of rows that are decoded already: per worker, its batches in their order.
     func run(batches: [[(OperatorID, Delta)]], watermarks: [String: Int64]) {
+        run(pushes: batches.map { $0.map { Push(source: $0, rows: $1) } }, watermarks: watermarks)
+    }
+
+    private struct Push {
+        var source: OperatorID
+        var rows: Delta
+        /// Set if `rows` have only what is read.
+        var whole: Delta?
+    }
+
+    private func run(pushes: [[Push]], watermarks: [String: Int64]) {
         epoch += 1
-        var pending = batches
+        var pending = pushes
+        let changed = Set(pushes.joined().map(\.source))
         for (worker, outlets) in zip(workers, outlets) {
             outlets.epoch = epoch
-            worker.beginEpoch(watermarks: watermarks)
+            worker.beginEpoch(watermarks: watermarks, changed: changed)
         }
         // Messages in flight, in order per sender and receiver.
         var queues = [[ExchangeMessage]](repeating: [], count: workerCount * workerCount)
@@ -214,9 +227,9 @@ final class PipelineHarness {
             let senders = (0..<workerCount).filter { !queues[$0 * workerCount + index].isEmpty }
             if let sender = senders.isEmpty || (rng.chance(50) && !finished[index]) ? nil : rng.pick(senders) {
                 worker.receive(queues[sender * workerCount + index].removeFirst(), from: sender)
-            } else if let (source, delta) = pending[index].first {
+            } else if let push = pending[index].first {
                 pending[index].removeFirst()
-                worker.push(delta, source: source)
+                worker.push(push.rows, source: push.source) { push.whole ?? push.rows }
             } else if !finished[index] {
                 finished[index] = true
                 worker.finishSources()
@@ -229,14 +242,11 @@ final class PipelineHarness {
             }
         }
         precondition(queues.allSatisfy(\.isEmpty), "the epoch ended with messages in flight")
-        for outlets in outlets {
-            for table in outlets.views.values { table.finish(epoch: epoch) }
-        }
     }
 
     /// A worker's share of the records, decoded, in batches of random sizes.
-    private func batches(of share: [String: [TopicRecord]]) throws -> [(OperatorID, Delta)] {
-        var result: [(OperatorID, Delta)] = []
+    private func pushes(of share: [String: [TopicRecord]], for worker: Worker) throws -> [Push] {
+        var result: [Push] = []
         for table in share.keys.sorted() {
             guard let partitions = decoders[table], let source = sourceNodes[table] else { continue }
             for partition in partitions.indices {
@@ -246,15 +256,19 @@ final class PipelineHarness {
                 let sizes = max(40, mine.count / 20)
                 while position < mine.count {
                     let size = min(mine.count - position, 1 + rng.below(sizes))
-                    let batch = partitions[partition].decode(
-                        Array(mine[position..<position + size]), from: offsets[table]?[partition] ?? 0)
+                    let (decoder, records) = (partitions[partition], Array(mine[position..<position + size]))
+                    let whole = SourceDecoder(
+                        schema: decoder.schema, partition: partition, highestEventTime: decoder.highestEventTime
+                    ).decode(records, from: offsets[table]?[partition] ?? 0)
+                    decoder.needs = worker.needs(of: source)
+                    let batch = decoder.decode(records, from: offsets[table]?[partition] ?? 0)
                     offsets[table]?[partition] += Int64(size)
                     guard batch.read == batch.applied + batch.late + batch.skewed + batch.malformed + batch.skipped
                     else {
                         throw OracleError(message: "the counters of a batch do not balance: \(batch)")
                     }
                     refusals += RowTexts.rows([batch.dead])
-                    result.append((source, batch.rows))
+                    result.append(Push(source: source, rows: batch.rows, whole: whole.rows))
                     position += size
                 }
             }

@@ -19,6 +19,7 @@ SCRIPTS = [
     script("console", 5, "Tests/Console/run"),
     script("openapi", 60, "Tests/OpenAPI/run 5", SCHEMATHESIS),
     script("openapi-long", 120, "Tests/OpenAPI/run", SCHEMATHESIS, LONG),
+    script("references", 5, "scripts/reference --check"),
     script("alerts", 5, "Tests/Alerts/run"),
     script("hostile-text", 30, "Tests/HostileText/run"),
     script("slow-and-greedy-clients", 45, "Tests/Clients/run"),

@@ -7,7 +7,7 @@ package final class MemoryLog: EventLog {
     /// Offsets behind each append that hold no record, as Kafka has them for the ends of transactions.
     private let gap: Int64
 
-    /// `TEST_LOG_GAP=1 swift test …` runs tests with gaps.
+    /// `TEST_LOG_GAP=1 make quick …` runs tests with gaps.
     package static let standardGap = getenv("TEST_LOG_GAP").flatMap { Int64(String(cString: $0)) } ?? 0
 
     package init(gap: Int64 = MemoryLog.standardGap) { self.gap = gap }

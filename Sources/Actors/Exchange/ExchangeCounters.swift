@@ -30,5 +30,5 @@ package final class ExchangeCounters: Sendable {
 
     package var current: ExchangeCounts { counts.withLock { $0 } }
 
-    func update(_ body: (inout ExchangeCounts) -> Void) { counts.withLock { body(&$0) } }
+    package func update(_ body: (inout ExchangeCounts) -> Void) { counts.withLock { body(&$0) } }
 }

@@ -28,7 +28,7 @@ package final class ExchangeFabric: Sendable {
     package let placement: Placement
     /// The workers of this node.
     package let local: Range<Int>
-    let workerCount: Int
+    package let workerCount: Int
     private let mailboxes: [Mailbox]
     /// By local sender, then by receiver.
     private let accounts: [Account]

@@ -38,7 +38,7 @@ package final class Mailbox: Sendable {
         executor.wake()
     }
 
-    func post(_ batch: [WorkerMessage]) {
+    package func post(_ batch: [WorkerMessage]) {
         guard !batch.isEmpty else { return }
         messages.withLock { $0.append(contentsOf: batch) }
         executor.wake()

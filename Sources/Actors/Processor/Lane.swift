@@ -14,6 +14,7 @@ final class Lane {
 
     var feeds: [TopicPartition: any SourceFeed] = [:]
     var shards = ShardSet()
+    private let shardClock: ShardClock = ShardClock()
     var sinks: [String: BlackholeOutlet] = [:]
     /// Shards of views that were set aside. Queries see their last rows until the views are built again.
     private var lastRows: [String: ViewShard] = [:]
@@ -113,6 +114,7 @@ final class Lane {
                 for shard in [shard, new.errors[name]] { shard?.assumeIsolated { $0.begin(after: finishedEpoch) } }
             }
         }
+        for shard in new.all { shard.assumeIsolated { [shardClock] in $0.follow(shardClock) } }
         shards.merge(new)
         for name in new.views.keys { lastRows[name] = nil }
     }
@@ -127,10 +129,10 @@ final class Lane {
         // Without a snapshot, nothing of it is of use.
         if step == 1 { _ = former?.take() }
         for part in plan.setAside ?? [] { setAside(part) }
-        for shard in shards.all {
-            shard.assumeIsolated { $0.begin(epoch: plan.epoch, forgetBefore: plan.forgetBefore) }
-        }
-        worker.beginEpoch(watermarks: plan.watermarks, clock: plan.clock)
+        shardClock.begin(epoch: plan.epoch, forgetBefore: plan.forgetBefore)
+        for shard in shards.sinks.values { shard.assumeIsolated { _ = $0.catchUp() } }
+        let changed: Set<OperatorID>? = plan.changed?.union(plan.seeds.flatMap(\.consumers))
+        worker.beginEpoch(watermarks: plan.watermarks, clock: plan.clock, changed: changed)
         for seed in plan.seeds { apply(seed) }
         var unfinished: [any SourceFeed] = []
         var bounds: [SourceBound] = []
@@ -327,7 +329,7 @@ final class Lane {
             let feed = current.unfinished[current.next]
             pushing = feed
             defer { pushing = nil }
-            switch feed.advance(to: current.bounds[current.next], push: { self.worker.push($0, source: $1) }) {
+            switch feed.advance(to: current.bounds[current.next], into: worker) {
             case .advanced:
                 hasAdvanced = true
                 current.next += 1
@@ -376,7 +378,6 @@ final class Lane {
     }
 
     private func finish(_ plan: StepPlan) -> StepReport {
-        for shard in shards.all { shard.assumeIsolated { $0.finish() } }
         for (name, epoch) in plan.cuts ?? [:] { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
         var bytesRead: [TopicPartition: Int] = [:]
         for (partition, before) in running?.bytesBefore ?? [:] {

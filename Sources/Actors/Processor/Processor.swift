@@ -246,6 +246,8 @@ package actor Processor {
         let outlets = LaneOutlets(worker: index, executor: executor)
         try lane.worker.install(setup.nodes, spread: setup.spread ?? [], outlets: outlets)
         for source in setup.sources {
+            // New feeds may have records to read that earlier epochs have covered.
+            lane.worker.wake(source.tables.map(\.node))
             let dead = source.tables.map { $0.keepsDeadLetters ? outlets.deadLetters(of: $0.schema.name) : nil }
             for partition in 0..<source.partitionCount where lane.owns(partition) {
                 let tables = zip(source.tables, dead).map { table, dead in

@@ -42,6 +42,9 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var cuts: [String: Int64]?
     /// What the workers keep at the end of the step goes to a snapshot; nil for no.
     package var snapshot: SnapshotOrder?
+    /// The source nodes that have new records. Operators that nothing reaches take no part in the step, and send no
+    /// barriers. nil: all take part.
+    package var changed: Set<OperatorID>?
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {

@@ -1,5 +1,6 @@
 package import Dataflow
 package import Log
+internal import Reading
 
 /// Chooses the partition of an upsert table's record by its key. So the offsets give the order of a key's records.
 ///
@@ -20,6 +21,10 @@ package final class KeyPlacement {
         reduced.eventTime = nil
         if schema.format == .csv {
             keys = schema.primaryKey
+            // The other fields are only passed over.
+            for index in reduced.columns.indices where !keys.contains(index) {
+                reduced.columns[index] = ColumnSchema(name: reduced.columns[index].name, type: .text)
+            }
         } else {
             // In JSON records, only the key is decoded.
             reduced.columns = schema.primaryKey.map { schema.columns[$0] }
@@ -30,6 +35,7 @@ package final class KeyPlacement {
         offsetColumn = reduced.columns.count + 1
         encoder = KeyEncoder(types: keys.map { reduced.columns[$0].type }, equality: .sql)
         decoder = SourceDecoder(schema: reduced, partition: 0)
+        decoder.needs = reduced.sourceColumns.indices.map { [keys] in keys.contains($0) ? .whole : .nothing }
     }
 
     /// The partition of each record.
@@ -59,7 +65,10 @@ package final class KeyPlacement {
     /// The records of each partition, in order, and the index of each record's set. `first` is the place of the first
     /// record in its append, if that is made of several parts.
     package func place(_ records: RecordSet, from first: Int = 0) -> PlacedRecords {
-        PlacedRecords(records, partitions: partitions(of: records), from: first, isAlone: partitionCount == 1)
+        let partitions: [Int] = partitions(of: records)
+        // With only one partition, the offsets show the order already.
+        let hasPlaces: Bool = partitions.contains { $0 != partitions[0] } || first > 0 && partitionCount > 1
+        return PlacedRecords(records, partitions: partitions, placesFrom: hasPlaces ? first : nil)
     }
 }
 
@@ -77,39 +86,19 @@ package struct PlacedRecords: Sendable {
         slots = Array(repeating: 0, count: records.count)
     }
 
-    /// With `isAlone`, the topic has no other partition.
-    fileprivate init(_ records: RecordSet, partitions: [Int], from first: Int, isAlone: Bool) {
-        var slotOf: [Int: UInt16] = [:]
-        var places: [[Int32]] = []
-        slots.reserveCapacity(records.count)
-        records.bytes.withUnsafeBytes { bytes in
-            var position = 0
-            for (index, lengths) in records.lengths.enumerated() {
-                let key = Self.slice(bytes, lengths.key, &position)
-                let value = Self.slice(bytes, lengths.value, &position)
-                let slot = slotOf[partitions[index]] ?? UInt16(self.partitions.count)
-                if Int(slot) == self.partitions.count {
-                    slotOf[partitions[index]] = slot
-                    self.partitions.append(partitions[index])
-                    sets.append(RecordSet())
-                    places.append([])
-                }
-                sets[Int(slot)].append(key: key, value: value)
-                places[Int(slot)].append(Int32(truncatingIfNeeded: first + index))
-                slots.append(slot)
-            }
+    /// With `first`, the sets know their records' places, which begin there.
+    package init(_ records: RecordSet, partitions: [Int], placesFrom first: Int? = nil) {
+        var slotOf: [UInt16?] = Array(repeating: nil, count: (partitions.max() ?? 0) + 1)
+        slots = partitions.map { partition in
+            if let slot: UInt16 = slotOf[partition] { return slot }
+            slotOf[partition] = UInt16(self.partitions.count)
+            self.partitions.append(partition)
+            return UInt16(self.partitions.count - 1)
         }
-        // With only one partition, the offsets show the order already.
-        if sets.count > 1 || first > 0 && !isAlone {
-            for slot in sets.indices { sets[slot].note(places: places[slot]) }
-        }
+        sets = records.split(by: slots, into: self.partitions.count, placesFrom: first)
     }
 
-    private static func slice(
-        _ bytes: UnsafeRawBufferPointer, _ length: Int32, _ position: inout Int
-    ) -> UnsafeRawBufferPointer? {
-        guard length >= 0 else { return nil }
-        defer { position += Int(length) }
-        return UnsafeRawBufferPointer(rebasing: bytes[position..<position + Int(length)])
+    package func appends(to topic: String) -> [PartitionAppend] {
+        zip(partitions, sets).map { PartitionAppend(partition: TopicPartition(topic, $0), records: $1) }
     }
 }

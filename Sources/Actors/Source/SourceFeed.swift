@@ -35,7 +35,7 @@ protocol SourceFeed: AnyObject {
     /// Payload bytes read so far.
     var bytesRead: Int { get }
 
-    func advance(to bound: SourceBound, push: (Delta, OperatorID) -> Void) -> FeedProgress
+    func advance(to bound: SourceBound, into worker: Worker) -> FeedProgress
     /// A read that the feed requested has ended.
     func receive(_ result: FetchResult)
     var reports: [SourceReport] { get }

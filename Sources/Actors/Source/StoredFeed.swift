@@ -1,5 +1,6 @@
 internal import Dataflow
 internal import Log
+internal import Reading
 
 /// Reads a partition of a stored topic, or of a virtual one in files or Kafka. It requests batches ahead of time from the ``ReadService`` and
 /// decodes them.
@@ -26,7 +27,8 @@ final class StoredFeed: SourceFeed {
                 schema: table.schema, partition: partition, highestEventTime: table.known?.highestEventTime)
         }
 
-        func decode(_ records: RawRecords, push: (Delta, OperatorID) -> Void) {
+        func decode(_ records: RawRecords, into worker: Worker) {
+            decoder.needs = worker.needs(of: table.node)
             let batch = decoder.decode(records)
             counters.read += Int64(batch.read)
             counters.applied += Int64(batch.applied)
@@ -34,7 +36,11 @@ final class StoredFeed: SourceFeed {
             counters.skewed += Int64(batch.skewed)
             counters.malformed += Int64(batch.malformed)
             counters.skipped += Int64(batch.skipped)
-            if batch.rows.count > 0 { push(batch.rows, table.node) }
+            if decoder.needs == nil {
+                worker.push(batch.rows, source: table.node)
+            } else {
+                worker.push(batch.rows, source: table.node) { decoder.wholeRows(records) }
+            }
             if batch.dead.count > 0, let dead = table.dead { dead.assumeIsolated { $0.apply(batch.dead) } }
         }
     }
@@ -77,7 +83,7 @@ final class StoredFeed: SourceFeed {
         inputs = tables.map { Input($0, partition: partition.partition) }
     }
 
-    func advance(to bound: SourceBound, push: (Delta, OperatorID) -> Void) -> FeedProgress {
+    func advance(to bound: SourceBound, into worker: Worker) -> FeedProgress {
         guard position < bound.end else { return .done }
         fetch(below: bound.readAheadEnd)
         // There may be no records before the next one.
@@ -97,7 +103,7 @@ final class StoredFeed: SourceFeed {
             count = min(count, max(1, Int(range.lowerBound - position)))
         }
         decoding = position..<position + Int64(count)
-        let bytes = decode(batch, first: first, count: count, push: push)
+        let bytes = decode(batch, first: first, count: count, into: worker)
         position += Int64(count)
         headBytes += bytes
         bytesRead += bytes
@@ -113,7 +119,7 @@ final class StoredFeed: SourceFeed {
     /// Decodes a batch's records for every table. Their packed bytes begin at `headBytes`. Returns how many bytes they
     /// take.
     private func decode(
-        _ batch: RecordBatch, first: Int, count: Int, push: (Delta, OperatorID) -> Void
+        _ batch: RecordBatch, first: Int, count: Int, into worker: Worker
     ) -> Int {
         var length = 0
         batch.records.lengths.withUnsafeBytes { lengths in
@@ -128,7 +134,7 @@ final class StoredFeed: SourceFeed {
                         bytes: base + headBytes, lengths: lengthBase,
                         places: places.isEmpty ? nil : places.baseAddress.map { $0 + first }, count: count,
                         firstOffset: batch.firstOffset + Int64(first), appendTime: batch.appendTime)
-                    for input in inputs where input.start <= position { input.decode(records, push: push) }
+                    for input in inputs where input.start <= position { input.decode(records, into: worker) }
                 }
             }
         }

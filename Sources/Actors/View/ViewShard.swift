@@ -10,8 +10,7 @@ package actor ViewShard {
     package nonisolated let worker: Int
     nonisolated let executor: WorkerExecutor
     private var table: ViewTable
-    /// The epoch of arriving rows.
-    private var epoch: Int64 = ViewShard.replayEpoch
+    private var clock: ShardClock = ShardClock()
     /// Versions below this are not kept.
     private var forgotten: Int64 = .min
     /// Set if the view is no longer kept up to date: the only epoch that can still be read, if there is one.
@@ -31,21 +30,23 @@ package actor ViewShard {
         table = ViewTable(types: types, key: key)
     }
 
-    /// The next changes belong to `epoch`. Versions below `forget` will never be read again.
-    func begin(epoch: Int64, forgetBefore forget: Int64) {
-        self.epoch = epoch
-        let forget = min(forget, pinned.min() ?? .max)
+    /// From now on, the shard belongs to the lane with this clock.
+    func follow(_ clock: ShardClock) {
+        self.clock = clock
+        if table.hasHistory { clock.note(self) }
+    }
+
+    /// Forgets the versions that will never be read again. Returns whether it keeps any.
+    func catchUp() -> Bool {
+        let forget = min(clock.forgetBefore, pinned.min() ?? .max)
         forgotten = max(forgotten, forget)
         table.forget(before: forget)
+        return table.hasHistory
     }
 
     func apply(_ delta: Delta) {
-        table.apply(delta, epoch: epoch)
-    }
-
-    /// All changes of the current epoch were applied.
-    func finish() {
-        table.finish(epoch: epoch)
+        if !table.hasHistory { clock.note(self) }
+        table.apply(delta, epoch: clock.epoch)
     }
 
     /// The shard's consolidated rows at a finished epoch. nil if that epoch was forgotten.
@@ -105,10 +106,7 @@ package actor ViewShard {
     }
 
     /// Before the first epoch: what a snapshot has are the rows at the end of this one.
-    func resume(at epoch: Int64) {
-        (self.epoch, forgotten) = (epoch, epoch)
-        table.finish(epoch: epoch)
-    }
+    func resume(at epoch: Int64) { forgotten = epoch }
 
     /// The changes that a sink has not written, as a table of a snapshot: each row with the epoch of its change.
     nonisolated func changeTable(_ name: String, place: StatePlace) -> StateTable {

@@ -12,7 +12,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     }
 
     /// The versions that this build writes and reads.
-    package static let current = WireVersions(lowest: 1, highest: 6)
+    package static let current = WireVersions(lowest: 1, highest: 7)
 
     /// The version that a node must speak to read new relations in full. Earlier builds skip what they do not know.
     package static let relations = 2
@@ -28,6 +28,9 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
 
     /// What a node must speak to read snapshots without the views of top-n operators.
     package static let derivedTops = 6
+
+    /// What a node must speak to leave unchanged operators out of an epoch, and unchanged relations out of a notice.
+    package static let changesOnly: Int = 7
 
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.

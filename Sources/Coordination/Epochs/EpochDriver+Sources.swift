@@ -53,6 +53,12 @@ extension EpochDriver {
         return bounds
     }
 
+    /// The source nodes of the tables that have records between the committed frontier and this one.
+    func changedSources(upTo frontier: Frontier, _ fold: ControlState) -> Set<OperatorID> {
+        let moved: Set<String> = Set(frontier.offsets.filter { $0.value != committed.frontier[$0.key] }.keys.map(\.topic))
+        return Set(fold.orderedTopics.filter { moved.contains($0.frontierName) }.flatMap(\.tables).map(\.node))
+    }
+
     /// The stopped virtual tables that a relation reads, directly or indirectly, with the reason.
     func stoppedTables(under name: String, _ fold: ControlState) -> [(table: String, source: StoppedSource)] {
         guard !stoppedSources.isEmpty else { return [] }

@@ -269,7 +269,12 @@ package struct EpochDriver: Sendable {
     /// The operators in the main lane.
     var nodes: Set<OperatorID> = []
     /// Relations with operators in the main lane, and the epoch from which their rows are correct.
-    var activeSince: [String: Int64] = [:]
+    var activeSince: [String: Int64] = [:] {
+        didSet { activeVersion += 1 }
+    }
+    private var activeVersion: Int64 = 0
+    /// Whether all workers can leave operators out of an epoch that nothing reaches.
+    private var sparesUnchanged: Bool = false
     var seeds: [StepPlan.Seed] = []
     /// An epoch is wanted even without input.
     var isForced = false
@@ -429,6 +434,7 @@ package struct EpochDriver: Sendable {
     private mutating func opened(_ opening: Opening, _ turn: inout Turn) {
         term = opening.term
         time = opening.clock
+        sparesUnchanged = turn.fold.cluster.speaks(WireVersions.changesOnly, in: generation)
         origin = opening.snapshot
         passedOver = Set(turn.fold.snapshots.map(\.epoch).filter { $0 > opening.snapshot?.manifest.epoch ?? .min })
         // Everything accepted until now is in the control state, so it belongs to the generation from its start.
@@ -498,6 +504,7 @@ package struct EpochDriver: Sendable {
             setAside: takeAsides())
         plan.viewTime = viewTime(upTo: frontier.offsets, after: committed.frontier, turn.fold)
         plan.snapshot = beginSnapshot(turn)
+        if sparesUnchanged { plan.changed = changedSources(upTo: frontier, turn.fold) }
         seeds = []
         isForced = false
         phase = .running(Running(record: record))
@@ -538,9 +545,11 @@ package struct EpochDriver: Sendable {
         for build in builds.values {
             for name in build.names { progress[name] = build.progress(to: clock.frontier) }
         }
-        return CommitNotice(
+        var notice: CommitNotice = CommitNotice(
             generation: generation, controlVersion: fold.version, epoch: committed.epoch,
             frontier: committed.frontier.token, clock: committed.clock, activeSince: activeSince, isReady: isCaughtUp,
             replay: replayTotal, builds: progress, stale: stale.isEmpty ? nil : stale)
+        notice.activeVersion = activeVersion
+        return notice
     }
 }

@@ -254,7 +254,7 @@ internal import Synchronization
     private func begin(_ part: Part) {
         self.part = part
         (began, recovery, isAtWork) = (context.now, nil, true)
-        board = NoticeBoard(part.leads ? part.remotes + onlookers(part) : [])
+        board = NoticeBoard(part.leads ? part.remotes + onlookers(part) : [], of: state.cluster)
         node.served.forgetNotice()
         // Changes that waited when the last generation ended belong to this one from its start.
         driver = EpochDriver(

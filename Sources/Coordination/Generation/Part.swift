@@ -47,6 +47,10 @@ package struct CommitNotice: Sendable, Codable, Hashable {
     package var frontier: String
     package var clock: Int64?
     package var activeSince: [String: Int64]
+    /// Changes whenever `activeSince` does, within a generation.
+    package var activeVersion: Int64?
+    /// Set if `activeSince` is left out, because the receiver has been told that version.
+    package var isBrief: Bool?
     /// Whether queries may see the epoch. Until then, the generation catches up with what was committed before.
     package var isReady: Bool
     package var replay: Progress

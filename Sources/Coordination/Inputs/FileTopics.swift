@@ -2,6 +2,7 @@ internal import Actors
 internal import Dataflow
 internal import Log
 internal import Logging
+internal import Reading
 
 /// Virtual file topics. They are opened when a lane first reads them, and their progress is recorded.
 ///

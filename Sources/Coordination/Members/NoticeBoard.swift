@@ -1,14 +1,15 @@
 internal import Actors
+internal import Cluster
 internal import Synchronization
 
 /// Sends the newest notice to the other nodes of a generation, to each at its own pace. A slow node misses the ones
 /// between.
 final class NoticeBoard: Sendable {
     private let latest = Mutex<CommitNotice?>(nil)
-    private let readers: [(member: RemoteMember, bell: Doorbell)]
+    private let readers: [(member: RemoteMember, bell: Doorbell, readsBrief: Bool)]
 
-    init(_ members: [RemoteMember]) {
-        readers = members.map { ($0, Doorbell()) }
+    init(_ members: [RemoteMember], of cluster: ClusterState = ClusterState()) {
+        readers = members.map { ($0, Doorbell(), cluster.speaks(WireVersions.changesOnly, $0.node)) }
     }
 
     var isEmpty: Bool { readers.isEmpty }
@@ -22,12 +23,12 @@ final class NoticeBoard: Sendable {
     func run() async {
         await withDiscardingTaskGroup { group in
             for reader in readers {
-                group.addTask { await self.run(reader.member, reader.bell) }
+                group.addTask { await self.run(reader.member, reader.bell, readsBrief: reader.readsBrief) }
             }
         }
     }
 
-    private func run(_ member: RemoteMember, _ bell: Doorbell) async {
+    private func run(_ member: RemoteMember, _ bell: Doorbell, readsBrief: Bool) async {
         var sent: CommitNotice?
         var backoff = Backoff(first: .milliseconds(10), most: .milliseconds(500))
         while !Task.isCancelled {
@@ -35,8 +36,11 @@ final class NoticeBoard: Sendable {
                 await bell.wait()
                 continue
             }
+            var told: CommitNotice = notice
+            if readsBrief, sent?.activeVersion == notice.activeVersion { (told.activeSince, told.isBrief) = ([:], true) }
+            sent = nil
             do throws(CoordinationError) {
-                try await member.tell(notice)
+                try await member.tell(told)
                 sent = notice
                 backoff.reset()
             } catch {

@@ -2,11 +2,11 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Appends to the topics of tables. The records of one request are one atomic append.
+/// Appends to the topics of tables. The records of one request are in one atomic append.
 @NodeActor final class Appends {
     private unowned let node: Coordinator
     private nonisolated let context: NodeContext
-    private var writer: (any LogWriter)?
+    private var writing: (writer: any LogWriter, groups: AppendGroups)?
     /// The partition for the next request's records, by topic.
     private var nextPartition: [String: Int] = [:]
     /// By topic, records that clients have appended here.
@@ -19,7 +19,9 @@ internal import Log
 
     /// Opens this node's writer. Call it once.
     func open() async throws(CoordinationError) {
-        if writer == nil { writer = try await context.openWriter(Self.writerID + node.writerSuffix) }
+        guard writing == nil else { return }
+        let writer: any LogWriter = try await context.openWriter(Self.writerID + node.writerSuffix)
+        writing = (writer, AppendGroups(writer))
     }
 
     private static let writerID = "ingest"
@@ -44,7 +46,7 @@ internal import Log
     /// Appends records to a table's topic, all or none. Returns when they are durable.
     ///
     /// If an upsert table reads the topic, a record's key decides its partition (``KeyPlacement``). Otherwise all
-    /// records go to one partition, and each request uses another one.
+    /// records go to one partition, and requests that follow each other use another one.
     /// - Throws: ``CoordinationError``: `topicUnknown`, `notWritable`, `tooLarge`, `idempotencyConflict`, `logBusy`,
     ///   `diskFull`, `indefinite`, `log`; `notReady` while the node replays.
     nonisolated func append(
@@ -61,17 +63,19 @@ internal import Log
         guard records.count > 0 else { return AppendReceipt(topic: name, locations: []) }
         // This runs on the caller's executor, so that large requests do not hold up the coordinator.
         let placed = target.place(records)
-        let appends = zip(placed.partitions, placed.sets).map { partition, set in
-            PartitionAppend(partition: TopicPartition(name, partition), records: set)
-        }
         let stored = idempotency.map { idempotency in
             Idempotency(topic: name, key: idempotency.key, bodyHash: idempotency.bodyHash) { result in
                 AppendAnswer.encode(RecordPlaces(placed, result))
             }
         }
-        let result: AppendResult
+        let written: AppendGroups.Answer
         do throws(LogError) {
-            result = try await target.writer.append(appends, idempotency: stored)
+            if stored == nil, placed.sets.count == 1, records.bytes.count <= AppendGroups.requestBytesMax {
+                written = try await target.groups.append(placed.sets[0], to: TopicPartition(name, placed.partitions[0]))
+            } else {
+                let result: AppendResult = try await target.writer.append(placed.appends(to: name), idempotency: stored)
+                written = (RecordPlaces(placed, result).locations, result.appendTime)
+            }
         } catch {
             // If two appends use one key at the same time, the second one finds the first one's answer.
             if error.code == .idempotencyConflict, let idempotency,
@@ -82,8 +86,7 @@ internal import Log
             if error.code == .topicUnknown { throw CoordinationError(.topicUnknown, error.message) }
             throw CoordinationError(error)
         }
-        let receipt = AppendReceipt(
-            topic: name, locations: RecordPlaces(placed, result).locations, appendTime: result.appendTime)
+        let receipt = AppendReceipt(topic: name, locations: written.locations, appendTime: written.appendTime)
         await note(receipt.frontier, records.count, of: name, start: start)
         return receipt
     }
@@ -91,6 +94,7 @@ internal import Log
     /// Where an append goes. The actor decides this at once.
     private struct AppendTarget: Sendable {
         var writer: any LogWriter
+        var groups: AppendGroups
         var partitionCount: Int
         /// The table whose key decides the partition. nil if the partition is fixed.
         var keyed: TableSchema?
@@ -105,10 +109,13 @@ internal import Log
     private func target(_ name: String) throws(CoordinationError) -> AppendTarget {
         try node.served.check()
         let topic = try writableTopic(name)
-        guard let writer else { preconditionFailure("the node is ready before the writer is open") }
-        var target = AppendTarget(writer: writer, partitionCount: topic.partitionCount, partition: 0)
+        guard let (writer, groups) = writing else { preconditionFailure("the node is ready before the writer is open") }
+        var target = AppendTarget(writer: writer, groups: groups, partitionCount: topic.partitionCount, partition: 0)
         if let table = topic.tables.first(where: { !$0.schema.primaryKey.isEmpty }), topic.partitionCount > 1 {
             target.keyed = table.schema
+        } else if groups.isGathering(name), topic.tables.allSatisfy({ $0.schema.eventTime == nil }) {
+            // Requests that are written together make one batch, unless that could make some of them late.
+            target.partition = ((nextPartition[name] ?? 0) + topic.partitionCount - 1) % topic.partitionCount
         } else {
             target.partition = nextPartition[name] ?? 0
             nextPartition[name] = (target.partition + 1) % topic.partitionCount

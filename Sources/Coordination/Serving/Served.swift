@@ -65,6 +65,13 @@ internal import Log
         {
             return
         }
+        var notice: CommitNotice = notice
+        if notice.isBrief == true {
+            guard let known: CommitNotice = self.notice, known.generation == notice.generation,
+                known.activeVersion == notice.activeVersion
+            else { throw CoordinationError(.superseded, "the notice needs one that this node does not have") }
+            (notice.activeSince, notice.isBrief) = (known.activeSince, nil)
+        }
         self.notice = notice
         guard notice.isReady, let frontier = Frontier(token: notice.frontier) else { return }
         if let before = serving, notice.epoch > before.epoch {

@@ -14,9 +14,9 @@ package struct OperatorFacts: Sendable {
 /// The state of the pipeline.
 extension Reports {
     /// The pipeline's status from the node that drives the epochs, or from this node if that one cannot be reached.
-    func driversPipeline() async -> PipelineStatus {
+    func driversPipeline(isBrief: Bool = false) async -> PipelineStatus {
         guard let cluster = context.cluster, let driver = node.seat.gate?.driver, !node.generations.leads else {
-            return await pipeline()
+            return await pipeline(isBrief: isBrief)
         }
         do throws(CoordinationError) {
             var status = try await cluster.actors.callPort(of: driver, within: .seconds(2)) { try await $0.status() }
@@ -25,15 +25,15 @@ extension Reports {
             for warning in node.generations.move.warnings { status.warnings = (status.warnings ?? []) + [warning] }
             return status
         } catch {
-            return await pipeline()
+            return await pipeline(isBrief: isBrief)
         }
     }
 
     /// The state of the whole pipeline, as this node knows it.
-    func pipeline() async -> PipelineStatus {
+    func pipeline(isBrief: Bool = false) async -> PipelineStatus {
         async let elsewhere = node.connectors.elsewhere()
         async let warnings = clocks.warnings()
-        let facts = await node.generations.part?.group.facts() ?? MemberFacts()
+        let facts = isBrief ? nil : await node.generations.part?.group.facts() ?? MemberFacts()
         var status = await status(facts, connectors: await node.connectors.status(await elsewhere))
         let found = hindrances + (await warnings)
         if !found.isEmpty { status.warnings = found }
@@ -73,11 +73,13 @@ extension Reports {
         return await status(facts, connectors: await node.connectors.status([:]))
     }
 
-    private func status(_ facts: MemberFacts, connectors: [String: ConnectorStatus]) async -> PipelineStatus {
-        let memory = await memory()
+    /// Without facts, it leaves out the views and their memory.
+    private func status(_ known: MemberFacts?, connectors: [String: ConnectorStatus]) async -> PipelineStatus {
+        let facts: MemberFacts = known ?? MemberFacts()
+        let memory = known == nil ? nil : await memory()
         var views: [String: PipelineStatus.View] = [:]
         let idle = state.idle
-        for relation in state.catalog.ordered where relation.isQueryable {
+        for relation in known == nil ? [] : state.catalog.ordered where relation.isQueryable {
             let name = relation.name
             let isActive = served.serving?.isActive(name) ?? false
             let suspension = idle.contains(name) ? state.suspension(of: name) : nil

@@ -277,12 +277,4 @@ extension Column {
         let failed = Set(failures.map(\.row))
         return masked(by: Validity(count: count) { !failed.contains($0) })
     }
-
-    /// The same values, also with NULL in rows that are not in `validity`.
-    package func masked(by other: Validity?) -> Column {
-        guard let other else { return self }
-        return Column(
-            type: type, count: count, validity: Validity.and(validity, other), values: values, bytes: bytes,
-            wides: wides)
-    }
 }

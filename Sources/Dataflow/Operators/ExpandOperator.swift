@@ -89,6 +89,13 @@ final class ExpandOperator: Operator {
             first.append(failure)
         }
         report(first, of: delta)
+        if results.count == 1, failed.isEmpty, !spec.keepsEmpty, !spec.hasOrdinality {
+            // The function's rows are the output as they are.
+            var rows: Delta = results[0].inputs.withUnsafeBufferPointer { delta.gather($0) }
+            rows.columns += results[0].columns
+            rows.forEachBatch(emit)
+            return rows.count
+        }
         let plan = arrange(results, delta.count, failed)
         guard !plan.inputs.isEmpty else { return 0 }
         var columns = plan.inputs.withUnsafeBufferPointer { rows in delta.columns.map { $0.gather(rows) } }
@@ -112,10 +119,11 @@ final class ExpandOperator: Operator {
     private func arrange(_ results: [TableFunction.Rows], _ count: Int, _ failed: [Bool]) -> Arrangement {
         var plan = Arrangement(places: results.map { _ in [] })
         var cursors = [Int](repeating: 0, count: results.count)
+        var ends = [Int](repeating: 0, count: results.count)
         for row in 0..<count {
-            var ends = cursors
             var most = 0
             for (index, result) in results.enumerated() {
+                cursors[index] = ends[index]
                 while ends[index] < result.inputs.count, result.inputs[ends[index]] == Int32(row) { ends[index] += 1 }
                 most = max(most, ends[index] - cursors[index])
             }
@@ -130,7 +138,6 @@ final class ExpandOperator: Operator {
                     }
                 }
             }
-            cursors = ends
         }
         return plan
     }

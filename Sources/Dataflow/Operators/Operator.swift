@@ -6,6 +6,9 @@ package class Operator {
     /// Receives row errors: `rowErrorColumns`, with the weight of the row that failed.
     var errors: (any Outlet)?
 
+    /// While this is set, errors are only counted here.
+    final var heldErrors: Int?
+
     /// Set when nobody needs the operator's rows any more. It may then stop within a batch, so it checks this between
     /// the parts of long work.
     var stop: StopFlag?
@@ -56,6 +59,7 @@ package class Operator {
     final func report(_ failures: [RowError], of delta: Delta) {
         // What was given up in the midst of a row has not failed.
         guard let errors, !failures.isEmpty, stop?.isSet != true else { return }
+        if let held: Int = heldErrors { return heldErrors = held + failures.count }
         let (codes, messages, inputs) = (
             ColumnBuilder(type: .text), ColumnBuilder(type: .text), ColumnBuilder(type: .text)
         )
@@ -86,28 +90,6 @@ package class Operator {
         }
         let (limit, overflow) = watermark.subtractingReportingOverflow(expiry.offset)
         return overflow || limit == .min ? nil : limit - 1
-    }
-}
-
-/// Tells an operator, or all operators of a worker, that their work is no longer needed.
-final class StopFlag {
-    /// The flag for all operators of the worker.
-    private let common: StopFlag?
-    private var isOwn = false
-    /// Only on the common flag: called between the parts of long work, so that others get their turn.
-    var pause: (() -> Void)?
-
-    init(common: StopFlag? = nil) { self.common = common }
-
-    var isSet: Bool {
-        get { isOwn || common?.isOwn == true }
-        set { isOwn = newValue }
-    }
-
-    /// Gives others their turn; returns whether the work must end.
-    func endsWork() -> Bool {
-        (common ?? self).pause?()
-        return isSet
     }
 }
 

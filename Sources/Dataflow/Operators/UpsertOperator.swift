@@ -7,17 +7,19 @@ final class UpsertOperator: Operator {
     private let encoded = EncodedKeys()
     /// The row number of each slot; −1 for none.
     private var current = StateArray<Int32>()
-    /// For each slot, the epoch in which it was last touched and the number of the row that it had before.
+    /// The row number that each slot had before this epoch, once it is touched.
     private var before = StateArray<Int32>()
-    private var touchedInEpoch = StateArray<Int64>()
     /// Slots touched in this epoch.
     private var touched: [Int32] = []
-    private var epoch: Int64 = 1
+    private var unread: [UnreadColumn]
+
+    private static let untouched: Int32 = -2
 
     init(key: [Int], types: [DataType]) {
         self.key = key
         keys = KeyTable(encoder: KeyEncoder(types: key.map { types[$0] }, equality: .sql))
         rows = RowStore(types: types)
+        unread = types.map { UnreadColumn($0) }
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
@@ -27,15 +29,13 @@ final class UpsertOperator: Operator {
             let (slots, indices, numbers) = (base, base + delta.count, base + 2 * delta.count)
             keys.findOrInsert(encoded, slots)
             current.grow(to: Int(keys.slotEnd), with: -1)
-            before.grow(to: current.count, with: -1)
-            touchedInEpoch.grow(to: current.count, with: 0)
+            before.grow(to: current.count, with: Self.untouched)
             for row in 0..<delta.count { indices[row] = Int32(row) }
             rows.insert(delta.columns, rows: UnsafeBufferPointer(start: indices, count: delta.count), numbers: numbers)
             for row in 0..<delta.count {
                 let slot = Int(slots[row])
                 keys.noteChange(slots[row])
-                if touchedInEpoch[slot] != epoch {
-                    touchedInEpoch[slot] = epoch
+                if before[slot] == Self.untouched {
                     touched.append(slots[row])
                     before[slot] = current[slot]
                 } else if current[slot] >= 0, current[slot] != before[slot] {
@@ -51,7 +51,10 @@ final class UpsertOperator: Operator {
         }
     }
 
-    override func flush(_ emit: (Delta) -> Void) {
+    override func flush(_ emit: (Delta) -> Void) { flush(batches: { emit($0(nil)) }) }
+
+    /// Passes on the changes in batches. Each makes its rows when it is called, with the columns that are needed or all.
+    func flush(batches body: ((_ needs: [Need]?) -> Delta) -> Void) {
         var retracted: [Int32] = []
         var inserted: [Int32] = []
         for slot in touched {
@@ -60,27 +63,34 @@ final class UpsertOperator: Operator {
             if before >= 0 { retracted.append(before) }
             if now >= 0 { inserted.append(now) }
         }
-        if !retracted.isEmpty {
-            let columns = retracted.withUnsafeBufferPointer { rows.gather($0) }
-            Delta(columns: columns, count: retracted.count).negated().forEachBatch(emit)
-        }
-        if !inserted.isEmpty {
-            let columns = inserted.withUnsafeBufferPointer { rows.gather($0) }
-            Delta(columns: columns, count: inserted.count).forEachBatch(emit)
+        for (numbers, isRetracted) in [(retracted, true), (inserted, false)] {
+            for start in stride(from: 0, to: numbers.count, by: Delta.rowsMax) {
+                body { needs in
+                    let batch: Delta = gather(numbers[start...].prefix(Delta.rowsMax), needs)
+                    return isRetracted ? batch.negated() : batch
+                }
+            }
         }
         for slot in touched {
-            let before = before[Int(slot)]
+            let before: Int32 = exchange(&self.before[Int(slot)], with: Self.untouched)
             if before >= 0, before != current[Int(slot)] { rows.remove(before) }
             if current[Int(slot)] < 0 { keys.remove(slot) }
         }
         touched.removeAll(keepingCapacity: true)
-        epoch += 1
+    }
+
+    private func gather(_ numbers: ArraySlice<Int32>, _ needs: [Need]?) -> Delta {
+        let columns: [Column] = unread.indices.map { index in
+            if needs?[index] == .nothing { return unread[index].column(count: numbers.count) }
+            return numbers.withUnsafeBufferPointer { rows.gather(column: index, $0) }
+        }
+        return Delta(columns: columns, count: numbers.count)
     }
 
     /// Between two epochs: the next one emits all rows as new ones.
     func announceRows() {
         for slot in 0..<current.count where current[slot] >= 0 {
-            (before[slot], touchedInEpoch[slot]) = (-1, epoch)
+            before[slot] = -1
             touched.append(Int32(slot))
         }
     }
@@ -96,5 +106,5 @@ final class UpsertOperator: Operator {
     }
 
     override var stateEntries: Int { keys.count }
-    override var stateBytes: Int { keys.byteCount + rows.byteCount + current.capacity * 16 }
+    override var stateBytes: Int { keys.byteCount + rows.byteCount + current.capacity * 8 }
 }

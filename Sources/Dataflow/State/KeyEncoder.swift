@@ -387,3 +387,12 @@ package final class EncodedKeys {
         bytes = .allocate(capacity: byteCapacity)
     }
 }
+
+extension VNode {
+    /// The slice of each key.
+    static func column(_ keys: EncodedKeys) -> Column {
+        Column(type: .smallint, count: keys.count) { (out: UnsafeMutableBufferPointer<Int16>) in
+            for row in 0..<keys.count { out[row] = Int16(of(hash: keys.hashes[row])) }
+        }
+    }
+}

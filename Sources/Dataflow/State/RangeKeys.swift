@@ -3,14 +3,6 @@
 ///
 /// Different values may have the same number, so a search must check what it finds.
 enum RangeKeys {
-    /// Types whose order the numbers can follow.
-    static func serves(_ type: DataType) -> Bool {
-        switch type {
-        case .json, .jsonb, .range, .array: false
-        default: true
-        }
-    }
-
     /// The number of each row; for NULL it has no meaning.
     static func encode(_ column: Column) -> ContiguousArray<Int64> {
         switch column.type.storage {

@@ -18,7 +18,7 @@ package final class RowStore {
     /// fixed size.
     private struct Storage {
         let type: DataType
-        let stride: Int
+        var stride: Int
         var values: UnsafeMutableRawPointer
         var valid: UnsafeMutablePointer<UInt8>
         var heap: UnsafeMutablePointer<UInt8>
@@ -32,6 +32,28 @@ package final class RowStore {
 
         @inline(__always)
         func isNull(_ number: Int32) -> Bool { mayHaveNulls && valid[Int(number)] == 0 }
+
+        /// Of a numeric column: whether all its values so far are kept as ``ShortDecimal``.
+        var isShort: Bool { stride == MemoryLayout<ShortDecimal>.stride }
+
+        @inline(__always)
+        func decimal(_ number: Int32) -> Decimal {
+            isShort
+                ? values.assumingMemoryBound(to: ShortDecimal.self)[Int(number)].value
+                : values.assumingMemoryBound(to: Decimal.self)[Int(number)]
+        }
+    }
+
+    /// A numeric of up to 16 digits in a quarter of the room: the mantissa, and the scale in the lowest byte.
+    private struct ShortDecimal: BitwiseCopyable {
+        private var bits: Int64
+
+        /// Of a value that does not fit, it keeps something else.
+        @inline(__always)
+        init(_ value: Decimal) { bits = Int64(truncatingIfNeeded: value.mantissa) &<< 8 | Int64(value.scale & 0x3F) }
+
+        @inline(__always)
+        var value: Decimal { Decimal(mantissa: Int128(bits >> 8), scale: Int32(truncatingIfNeeded: bits & 0x3F)) }
     }
 
     /// Where the heap has a text value.
@@ -53,8 +75,14 @@ package final class RowStore {
         self.types = types
         heapColumns = types.indices.filter { types[$0].storage == .bytes }
         columns = types.map { type in
-            Storage(
-                type: type, stride: type.storage == .bytes ? MemoryLayout<TextPlace>.stride : type.storage.stride,
+            let stride: Int =
+                switch type.storage {
+                case .bytes: MemoryLayout<TextPlace>.stride
+                case .decimal: MemoryLayout<ShortDecimal>.stride
+                default: type.storage.stride
+                }
+            return Storage(
+                type: type, stride: stride,
                 values: StateMemory.growRaw(nil, from: 0, to: 1), valid: StateMemory.allocate(1),
                 heap: StateMemory.allocate(1))
         }
@@ -113,6 +141,7 @@ package final class RowStore {
             case .float32: store(index, column, rows, numbers, Float.self)
             case .float64: store(index, column, rows, numbers, Double.self)
             case .decimal:
+                if columns[index].isShort, storeShort(index, column, rows, numbers) { break }
                 store(index, column, rows, numbers, Decimal.self)
                 if column.wides != nil { keepWides(index, numbers, rows.count) }
             case .interval: store(index, column, rows, numbers, Interval.self)
@@ -130,6 +159,31 @@ package final class RowStore {
         column.withValues(as: Value.self) { source in
             for position in 0..<rows.count { target[Int(numbers[position])] = source[Int(rows[position])] }
         }
+    }
+
+    /// If a value does not fit, it gives all rows of the column their full size, and returns false.
+    private func storeShort(
+        _ index: Int, _ column: Column, _ rows: UnsafeBufferPointer<Int32>, _ numbers: UnsafeMutablePointer<Int32>
+    ) -> Bool {
+        let shorts: UnsafeMutablePointer<ShortDecimal> = columns[index].values.assumingMemoryBound(to: ShortDecimal.self)
+        var fits: Bool = true
+        column.withValues(as: Decimal.self) { source in
+            for position in 0..<rows.count {
+                let value: Decimal = source[Int(rows[position])]
+                let short: ShortDecimal = ShortDecimal(value)
+                shorts[Int(numbers[position])] = short
+                if short.value.mantissa != value.mantissa || short.value.scale != value.scale {
+                    fits = fits && column.isNull(Int(rows[position]))
+                    shorts[Int(numbers[position])] = ShortDecimal(Decimal(0))
+                }
+            }
+        }
+        if fits { return true }
+        let full: UnsafeMutablePointer<Decimal> = StateMemory.allocate(capacity)
+        for number in 0..<Int(rowEnd) { full[number] = shorts[number].value }
+        StateMemory.free(shorts, count: capacity)
+        (columns[index].values, columns[index].stride) = (UnsafeMutableRawPointer(full), MemoryLayout<Decimal>.stride)
+        return false
     }
 
     /// Gives the wide numbers of newly stored rows their own blocks.
@@ -238,6 +292,12 @@ package final class RowStore {
         case .int64: return gather(storage, numbers, validity, Int64.self)
         case .float32: return gather(storage, numbers, validity, Float.self)
         case .float64: return gather(storage, numbers, validity, Double.self)
+        case .decimal where storage.isShort:
+            let source: UnsafeMutablePointer<ShortDecimal> = storage.values.assumingMemoryBound(to: ShortDecimal.self)
+            return Column(type: .numeric, count: numbers.count, validity: validity) {
+                (out: UnsafeMutableBufferPointer<Decimal>) in
+                for position in 0..<numbers.count { out[position] = source[Int(numbers[position])].value }
+            }
         case .decimal:
             let column = gather(storage, numbers, validity, Decimal.self)
             return storage.wides.isEmpty ? column : column.owningWides()
@@ -292,7 +352,7 @@ package final class RowStore {
         case .int64: return order(storage, a, b, Int64.self)
         case .float32: return RowOrder.compare(load(storage, a, Float.self), load(storage, b, Float.self))
         case .float64: return RowOrder.compare(load(storage, a, Double.self), load(storage, b, Double.self))
-        case .decimal: return Decimal.compare(load(storage, a, Decimal.self), load(storage, b, Decimal.self))
+        case .decimal: return Decimal.compare(storage.decimal(a), storage.decimal(b))
         case .interval: return RowOrder.compare(load(storage, a, Interval.self), load(storage, b, Interval.self))
         case .uuid: return order(storage, a, b, UUIDValue.self)
         case .bytes:
@@ -310,6 +370,11 @@ package final class RowStore {
         let storage = columns[index]
         guard !storage.isNull(a), !storage.isNull(b) else { return 0 }
         guard storage.type.hasSeveralEncodings else { return 0 }
+        if storage.type == .numeric {
+            return withUnsafeBytes(of: storage.decimal(a)) { x in
+                withUnsafeBytes(of: storage.decimal(b)) { ValueBytes.compareEncodings(.numeric, x, $0) }
+            }
+        }
         return ValueBytes.compareEncodings(storage.type, raw(storage, a), raw(storage, b))
     }
 
@@ -342,7 +407,7 @@ package final class RowStore {
         return 0
     }
 
-    /// The bytes of a value.
+    /// The bytes of a value that is no numeric.
     private func raw(_ storage: Storage, _ number: Int32) -> UnsafeRawBufferPointer {
         guard storage.type.storage == .bytes else {
             return UnsafeRawBufferPointer(

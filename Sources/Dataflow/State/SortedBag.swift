@@ -138,3 +138,26 @@ package struct SortedBag<Element> {
         }
     }
 }
+
+extension StateBytes {
+    /// An ordered multiset of values that their bytes alone make.
+    mutating func pass<Element: BitwiseCopyable>(_ bag: inout SortedBag<Element>) {
+        var count = UInt32(bag.count)
+        pass(&count)
+        guard isReading else {
+            bag.forEach { element, weight in
+                var (element, weight) = (element, weight)
+                pass(&element)
+                pass(&weight)
+                return true
+            }
+            return
+        }
+        var elements: [(element: Element, weight: Int64)] = []
+        for _ in 0..<count {
+            guard let element = read(Element.self), let weight = read(Int64.self) else { break }
+            elements.append((element, weight))
+        }
+        bag = SortedBag(ascending: elements)
+    }
+}

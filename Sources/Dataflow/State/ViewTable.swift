@@ -22,8 +22,6 @@ package final class ViewTable {
     private var rowTotal: Int64 = 0
     /// The memory that a table without rows may keep for later ones.
     private static let emptyBytesMax = 1 << 20
-    /// The newest epoch whose changes are complete.
-    package private(set) var finishedEpoch: Int64 = 0
 
     /// Rows that came together, and their slots. The rows of a slot minus its later changes are the rows it had.
     private struct Change {
@@ -106,8 +104,8 @@ package final class ViewTable {
         return column.withValues(as: Int64.self) { values in add { values[$0] } }
     }
 
-    /// All changes of the epoch have been applied.
-    package func finish(epoch: Int64) { finishedEpoch = max(finishedEpoch, epoch) }
+    /// Whether it keeps changes, to be read as of earlier epochs.
+    package var hasHistory: Bool { !history.isEmpty }
 
     /// No epoch before this one will be read again.
     package func forget(before epoch: Int64) {
@@ -192,7 +190,6 @@ package final class ViewTable {
         rowTotal = 0
         for delta in kept { apply(delta, epoch: epoch) }
         (history, historyBytes) = ([], 0)
-        finishedEpoch = epoch
     }
 
     /// The newest rows, for snapshots. It takes them back as those of a finished epoch.

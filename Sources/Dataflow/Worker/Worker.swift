@@ -1,23 +1,36 @@
 /// One worker's instance of the dataflow graph: all operators, for the vnodes that it owns. Synchronous and
 /// single-threaded.
 ///
-/// An epoch consists of ``beginEpoch(watermarks:)``, any number of ``push(_:source:)`` and ``receive(_:from:)`` in any
+/// An epoch consists of ``beginEpoch(watermarks:clock:changed:)``, any number of ``push(_:source:)`` and ``receive(_:from:)`` in any
 /// order, ``finishSources()`` once, and more messages until ``isEpochComplete``. After each call the outbox has the
 /// messages for other workers, in order. An operator flushes when all its inputs have: on this worker and, for an
-/// exchange, on all others.
+/// exchange, on all others. Operators that nothing can reach in an epoch take no part in it.
 package final class Worker {
     package let index: Int
     package let workerCount: Int
     /// The worker that owns each vnode.
     private let owners: [Int32]
-    private var nodes: [OperatorID: Node] = [:]
+    var nodes: [OperatorID: Node] = [:]
     /// In topological order.
-    private var order: [OperatorID] = []
+    var order: [OperatorID] = []
     /// The consumers of each output, including outputs of other workers' nodes.
-    private var consumers: [OperatorID: [(node: Node, port: Int)]] = [:]
+    var consumers: [OperatorID: [(node: Node, port: Int)]] = [:]
+    /// The source node of each table.
+    private(set) var sources: [String: OperatorID] = [:]
+    /// Nodes whose readers ``route(errors:)`` has still to find, in topological order.
+    var unrouted: [Node] = []
+    /// What is read of the rows of sources and upserts. It is found when it is first needed after a change of the graph.
+    var demands: [OperatorID: Demand] = [:]
+    /// The nodes that take part in the epoch, in topological order.
+    private var active: [Node] = []
+    /// Nodes that take part in the next epoch whatever it brings.
+    private var due: [Node] = []
+    private var temporals: [Node] = []
+    private var lastWatermarks: [String: Int64] = [:]
+    private var addedCount: Int = 0
     private let outbox = Outbox()
-    private let stop = StopFlag()
-    private let large = LargeBuffers()
+    let stop = StopFlag()
+    let large = LargeBuffers()
     /// Called before each batch that an operator gets and between the parts of long work. It may give relations up or ``end()`` the work, but
     /// not change the graph.
     package var pause: (() -> Void)? {
@@ -27,22 +40,26 @@ package final class Worker {
     /// Read around each batch, if there is one, to tell where time goes; it decides nothing of what operators give.
     package var clock: (() -> Int64)?
     /// The node that works now, and since when.
-    private var working: (node: Node, since: Int64)?
+    var working: (node: Node, since: Int64)?
     private var unfinished = 0
     private var sourcesFinished = true
 
     /// An installed node: its operator, and its progress in the current epoch.
-    private final class Node {
+    final class Node {
         var spec: GraphNode
         var operation: Operator
         /// The last clock time that the operator was told.
         var clock: Int64?
-        /// The number of input edges that have not reached the barrier.
+        /// The number of inputs that have not reached the barrier.
         var pending = 0
         /// For an exchange: the number of other workers whose barrier has not come.
         var awaited = 0
         var barrierSent = false
         var isDone = true
+        /// Whether it takes part in the epoch.
+        var isActive: Bool = false
+        /// Greater than that of its inputs.
+        var rank: Int = 0
         var rowsIn: Int64 = 0
         var rowsOut: Int64 = 0
         /// Spent in the operator itself, without what it passed rows to; and what that was when the epoch began.
@@ -119,6 +136,13 @@ package final class Worker {
         precondition(nodes[node.spec.id] == nil, "operator \(node.spec.id.rawValue) is installed twice")
         nodes[node.spec.id] = node
         order.append(node.spec.id)
+        addedCount += 1
+        node.rank = addedCount
+        if case .source(let table) = node.spec.kind { sources[table] = node.spec.id }
+        if case .temporal = node.spec.kind { temporals.append(node) }
+        due.append(node)
+        unrouted.append(node)
+        demands = [:]
         for (port, input) in node.spec.inputs.enumerated() { consumers[input, default: []].append((node, port)) }
     }
 
@@ -195,6 +219,12 @@ package final class Worker {
         consumers = consumers.filter { !ids.contains($0.key) }.mapValues {
             $0.filter { !ids.contains($0.node.spec.id) }
         }
+        sources = sources.filter { !ids.contains($0.value) }
+        active.removeAll { ids.contains($0.spec.id) }
+        due.removeAll { ids.contains($0.spec.id) }
+        temporals.removeAll { ids.contains($0.spec.id) }
+        unrouted = order.compactMap { nodes[$0] }
+        demands = [:]
     }
 
     /// Gives shared operators of dropped relations to the first relation that still reads them.
@@ -206,28 +236,6 @@ package final class Worker {
                 node.spec.owner = heir
             }
             for input in node.spec.inputs { heirs[input] = node.spec.owner }
-        }
-    }
-
-    /// Decides again where row errors go: those of a table's operators go to the table, others to every relation that
-    /// needs the rows. There may be several, since views share operators.
-    package func route(errors outlet: (String) -> (any Outlet)?) {
-        var tables: Set<String> = []
-        for node in nodes.values { if case .source(let table) = node.spec.kind { tables.insert(table) } }
-        var readers: [OperatorID: Set<String>] = [:]
-        for id in order.reversed() {
-            guard let node = nodes[id] else { continue }
-            var own = readers[id] ?? []
-            let isOutlet =
-                switch node.spec.kind {
-                case .view, .sink: true
-                default: false
-                }
-            if own.isEmpty || isOutlet || tables.contains(node.spec.owner) { own = [node.spec.owner] }
-            node.readers = own
-            let outlets = own.sorted().compactMap(outlet)
-            node.operation.errors = outlets.count == 1 ? outlets[0] : ManyOutlet(outlets)
-            for input in node.spec.inputs { readers[input, default: []].formUnion(own) }
         }
     }
 
@@ -252,15 +260,33 @@ package final class Worker {
 
     /// Begins an epoch. `watermarks` are those of the tables at the end of the last epoch, in microseconds; a table
     /// without one is left out. `clock` is the last tick below this epoch's frontier, if there is any.
-    package func beginEpoch(watermarks: [String: Int64], clock: Int64? = nil) {
+    ///
+    /// With `changed`, only these nodes get rows by a push or a seed. The epoch then costs nothing for nodes that are not
+    /// behind them, unless they are new or depend on a time that has moved. All workers must be given the same.
+    package func beginEpoch(watermarks: [String: Int64], clock: Int64? = nil, changed: Set<OperatorID>? = nil) {
         precondition(isEpochComplete, "an epoch begins after the last one is complete")
         sourcesFinished = false
-        unfinished = order.count
-        for id in order {
-            guard let node = nodes[id] else { continue }
+        for node in active { (node.isActive, node.nanosecondsBefore) = (false, node.nanoseconds) }
+        active.removeAll(keepingCapacity: true)
+        var open: [Node] = due + (changed.map(Array.init) ?? order).compactMap { nodes[$0] }
+        if let clock { open += temporals.filter { $0.clock != clock } }
+        for (table, watermark) in watermarks where lastWatermarks[table] != watermark {
+            if let source: Node = sources[table].flatMap({ nodes[$0] }) { open.append(source) }
+        }
+        (due, lastWatermarks) = ([], watermarks)
+        while let node: Node = open.popLast() {
+            guard !node.isActive else { continue }
+            node.isActive = true
+            active.append(node)
+            for (consumer, _) in consumers[node.spec.id] ?? [] { open.append(consumer) }
+        }
+        active.sort { $0.rank < $1.rank }
+        unfinished = active.count
+        for node in active {
             node.nanosecondsBefore = node.nanoseconds
             node.isDone = false
-            node.pending = max(node.spec.inputs.count, 1)
+            // The end of the sources counts as one more input.
+            node.pending = node.spec.inputs.count { nodes[$0]?.isActive == true } + 1
             if node.spec.kind.isExchange { node.awaited = workerCount - 1 }
             if let clock {
                 node.operation.advance(clock: clock)
@@ -270,10 +296,13 @@ package final class Worker {
         }
     }
 
+    /// These nodes take part in the next epoch, whatever it brings.
+    package func wake(_ ids: [OperatorID]) { due += ids.compactMap { nodes[$0] } }
+
     /// Takes rows of a source or scan node.
     package func push(_ delta: Delta, source: OperatorID) {
         guard let node = nodes[source] else { return }
-        precondition(!sourcesFinished, "rows after finishSources")
+        precondition(!sourcesFinished && node.isActive, "rows of source \(source.rawValue) outside its epoch")
         delta.forEachBatch { deliver($0, to: node, port: 0) }
     }
 
@@ -301,18 +330,9 @@ package final class Worker {
     package func finishSources() {
         precondition(!sourcesFinished, "finishSources is called once an epoch")
         sourcesFinished = true
-        for id in order {
-            guard let node = nodes[id] else { continue }
-            if node.spec.inputs.isEmpty {
-                node.pending = 0
-            } else {
-                node.pending -= node.spec.inputs.count { nodes[$0] == nil }
-            }
-        }
+        for node in active { node.pending -= 1 }
         // Later nodes finish once their inputs have, and are checked then.
-        for id in order {
-            if let node = nodes[id] { finishIfReady(node) }
-        }
+        for node in active { finishIfReady(node) }
     }
 
     /// Gives newly installed consumers the rows of an output as if it had just emitted them. Call it within an epoch,
@@ -353,18 +373,18 @@ package final class Worker {
         node.isDone = true
         if !node.stop.isSet {
             run(node) {
-                node.operation.flush { emit($0, from: node) }
+                flush(node)
                 if node.operation.stateEntries == 0, node.operation.stateBytes > Self.emptyStateBytesMax { renew(node) }
             }
         }
         unfinished -= 1
         for (consumer, _) in consumers[node.spec.id] ?? [] {
             consumer.pending -= 1
-            if sourcesFinished { finishIfReady(consumer) }
+            finishIfReady(consumer)
         }
     }
 
-    private func deliver(_ delta: Delta, to node: Node, port: Int) {
+    func deliver(_ delta: Delta, to node: Node, port: Int) {
         if node.stop.endsWork() { return }
         node.rowsIn += Int64(delta.count)
         run(node) { node.operation.process(delta, port: port) { emit($0, from: node) } }
@@ -372,7 +392,7 @@ package final class Worker {
 
     /// Has a node work: what its functions may take long over is asked about at its flag.
     @inline(__always)
-    private func run(_ node: Node, _ work: () -> Void) {
+    func run(_ node: Node, _ work: () -> Void) {
         DecimalScratch.scoped { timed(node) { LongWork.asking(node.stop, work) } }
     }
 
@@ -389,97 +409,9 @@ package final class Worker {
         working = outer.map { ($0.node, end) }
     }
 
-    /// The relations that need the rows of the operator that is at work. Empty if none is.
-    package var relationsAtWork: Set<String> { working?.node.readers ?? [] }
-
-    /// Does something else within the work of an operator, whose time that is not.
-    package func interrupted(_ body: () -> Void) {
-        if let clock, let working { working.node.nanoseconds += clock() - working.since }
-        body()
-        if let clock { working?.since = clock() }
-    }
-
-    /// Nanoseconds that were spent in this epoch on the rows of each relation; what several share counts for each. The call that runs counts up
-    /// to its last interruption.
-    package var timeByRelation: [String: Int64] { timeByRelation { _ in true } }
-
-    /// The same without the operators that others need too: these go on if only the given relations are given up.
-    package func timeByRelation(givingUp names: Set<String>) -> [String: Int64] {
-        timeByRelation { $0.isSubset(of: names) }
-    }
-
-    private func timeByRelation(_ counts: (_ readers: Set<String>) -> Bool) -> [String: Int64] {
-        var times: [String: Int64] = [:]
-        for node in nodes.values
-        where node.nanoseconds > node.nanosecondsBefore && !node.stop.isSet && counts(node.readers) {
-            for name in node.readers { times[name, default: 0] += node.nanoseconds - node.nanosecondsBefore }
-        }
-        return times
-    }
-
-    private func emit(_ delta: Delta, from node: Node) {
+    func emit(_ delta: Delta, from node: Node) {
         node.rowsOut += Int64(delta.count)
         for (consumer, port) in consumers[node.spec.id] ?? [] { deliver(delta, to: consumer, port: port) }
-    }
-
-    // MARK: giving up
-
-    /// These relations and all that read their views, directly or not.
-    package func dependents(of names: Set<String>) -> Set<String> {
-        var found = names
-        var count = 0
-        repeat {
-            count = found.count
-            for id in order {
-                guard let node = nodes[id] else { continue }
-                let readsThem = node.spec.inputs.contains { input in
-                    guard let source = nodes[input], case .view = source.spec.kind else { return false }
-                    return found.contains(source.spec.owner)
-                }
-                if readsThem { found.formUnion(node.readers) }
-            }
-        } while found.count > count
-        return found
-    }
-
-    /// Gives up relations, within an epoch or between two, with all that reads them: their operators take no rows and emit none, and barriers
-    /// pass. What others share goes on. Returns all that are given up now.
-    ///
-    /// With `ids`, only these operators stop: relations that are not installed yet may need the others.
-    @discardableResult
-    package func giveUp(_ names: Set<String>, only ids: Set<OperatorID>? = nil) -> Set<String> {
-        let gone = dependents(of: names)
-        for node in nodes.values
-        where !node.readers.isEmpty && node.readers.isSubset(of: gone) && ids?.contains(node.spec.id) != false {
-            node.stop.isSet = true
-        }
-        return gone
-    }
-
-    /// Stops all work of this worker, which cannot be used again.
-    package func end() { stop.isSet = true }
-
-    /// Releases the state of relations that were given up. Do not call it while an operator works.
-    package func releaseGivenUp() {
-        for node in nodes.values where node.stop.isSet && node.operation.stateBytes > 0 {
-            let pass = PassOperator()
-            pass.stop = node.stop
-            node.operation = pass
-        }
-    }
-
-    /// Within `work`, large batches count as memory of the relations that are at work.
-    package func countingBatches<Value>(_ work: () -> Value) -> Value { large.counting(work) }
-
-    /// The memory of the operators for each relation that needs their rows. Shared memory counts for each of them.
-    package var bytesByRelation: [String: Int] {
-        var bytes: [String: Int] = [:]
-        for name in relationsAtWork { bytes[name] = large.byteCount }
-        for node in nodes.values where !node.stop.isSet {
-            let own = node.operation.stateBytes
-            if own > 0 { for name in node.readers { bytes[name, default: 0] += own } }
-        }
-        return bytes
     }
 
     // MARK: snapshots
@@ -512,96 +444,4 @@ package final class Worker {
 
     /// The memory of all operators.
     package var stateBytes: Int { nodes.values.reduce(0) { $0 + $1.operation.stateBytes } }
-
-    /// The columns of a node's output that some consumer reads.
-    package func requiredColumns(of id: OperatorID) -> Set<Int> {
-        var required: Set<Int> = []
-        for (node, _) in consumers[id] ?? [] {
-            switch node.spec.kind {
-            case .filter(let condition): required.formUnion(condition.columns.union(requiredColumns(of: node.spec.id)))
-            case .project(let expressions): for expression in expressions { required.formUnion(expression.columns) }
-            case .exchange(let key, _): required.formUnion(Set(key).union(requiredColumns(of: node.spec.id)))
-            case .unionAll, .broadcast: required.formUnion(requiredColumns(of: node.spec.id))
-            case .aggregate(let aggregate):
-                required.formUnion(aggregate.groupBy)
-                for call in aggregate.calls { required.formUnion(call.columnsRead) }
-            case .join, .topN, .repeated, .expand, .session, .over, .temporal, .upsert, .view, .sink, .source, .scan,
-                .values:
-                required.formUnion(0..<(nodes[id]?.spec.types.count ?? node.spec.types.count))
-            }
-        }
-        return required
-    }
-}
-
-/// What one operator has done, and what it keeps.
-package struct OperatorStatistics: Sendable, Codable, Hashable {
-    package var id: OperatorID
-    package var kind: String
-    package var owner: String
-    package var rowsIn: Int64
-    package var rowsOut: Int64
-    package var stateEntries: Int
-    package var stateBytes: Int
-    /// Time of the worker's thread, without the operators that this one passed rows to; 0 if there is no clock.
-    package var nanoseconds: Int64
-
-    /// Adds what the same operator did on another worker.
-    package static func += (first: inout OperatorStatistics, second: OperatorStatistics) {
-        first.rowsIn += second.rowsIn
-        first.rowsOut += second.rowsOut
-        first.stateEntries += second.stateEntries
-        first.stateBytes += second.stateBytes
-        first.nanoseconds += second.nanoseconds
-    }
-}
-
-extension OperatorKind {
-    /// Whether the operator may send rows to other workers.
-    var isExchange: Bool {
-        switch self {
-        case .exchange, .broadcast: true
-        default: false
-        }
-    }
-
-    /// The operator's name in plans and statistics.
-    package var name: String {
-        switch self {
-        case .source: "source"
-        case .scan: "scan"
-        case .values: "values"
-        case .filter: "filter"
-        case .project: "project"
-        case .unionAll: "union all"
-        case .upsert: "upsert"
-        case .join(let join): join.kind == .inner ? "join" : "\(join.kind.rawValue) join"
-        case .aggregate: "aggregate"
-        case .topN: "top-n"
-        case .expand: "expand"
-        case .session: "session"
-        case .over: "over"
-        case .temporal: "temporal filter"
-        case .exchange: "exchange"
-        case .broadcast: "broadcast"
-        case .repeated: "repeat"
-        case .view: "view"
-        case .sink: "sink"
-        }
-    }
-}
-
-extension Expression {
-    /// The input columns that the expression reads.
-    package var columns: Set<Int> {
-        switch self {
-        case .column(let index, _): [index]
-        case .slot, .literal: []
-        case .call(_, let operands, _), .and(let operands), .or(let operands), .coalesce(let operands, _):
-            operands.reduce(into: []) { $0.formUnion($1.columns) }
-        case .not(let operand), .isNull(let operand): operand.columns
-        case .branches(let branches, let otherwise, _):
-            branches.reduce(into: otherwise.columns) { $0.formUnion($1.condition.columns.union($1.value.columns)) }
-        }
-    }
 }

@@ -19,6 +19,8 @@ enum BatchCodec {
     /// zstd's fastest levels are negative. For records of JSON this one takes two thirds of level 1's time, and a third
     /// more room.
     private static let compressionLevel: Int32 = -1
+    /// Compressing less gains nothing.
+    private static let compressedBytesMin: Int = 256
 
     /// The blob without its hash. The hash needs the first offset: see ``seal(_:_:)``.
     static func encode(_ records: RecordSet) -> [UInt8] {
@@ -30,7 +32,8 @@ enum BatchCodec {
                 return [UInt8](unsafeUninitializedCapacity: headerBytes + bound + places.count) { buffer, count in
                     let target = UnsafeMutableRawBufferPointer(buffer)
                     let content = UnsafeMutableRawBufferPointer(rebasing: target[headerBytes...])
-                    let size = compress([lengths, bytes], into: content)
+                    let isTiny: Bool = contentBytes < compressedBytesMin && places.isEmpty
+                    let size = isTiny ? contentBytes : compress([lengths, bytes], into: content)
                     // Only compressed content can be followed by places.
                     let isCompressed = size < contentBytes || !places.isEmpty
                     target[0] = 1
@@ -76,7 +79,7 @@ enum BatchCodec {
     }
 
     /// Where a batch is stored. It is part of the hash, so a blob in the wrong row is noticed.
-    struct Place {
+    struct Place: Hashable {
         var topic: Int64
         var partition: Int64
         var firstOffset: Int64

@@ -14,6 +14,7 @@ package final class EmbeddedLog: EventLog {
     private let notifier: ChangeNotifier
     private let opening: LogLocks
     private let options: EmbeddedLogOptions
+    private let recent: RecentBatches = RecentBatches()
     private let isClosed = Atomic<Bool>(false)
 
     /// The version of the tables and blobs. Other versions are refused.
@@ -313,7 +314,9 @@ package final class EmbeddedLog: EventLog {
         let (sealed, now) = (blobs, options.now)
         return try await write(bytes: bytes) { connection throws(LogError) in
             try AppendTransaction(connection: connection, now: now()).run(sealed, idempotency, writer, epoch)
-        }
+        } committed: { [recent] written in
+            for (append, place) in zip(appends, written.places) { recent.add(append.records, at: place) }
+        }.result
     }
 
     package func trim(_ partition: TopicPartition, below offset: Int64) async throws(LogError) {
@@ -337,8 +340,8 @@ package final class EmbeddedLog: EventLog {
     package func read(_ partition: TopicPartition, from offset: Int64, bytesMax: Int) async throws(LogError)
         -> [RecordBatch]
     {
-        try await query { connection throws(LogError) in
-            try Schema.read(partition, from: offset, bytesMax: bytesMax, connection)
+        try await query { [recent] connection throws(LogError) in
+            try Schema.read(partition, from: offset, bytesMax: bytesMax, recent: recent, connection)
         }
     }
 
@@ -382,8 +385,10 @@ package final class EmbeddedLog: EventLog {
             ? LogError(.closed, "the log is closed") : LogError(.busy, full)
     }
 
+    /// Runs `work` in a transaction. `committed` gets its result before readers are told of the change.
     func write<Value: Sendable>(
-        bytes: Int = 0, _ work: @escaping @Sendable (SQLiteConnection) throws(LogError) -> Value
+        bytes: Int = 0, _ work: @escaping @Sendable (SQLiteConnection) throws(LogError) -> Value,
+        committed: @escaping @Sendable (Value) -> Void = { _ in }
     ) async throws(LogError) -> Value {
         if isClosed.load(ordering: .sequentiallyConsistent) { throw LogError(.closed, "the log is closed") }
         let box = SharedMutex<Value>()
@@ -393,7 +398,11 @@ package final class EmbeddedLog: EventLog {
                 work: { connection throws(LogError) in
                     let result = try work(connection)
                     box.mutex.withLock { $0 = result }
-                }, finish: { continuation.resume(returning: $0) })
+                },
+                finish: { error in
+                    if error == nil, let result: Value = box.mutex.withLock({ $0 }) { committed(result) }
+                    continuation.resume(returning: error)
+                })
             if !committer.submit(job) {
                 continuation.resume(returning: refusal("\(options.waitingMax) writes are waiting already"))
             }

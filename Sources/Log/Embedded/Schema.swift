@@ -107,7 +107,8 @@ enum Schema {
     }
 
     static func read(
-        _ partition: TopicPartition, from offset: Int64, bytesMax: Int, _ connection: SQLiteConnection
+        _ partition: TopicPartition, from offset: Int64, bytesMax: Int, recent: RecentBatches,
+        _ connection: SQLiteConnection
     ) throws(LogError) -> [RecordBatch] {
         let topic = try known(partition, connection)
         let bounds = try bounds(partition, connection)
@@ -129,7 +130,7 @@ enum Schema {
         var bytes = 0
         try connection.runWhile(
             """
-            SELECT first, count, append_time, content FROM batches
+            SELECT first, count, append_time, id FROM batches
             WHERE topic = ? AND partition = ? AND first >= ? ORDER BY first
             """, key + [.integer(start)]
         ) { row throws(LogError) in
@@ -139,19 +140,36 @@ enum Schema {
             guard place.firstOffset == expected else {
                 throw lost(partition, expected, before: place.firstOffset, connection)
             }
-            bytes += row.withBlob(3) { BatchCodec.contentBytes($0) }
-            if !batches.isEmpty, bytes > bytesMax { return false }
-            guard let records = row.withBlob(3, { BatchCodec.decode($0, place) }) else {
-                throw EmbeddedLog.loss(
-                    "\(partition): offsets \(expected) to \(expected + place.count - 1) are damaged",
-                    connection.path)
-            }
+            let isWanted: (Int) -> Bool = { [bytes, isFirst = batches.isEmpty] in isFirst || bytes + $0 <= bytesMax }
+            if let size: Int = recent.contentBytes(at: place), !isWanted(size) { return false }
+            var found: RecordSet? = recent.take(at: place)
+            if found == nil { found = try stored(row.integer(3), place, of: partition, if: isWanted, connection) }
+            guard let records: RecordSet = found else { return false }
+            bytes += records.bytes.count + 8 * records.count
             expected += place.count
             batches.append(RecordBatch(firstOffset: place.firstOffset, appendTime: place.appendTime, records: records))
             return bytes < bytesMax
         }
         guard expected > offset else { throw lost(partition, expected, before: bounds.end, connection) }
         return batches
+    }
+
+    /// The records of a row. nil if a content of its size is not wanted.
+    private static func stored(
+        _ id: Int64, _ place: BatchCodec.Place, of partition: TopicPartition, if isWanted: (Int) -> Bool,
+        _ connection: SQLiteConnection
+    ) throws(LogError) -> RecordSet? {
+        var (records, isTooLarge): (RecordSet?, Bool) = (nil, false)
+        try connection.run("SELECT content FROM batches WHERE id = ?", [.integer(id)]) { row throws(LogError) in
+            isTooLarge = !isWanted(row.withBlob(0) { BatchCodec.contentBytes($0) })
+            if !isTooLarge { records = row.withBlob(0) { BatchCodec.decode($0, place) } }
+        }
+        guard records != nil || isTooLarge else {
+            throw EmbeddedLog.loss(
+                "\(partition): offsets \(place.firstOffset) to \(place.firstOffset + place.count - 1) are damaged",
+                connection.path)
+        }
+        return records
     }
 
     private static func lost(
@@ -277,7 +295,7 @@ struct AppendTransaction {
     func run(
         _ blobs: [(append: PartitionAppend, blob: [UInt8])], _ idempotency: Idempotency?, _ writer: String,
         _ epoch: Int64
-    ) throws(LogError) -> AppendResult {
+    ) throws(LogError) -> (result: AppendResult, places: [BatchCodec.Place]) {
         var newest: Int64 = -1
         try connection.run("SELECT epoch FROM writers WHERE id = ?", [.text(writer)]) { row throws(LogError) in
             newest = row.integer(0)
@@ -302,14 +320,14 @@ struct AppendTransaction {
                 [.integer(topic.id), .integer(Int64(append.partition.partition))]
             ) { row throws(LogError) in appendTime = max(appendTime, row.integer(0)) }
         }
-        var firstOffsets: [Int64] = []
+        var places: [BatchCodec.Place] = []
         for (append, blob) in blobs {
             guard let topic = topics[append.partition.topic] else { continue }
-            firstOffsets.append(try insert(append, blob, topic, appendTime))
+            places.append(try insert(append, blob, topic, appendTime))
         }
-        let result = AppendResult(firstOffsets: firstOffsets, appendTime: appendTime)
+        let result = AppendResult(firstOffsets: places.map(\.firstOffset), appendTime: appendTime)
         if let idempotency, let topic = topics[idempotency.topic] { try store(idempotency, topic.id, result) }
-        return result
+        return (result, places)
     }
 
     private func findTopics(
@@ -323,9 +341,9 @@ struct AppendTransaction {
         return topics
     }
 
-    /// Returns the first offset. An append without records uses no offset and no row.
+    /// Returns where the batch is. An append without records uses no offset and no row.
     private func insert(_ append: PartitionAppend, _ blob: [UInt8], _ topic: Schema.Topic, _ time: Int64)
-        throws(LogError) -> Int64
+        throws(LogError) -> BatchCodec.Place
     {
         let key: [SQLiteValue] = [.integer(topic.id), .integer(Int64(append.partition.partition))]
         var (earliest, first): (Int64, Int64) = (0, 0)
@@ -333,11 +351,11 @@ struct AppendTransaction {
             row throws(LogError) in (earliest, first) = (row.integer(0), row.integer(1))
         }
         let count = Int64(append.records.count)
-        guard count > 0 else { return first }
-        var sealed = blob
         let place = BatchCodec.Place(
             topic: topic.id, partition: Int64(append.partition.partition), firstOffset: first, count: count,
             appendTime: time)
+        guard count > 0 else { return place }
+        var sealed = blob
         BatchCodec.seal(&sealed, place)
         try Schema.insert(place, sealed, connection)
         let unneeded = min(append.neededFrom, first)
@@ -349,7 +367,7 @@ struct AppendTransaction {
         try connection.run(
             "UPDATE partitions SET next = ?, append_time = ?, earliest = ? WHERE topic = ? AND partition = ?",
             [.integer(first + count), .integer(time), .integer(earliest)] + key)
-        return first
+        return place
     }
 
     private func store(_ idempotency: Idempotency, _ topic: Int64, _ result: AppendResult) throws(LogError) {

@@ -2,6 +2,7 @@ internal import Actors
 internal import ArgumentParser
 internal import Dataflow
 internal import Foundation
+internal import Reading
 
 /// `dataprism describe`.
 struct DescribeCommand: AsyncParsableCommand {

@@ -2,6 +2,7 @@ internal import Coordination
 internal import Dataflow
 internal import Glibc
 internal import Log
+internal import Reading
 internal import Session
 
 /// The records of a pushed body, and the answer to the push.

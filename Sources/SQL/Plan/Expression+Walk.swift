@@ -1,17 +1,6 @@
 internal import Dataflow
 
 extension Expression {
-    /// The operands, in order.
-    var children: [Expression] {
-        switch self {
-        case .column, .slot, .literal: []
-        case .call(_, let arguments, _): arguments
-        case .and(let operands), .or(let operands), .coalesce(let operands, _): operands
-        case .not(let operand), .isNull(let operand): [operand]
-        case .branches(let branches, let otherwise, _): branches.flatMap { [$0.condition, $0.value] } + [otherwise]
-        }
-    }
-
     /// The same operation with other operands. `children` must have as many as ``children``.
     func with(children: [Expression]) -> Expression {
         switch self {

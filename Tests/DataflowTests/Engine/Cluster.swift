@@ -17,6 +17,9 @@ final class Cluster {
     /// How many batches each worker's views had before the last epoch.
     private var marks: [[String: Int]] = []
 
+    /// The edges that had a barrier in the last epoch.
+    private(set) var barriers: Set<Int> = []
+
     /// What one worker put out.
     final class Outlets: OutletProvider {
         var views: [String: [Delta]] = [:]
@@ -90,13 +93,15 @@ final class Cluster {
             }
         }
         marks = outlets.map { $0.views.mapValues(\.count) }
-        for worker in workers { worker.beginEpoch(watermarks: watermarks, clock: clock) }
+        let changed = Set(pending.joined().map(\.0))
+        for worker in workers { worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed) }
         for (index, worker) in workers.enumerated() { seeding(index, worker) }
         exchange(&pending)
     }
 
     private func exchange(_ pending: inout [[(OperatorID, Delta)]]) {
         let count = workers.count
+        barriers = []
         var queues = [[ExchangeMessage]](repeating: [], count: count * count)
         var finished = [Bool](repeating: false, count: count)
         while !workers.allSatisfy(\.isEpochComplete) {
@@ -120,6 +125,7 @@ final class Cluster {
             for outbound in workers[index].takeOutbox() {
                 precondition(outbound.target != index, "a message of a worker to itself")
                 queues[index * count + outbound.target].append(outbound.message)
+                if case .barrier(let edge) = outbound.message { barriers.insert(edge.rawValue) }
             }
         }
         precondition(queues.allSatisfy(\.isEmpty), "the epoch ended with messages in flight")

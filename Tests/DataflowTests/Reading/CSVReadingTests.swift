@@ -1,4 +1,5 @@
 // Files of the same orders, as people, databases and spreadsheets save them: each gives the rows of the clean one, or says why not.
+import Reading
 import Testing
 
 import Dataflow

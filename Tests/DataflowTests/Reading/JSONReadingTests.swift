@@ -1,4 +1,5 @@
 // JSON as programs and people send it.
+import Reading
 import Testing
 
 import Dataflow

@@ -1,4 +1,5 @@
 // Times as numbers, and what is ahead of its time.
+import Reading
 import Testing
 
 import Dataflow

@@ -42,6 +42,25 @@ import Testing
         }
     }
 
+    @Test(arguments: ["36028797018963968", "-36028797018963969", "NaN", "1e-70", "1" + String(repeating: "0", count: 60)])
+    func shortNumericsStayWhenALongOneComes(long: String) throws {
+        let store = RowStore(types: [.numeric])
+        let texts = ["0", "-0.01", "12.50", "36028797018963967", "-36028797018963968", nil, long, "7"]
+        let rows: [Row] = try texts.map { [try $0.map { try TextFormat.parse($0, as: .numeric) } ?? .null] }
+        var numbers: [Int32] = []
+        for row in rows {
+            var number: Int32 = -1
+            [0].withUnsafeBufferPointer {
+                store.insert(Values.delta([row], [.numeric]).columns, rows: $0, numbers: &number)
+            }
+            numbers.append(number)
+            let column = numbers.withUnsafeBufferPointer { store.gather($0) }[0]
+            #expect(
+                numbers.indices.map { Values.printed([column.datum(at: $0)]) }
+                    == rows.prefix(numbers.count).map { Values.printed($0) })
+        }
+    }
+
     @Test func anOrderedMultisetIsAnOrderedMultiset() {
         var bag = SortedBag<Int>()
         var weights: [Int: Int64] = [:]

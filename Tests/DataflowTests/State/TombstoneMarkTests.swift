@@ -1,5 +1,6 @@
 // What counts as the mark of a deletion: only a field of the object itself, of valid JSON, that is true.
 import Dataflow
+import Reading
 import Testing
 
 @Suite struct TombstoneMarkTests {

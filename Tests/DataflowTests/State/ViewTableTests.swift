@@ -18,13 +18,12 @@ import Testing
                 input = input.dropFirst(part.count)
                 table.apply(Values.delta(part.map(\.row), types, weights: part.map(\.weight)), epoch: Int64(epoch))
             }
-            table.finish(epoch: Int64(epoch))
             versions.append(changes.current)
             if epoch % 6 == 0 {
                 forgotten = epoch - 2
                 table.forget(before: Int64(forgotten))
             }
-            #expect(table.rowCount == changes.current.rows.count && table.finishedEpoch == epoch)
+            #expect(table.rowCount == changes.current.rows.count)
             for old in forgotten...epoch {
                 var rows = Bag()
                 rows.add(table.rows(asOf: Int64(old)))
@@ -42,7 +41,6 @@ import Testing
         for epoch in 1...50 as ClosedRange<Int64> {
             let row: Row = [.text(String(repeating: "x", count: 1000))]
             table.apply(Values.delta([row, row], [.text], weights: [1, -1]), epoch: epoch)
-            table.finish(epoch: epoch)
         }
         #expect(table.byteCount > 100_000)
         table.forget(before: 50)
@@ -65,7 +63,6 @@ import Testing
         for epoch in 1...60 as ClosedRange<Int64> {
             apply(epoch)
             let expected = changes.current
-            table.finish(epoch: epoch)
             table.forget(before: epoch)
             var found = Bag()
             var start: Int32 = 0
@@ -97,7 +94,6 @@ import Testing
             [.text("a\(number)"), .bigint(Int64(number)), number % 7 == 0 ? .null : .text("b\(number)"), .null]
         }
         table.apply(Values.delta(rows, types), epoch: 1)
-        table.finish(epoch: 1)
         let read = table.rows(asOf: 1, slots: 0..<Int32.max, needed: [1, 2])
         let found = read.flatMap { delta in
             (0..<delta.count).map { row in [1, 2].map { delta.columns[$0].datum(at: row) } }

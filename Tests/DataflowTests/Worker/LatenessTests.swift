@@ -1,5 +1,6 @@
 // The limits of event time themselves: on the limit a record is accepted, a microsecond beyond it is refused.
 import Dataflow
+import Reading
 import Testing
 
 @Suite struct LatenessTests {

@@ -217,16 +217,37 @@ import Testing
         #expect(aside.workers.allSatisfy { $0.statistics().map(\.id.rawValue) == [1] })
     }
 
-    @Test func requiredColumnsAreThoseThatConsumersRead() throws {
+    @Test func needsAreWhatConsumersRead() throws {
         let cluster = Cluster(workers: 1, seed: 1)
         try cluster.install([
             Self.source, Self.node(2, .filter(Self.positive), [1], Self.types),
             Self.node(3, .project([.column(2, type: .text)]), [2], [.text]),
             Self.node(4, .view(.init(name: "v", key: [])), [3], [.text]),
         ])
-        #expect(cluster.workers[0].requiredColumns(of: OperatorID(1)) == [0, 2])
+        #expect(cluster.workers[0].needs(of: OperatorID(1)) == [.whole, .nothing, .whole])
         try cluster.install([Self.node(5, .view(.init(name: "w", key: [])), [1], Self.types)])
-        #expect(cluster.workers[0].requiredColumns(of: OperatorID(1)) == [0, 1, 2])
+        #expect(cluster.workers[0].needs(of: OperatorID(1)) == nil)
+    }
+
+    @Test func onlyWhatAnEpochReachesSendsBarriers() throws {
+        let cluster = Cluster(workers: 2, seed: 1)
+        try cluster.install([
+            Self.source, Self.node(2, .source(table: "u"), [], Self.types, "u"),
+            Self.node(3, .exchange(key: [0]), [1], Self.types), Self.node(4, .exchange(key: [0]), [2], Self.types),
+            Self.node(5, .unionAll, [3, 4], Self.types), Self.node(6, .exchange(key: [1]), [5], Self.types),
+            Self.node(7, .view(.init(name: "v", key: [])), [6], Self.types),
+        ])
+        let row: Row = [.bigint(1), .bigint(2), .text("a")]
+        cluster.run([:])
+        #expect(cluster.barriers == [3, 4, 6], "new operators take part once")
+        cluster.run([OperatorID(2): [(row, 1)]])
+        #expect(cluster.barriers == [4, 6])
+        cluster.run([:], clock: 5)
+        #expect(cluster.barriers.isEmpty)
+        cluster.run([:], watermarks: ["t": 1])
+        #expect(cluster.barriers == [3, 6], "state behind the table may expire")
+        cluster.run([OperatorID(1): [(row, 1)]], watermarks: ["t": 1])
+        #expect(cluster.rows("v").entries.values.map(\.weight) == [2])
     }
 
     @Test func statisticsCountRows() throws {

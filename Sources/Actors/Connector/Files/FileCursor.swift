@@ -1,6 +1,7 @@
 internal import Dataflow
 internal import Glibc
 internal import Log
+internal import Reading
 
 /// A mark of what was read of a file. After a restart, it shows whether the file is still the same.
 package struct FileMark: Hashable, Sendable, Codable {

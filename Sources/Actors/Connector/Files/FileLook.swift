@@ -1,5 +1,6 @@
-package import Dataflow
+internal import Dataflow
 internal import Log
+package import Reading
 
 /// Examines the beginning of a file.
 package enum FileLook {

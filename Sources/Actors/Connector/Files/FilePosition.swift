@@ -1,5 +1,6 @@
 internal import Dataflow
 internal import FoundationEssentials
+internal import Reading
 
 /// How far a connector has read one of its files. The positions of all files are recorded with the records that they
 /// cover.

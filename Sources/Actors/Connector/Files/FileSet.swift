@@ -1,6 +1,7 @@
 package import Dataflow
 internal import Glibc
 package import Log
+internal import Reading
 
 /// The files of a connector. Each is read once, even if files grow, are renamed, are copied and truncated, or are
 /// compressed.

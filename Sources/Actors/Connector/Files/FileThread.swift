@@ -1,5 +1,6 @@
 package import Dataflow
 internal import Log
+package import Reading
 
 /// The thread that reads files. It also holds the file topics.
 package actor FileThread {

@@ -1,6 +1,7 @@
 internal import Glibc
-package import Dataflow
+internal import Dataflow
 internal import Log
+package import Reading
 
 /// How the files of a virtual file topic are read.
 package struct FileTopicOptions: Hashable, Sendable, Codable {

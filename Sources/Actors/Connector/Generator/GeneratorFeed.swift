@@ -42,7 +42,7 @@ final class GeneratorFeed: SourceFeed {
         inputs = tables.map { Input($0) }
     }
 
-    func advance(to bound: SourceBound, push: (Delta, OperatorID) -> Void) -> FeedProgress {
+    func advance(to bound: SourceBound, into worker: Worker) -> FeedProgress {
         guard position < bound.end else { return .done }
         var count = Int(min(Int64(Delta.rowsMax), bound.end - position))
         for input in inputs where input.start > position { count = min(count, Int(input.start - position)) }
@@ -63,7 +63,7 @@ final class GeneratorFeed: SourceFeed {
                 input.highestEventTime = max(
                     input.highestEventTime ?? .min, Self.highest(rows.columns[eventTime.column]))
             }
-            push(rows, input.table.node)
+            worker.push(rows, source: input.table.node)
         }
         position += Int64(count)
         return .advanced

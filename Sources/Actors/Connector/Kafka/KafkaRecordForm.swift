@@ -1,5 +1,6 @@
 package import Dataflow
 package import Log
+internal import Reading
 
 /// The format of the values of a topic's records.
 enum KafkaFormat: String, CaseIterable {

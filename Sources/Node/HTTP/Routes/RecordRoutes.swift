@@ -35,11 +35,7 @@ struct RecordRoutes {
         defer { room.set(0) }
         let body = try bodies.unpacked(try await bodies.read(request, context, in: room), request, in: room)
         let key = try Self.key(request, body)
-        let (catalog, _) = await coordinator.catalog()
-        let tables = catalog.ordered.compactMap { relation -> TableSchema? in
-            guard case .table(let schema) = relation.kind, schema.topic == topic else { return nil }
-            return schema
-        }
+        let tables: [TableSchema] = await coordinator.tables(of: topic)
         let ingest = try Ingest(body, tables: tables, charset: Self.charset(request)) {
             try bodies.hold(body.count, records: $0, in: room)
         }

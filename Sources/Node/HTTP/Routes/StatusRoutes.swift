@@ -31,7 +31,7 @@ struct StatusRoutes {
     }
 
     private func ready() async throws -> Response {
-        let status = await coordinator.status()
+        let status = await coordinator.status(isBrief: true)
         guard status.isReady else {
             var failure = Failure(await coordinator.catchingUp)
             if let trouble = status.logTrouble { failure.message += "; \(trouble.kind.text)" }

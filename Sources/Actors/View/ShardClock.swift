@@ -1,0 +1,22 @@
+/// The epoch of a lane's shards. Only shards that have changed lately are told when it moves on, so an epoch costs
+/// nothing for the others.
+// SAFETY: a lane and its shards share one thread, and nobody else has it.
+final class ShardClock: @unchecked Sendable {
+    /// The epoch of arriving rows.
+    private(set) var epoch: Int64 = ViewShard.replayEpoch
+    /// Versions below this will never be read again.
+    private(set) var forgetBefore: Int64 = .min
+    /// The shards that keep changes.
+    private var changed: [ObjectIdentifier: Weak] = [:]
+
+    private struct Weak {
+        weak var shard: ViewShard?
+    }
+
+    func begin(epoch: Int64, forgetBefore: Int64) {
+        (self.epoch, self.forgetBefore) = (epoch, forgetBefore)
+        changed = changed.filter { $0.value.shard?.assumeIsolated { $0.catchUp() } == true }
+    }
+
+    func note(_ shard: ViewShard) { changed[ObjectIdentifier(shard)] = Weak(shard: shard) }
+}

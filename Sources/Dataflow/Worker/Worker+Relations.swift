@@ -1,0 +1,125 @@
+/// Which relations need each operator: they get its errors, answer for its time and memory, and may be given up.
+extension Worker {
+    /// Decides where the row errors of changed nodes go: those of a table's operators go to the table, others to every
+    /// relation that needs the rows. There may be several, since views share operators.
+    package func route(errors outlet: (String) -> (any Outlet)?) {
+        var touched: [OperatorID: Node] = [:]
+        func add(_ readers: Set<String>, behind node: Node) {
+            for case let input? in node.spec.inputs.map({ nodes[$0] }) where !answersAlone(input) {
+                let isKnown: Bool = touched.updateValue(input, forKey: input.spec.id) != nil
+                guard !isKnown || !readers.isSubset(of: input.readers) else { continue }
+                input.readers.formUnion(readers)
+                add(readers, behind: input)
+            }
+        }
+        for node in unrouted { node.readers = [] }
+        for node in unrouted.reversed() where node.readers.isEmpty {
+            node.readers = [node.spec.owner]
+            touched[node.spec.id] = node
+            add(node.readers, behind: node)
+        }
+        unrouted = []
+        for node in touched.values {
+            let outlets = node.readers.sorted().compactMap(outlet)
+            node.operation.errors = outlets.count == 1 ? outlets[0] : ManyOutlet(outlets)
+        }
+    }
+
+    /// Whether the node's owner is its only reader, whoever reads its rows.
+    private func answersAlone(_ node: Node) -> Bool {
+        switch node.spec.kind {
+        case .view, .sink: true
+        default: sources[node.spec.owner] != nil
+        }
+    }
+
+    // MARK: time
+
+    /// The relations that need the rows of the operator that is at work. Empty if none is.
+    package var relationsAtWork: Set<String> { working?.node.readers ?? [] }
+
+    /// Does something else within the work of an operator, whose time that is not.
+    package func interrupted(_ body: () -> Void) {
+        if let clock, let working { working.node.nanoseconds += clock() - working.since }
+        body()
+        if let clock { working?.since = clock() }
+    }
+
+    /// Nanoseconds that were spent in this epoch on the rows of each relation; what several share counts for each. The call that runs counts up
+    /// to its last interruption.
+    package var timeByRelation: [String: Int64] { timeByRelation { _ in true } }
+
+    /// The same without the operators that others need too: these go on if only the given relations are given up.
+    package func timeByRelation(givingUp names: Set<String>) -> [String: Int64] {
+        timeByRelation { $0.isSubset(of: names) }
+    }
+
+    private func timeByRelation(_ counts: (_ readers: Set<String>) -> Bool) -> [String: Int64] {
+        var times: [String: Int64] = [:]
+        for node in nodes.values
+        where node.nanoseconds > node.nanosecondsBefore && !node.stop.isSet && counts(node.readers) {
+            for name in node.readers { times[name, default: 0] += node.nanoseconds - node.nanosecondsBefore }
+        }
+        return times
+    }
+
+    // MARK: giving up
+
+    /// These relations and all that read their views, directly or not.
+    package func dependents(of names: Set<String>) -> Set<String> {
+        var found = names
+        var count = 0
+        repeat {
+            count = found.count
+            for id in order {
+                guard let node = nodes[id] else { continue }
+                let readsThem = node.spec.inputs.contains { input in
+                    guard let source = nodes[input], case .view = source.spec.kind else { return false }
+                    return found.contains(source.spec.owner)
+                }
+                if readsThem { found.formUnion(node.readers) }
+            }
+        } while found.count > count
+        return found
+    }
+
+    /// Gives up relations, within an epoch or between two, with all that reads them: their operators take no rows and emit none, and barriers
+    /// pass. What others share goes on. Returns all that are given up now.
+    ///
+    /// With `ids`, only these operators stop: relations that are not installed yet may need the others.
+    @discardableResult
+    package func giveUp(_ names: Set<String>, only ids: Set<OperatorID>? = nil) -> Set<String> {
+        let gone = dependents(of: names)
+        for node in nodes.values
+        where !node.readers.isEmpty && node.readers.isSubset(of: gone) && ids?.contains(node.spec.id) != false {
+            node.stop.isSet = true
+        }
+        return gone
+    }
+
+    /// Stops all work of this worker, which cannot be used again.
+    package func end() { stop.isSet = true }
+
+    /// Releases the state of relations that were given up. Do not call it while an operator works.
+    package func releaseGivenUp() {
+        for node in nodes.values where node.stop.isSet && node.operation.stateBytes > 0 {
+            let pass = PassOperator()
+            pass.stop = node.stop
+            node.operation = pass
+        }
+    }
+
+    /// Within `work`, large batches count as memory of the relations that are at work.
+    package func countingBatches<Value>(_ work: () -> Value) -> Value { large.counting(work) }
+
+    /// The memory of the operators for each relation that needs their rows. Shared memory counts for each of them.
+    package var bytesByRelation: [String: Int] {
+        var bytes: [String: Int] = [:]
+        for name in relationsAtWork { bytes[name] = large.byteCount }
+        for node in nodes.values where !node.stop.isSet {
+            let own = node.operation.stateBytes
+            if own > 0 { for name in node.readers { bytes[name, default: 0] += own } }
+        }
+        return bytes
+    }
+}

@@ -1,0 +1,223 @@
+/// The number of an operator in a deployment. It is never reused or changed.
+package struct OperatorID: RawRepresentable, Hashable, Sendable, Codable, Comparable {
+    package var rawValue: Int
+
+    package init(rawValue: Int) { self.rawValue = rawValue }
+
+    package init(_ rawValue: Int) { self.rawValue = rawValue }
+
+    package static func < (first: OperatorID, second: OperatorID) -> Bool { first.rawValue < second.rawValue }
+}
+
+/// A dataflow graph: what the SQL compiler makes of a pipeline, once, and workers execute.
+///
+/// `nodes` is in topological order: inputs come before their consumers. A graph that is added to a deployment may name
+/// inputs deployed earlier.
+package struct Graph: Hashable, Sendable, Codable {
+    package var nodes: [GraphNode]
+
+    package init(nodes: [GraphNode] = []) { self.nodes = nodes }
+}
+
+/// One operator of a graph.
+package struct GraphNode: Hashable, Sendable, Codable {
+    package var id: OperatorID
+    package var kind: OperatorKind
+    package var inputs: [OperatorID]
+    /// The types of the output columns.
+    package var types: [DataType]
+    /// The relation (view, sink or table) that the node was made for. The node's row errors go to its dead letters.
+    package var owner: String
+
+    package init(id: OperatorID, kind: OperatorKind, inputs: [OperatorID], types: [DataType], owner: String) {
+        self.id = id
+        self.kind = kind
+        self.inputs = inputs
+        self.types = types
+        self.owner = owner
+    }
+}
+
+/// What a node does. Column numbers refer to its input; for a join, to the named side.
+package enum OperatorKind: Hashable, Sendable, Codable {
+    /// The accepted records of a table. The columns are ``TableSchema/sourceColumns``: the declared ones, then
+    /// `_partition` (integer), `_offset` (bigint), `_append_time` (timestamp) and, for some tables, the place in the
+    /// request (integer). A tombstone of an upsert table is a row of weight −1 with its key columns set.
+    case source(table: String)
+    /// The rows of a materialised view or table at the query's epoch; only in ad-hoc queries.
+    case scan(relation: String)
+    /// Constant rows; only in ad-hoc queries and for `SELECT` without `FROM`.
+    case values([[Datum]])
+    /// Rows where the expression is true.
+    case filter(Expression)
+    /// One output column per expression.
+    case project([Expression])
+    /// All rows of all inputs, which have the same types.
+    case unionAll
+    /// The latest row per key: +1 replaces the key's row, −1 removes it. The rows of a key come in the order of
+    /// arrival.
+    case upsert(key: [Int])
+    case join(Join)
+    case aggregate(Aggregate)
+    case topN(TopN)
+    /// Rows that functions make of each input row.
+    case expand(Expand)
+    /// The session window that each row belongs to.
+    case session(Session)
+    /// Results over the rows around each row.
+    case over(Over)
+    /// Rows that are visible at the time of the clock.
+    case temporal(Temporal)
+    /// Sends each row to the worker that owns the vnode of its key columns; without columns, one worker owns all rows.
+    /// With `combine`, rows of frequent keys are combined first.
+    case exchange(key: [Int], combine: Combine? = nil)
+    /// Sends every row to every worker.
+    case broadcast
+    /// Repeats each row as many times as its bigint column `count` says, which is never NULL or negative. The output
+    /// has no such column.
+    case repeated(count: Int)
+    /// The rows of a materialised view, kept in view shards. They also pass on to the views built on it.
+    case view(View)
+    /// Hands the rows to an outlet of the sink's connector.
+    case sink(Sink)
+
+    /// Grouping. Output: the group columns, then one column per call. Without calls it is `DISTINCT`. With calls but
+    /// without group columns there is always exactly one output row.
+    package struct Aggregate: Hashable, Sendable, Codable {
+        package var groupBy: [Int]
+        package var calls: [AggregateCall]
+        /// The planner has proved that no weight is ever negative.
+        package var inputIsAppendOnly: Bool
+        /// Refers to the input's columns; its column is one of `groupBy`.
+        package var expiry: Expiry?
+        /// Refers to the results: its column is the number of a call that gives a timestamp.
+        package var resultExpiry: Expiry?
+        /// Each worker groups its own rows, which may be taken back. By the vnode of these columns, which is what they
+        /// lie by, groups are kept apart, so that they can move with their rows. Absent elsewhere.
+        package var apart: [Int]?
+
+        package init(
+            groupBy: [Int], calls: [AggregateCall], inputIsAppendOnly: Bool, expiry: Expiry? = nil,
+            resultExpiry: Expiry? = nil, apart: [Int]? = nil
+        ) {
+            self.apart = apart
+            self.groupBy = groupBy
+            self.calls = calls
+            self.inputIsAppendOnly = inputIsAppendOnly
+            self.expiry = expiry
+            self.resultExpiry = resultExpiry
+        }
+    }
+
+    /// How an exchange may combine rows, since only certain aggregates read them.
+    package struct Combine: Hashable, Sendable, Codable {
+        /// The role of each column.
+        package var roles: [Role]
+
+        package enum Role: String, Hashable, Sendable, Codable {
+            /// Only rows with the same value may be combined.
+            case kept
+            /// Nothing reads the column.
+            case ignored
+            /// Only whether it is NULL matters.
+            case presence
+            /// An integer column of which only sums matter, and whether it is NULL.
+            case sum
+            /// An integer or a time of which only the least or greatest value matters, and whose rows are never
+            /// retracted.
+            case least, greatest
+        }
+
+        package init(roles: [Role]) { self.roles = roles }
+    }
+
+    /// The rows of each partition numbered up to `limit`, in order. Ties are broken by all columns, from left to right,
+    /// ascending. Output: the input's columns, then, if `emitsRowNumber`, the number as bigint from 1.
+    package struct TopN: Hashable, Sendable, Codable {
+        package var partitionBy: [Int]
+        package var orderBy: [SortKey]
+        package var limit: Int
+        package var ranking: Ranking
+        package var emitsRowNumber: Bool
+        package var inputIsAppendOnly: Bool
+        package var expiry: Expiry?
+
+        /// How rows are numbered: one by one, or with one number for rows that the order leaves equal: the number of
+        /// rows before them plus one (rank), or of different values (dense rank).
+        package enum Ranking: String, Hashable, Sendable, Codable {
+            case rowNumber, rank, denseRank
+        }
+
+        package init(
+            partitionBy: [Int], orderBy: [SortKey], limit: Int, ranking: Ranking = .rowNumber, emitsRowNumber: Bool,
+            inputIsAppendOnly: Bool, expiry: Expiry? = nil
+        ) {
+            self.ranking = ranking
+            self.partitionBy = partitionBy
+            self.orderBy = orderBy
+            self.limit = limit
+            self.emitsRowNumber = emitsRowNumber
+            self.inputIsAppendOnly = inputIsAppendOnly
+            self.expiry = expiry
+        }
+    }
+
+    package struct View: Hashable, Sendable, Codable {
+        package var name: String
+        /// Columns that identify a row (a unique key that the planner has proved); empty if none is known.
+        package var key: [Int]
+
+        package init(name: String, key: [Int]) {
+            self.name = name
+            self.key = key
+        }
+    }
+
+    package struct Sink: Hashable, Sendable, Codable {
+        package var name: String
+        package var connector: String
+        package var options: [String: String]
+
+        package init(name: String, connector: String, options: [String: String]) {
+            self.name = name
+            self.connector = connector
+            self.options = options
+        }
+    }
+}
+
+package struct SortKey: Hashable, Sendable, Codable {
+    package var column: Int
+    package var descending: Bool
+    package var nullsFirst: Bool
+
+    package init(column: Int, descending: Bool, nullsFirst: Bool) {
+        self.column = column
+        self.descending = descending
+        self.nullsFirst = nullsFirst
+    }
+}
+
+/// The planner's proof that state can be dropped: an entry may go once the watermarks of all named sources have reached
+/// the value in `column` (a timestamp of the operator's input) plus `offset`.
+package struct Expiry: Hashable, Sendable, Codable {
+    package var column: Int
+    /// Microseconds: the allowed lateness, plus the window's length if `column` is the start of a window.
+    package var offset: Int64
+    /// The tables whose watermarks count: the least of them decides.
+    package var sources: [String]
+
+    package init(column: Int, offset: Int64, sources: [String]) {
+        self.column = column
+        self.offset = offset
+        self.sources = sources
+    }
+}
+
+/// One of 256 slices of the key space. Placement moves whole slices.
+package enum VNode {
+    package static let count = 256
+
+    /// The slice of a key whose encoding has this `hash` (XXH3, 64 bits, seed 0). Part of the format.
+    package static func of(hash: UInt64) -> Int { Int(hash >> 56) }
+}

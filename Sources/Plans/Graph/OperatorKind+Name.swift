@@ -1,0 +1,34 @@
+extension OperatorKind {
+    /// Whether the operator may send rows to other workers.
+    package var isExchange: Bool {
+        switch self {
+        case .exchange, .broadcast: true
+        default: false
+        }
+    }
+
+    /// The operator's name in plans and statistics.
+    package var name: String {
+        switch self {
+        case .source: "source"
+        case .scan: "scan"
+        case .values: "values"
+        case .filter: "filter"
+        case .project: "project"
+        case .unionAll: "union all"
+        case .upsert: "upsert"
+        case .join(let join): join.kind == .inner ? "join" : "\(join.kind.rawValue) join"
+        case .aggregate: "aggregate"
+        case .topN: "top-n"
+        case .expand: "expand"
+        case .session: "session"
+        case .over: "over"
+        case .temporal: "temporal filter"
+        case .exchange: "exchange"
+        case .broadcast: "broadcast"
+        case .repeated: "repeat"
+        case .view: "view"
+        case .sink: "sink"
+        }
+    }
+}

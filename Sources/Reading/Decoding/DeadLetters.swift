@@ -1,0 +1,47 @@
+/// The refused records of a batch, with the columns ``TableSchema/deadLetterColumns``.
+final class DeadLetters {
+    enum Reason: String {
+        case malformed, skew, late
+        case tooLarge = "too_large"
+    }
+
+    private let source: String
+    private let partition: Int
+    private let records: RawRecords
+    private var builders: [ColumnBuilder] = []
+    private var count = 0
+    private(set) var late = 0
+    private(set) var skewed = 0
+    /// How many records could be decoded but have no event time.
+    private(set) var withoutEventTime = 0
+
+    init(_ source: String, _ partition: Int, _ records: RawRecords) {
+        self.source = source
+        self.partition = partition
+        self.records = records
+    }
+
+    func add(_ index: Int, _ reason: Reason, _ message: String, _ record: UnsafeRawBufferPointer) {
+        if builders.isEmpty { builders = TableSchema.deadLetterColumns.map { ColumnBuilder(type: $0.type) } }
+        builders[0].append(Int32(partition))
+        builders[1].append(records.firstOffset + Int64(index))
+        builders[2].append(records.appendTime)
+        builders[3].append(source)
+        builders[4].append(reason.rawValue)
+        builders[5].append(message)
+        builders[6].append(String(decoding: record.prefix(SourceDecoder.deadRecordBytesMax), as: UTF8.self))
+        count += 1
+        switch reason {
+        case .malformed, .tooLarge: break
+        case .skew: skewed += 1
+        case .late: late += 1
+        }
+    }
+
+    func noteWithoutEventTime() { withoutEventTime += 1 }
+
+    private static let none: Delta = Delta(
+        columns: TableSchema.deadLetterColumns.map { Column(nulls: 0, of: $0.type) }, count: 0)
+
+    func finish() -> Delta { count == 0 ? Self.none : Delta(columns: builders.map { $0.finish() }, count: count) }
+}

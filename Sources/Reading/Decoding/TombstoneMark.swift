@@ -1,0 +1,24 @@
+internal import CRecords
+
+/// The mark that deletes a row of an upsert table: a JSON line `{"_deleted": true, …}` with the key's columns.
+package enum TombstoneMark {
+    /// Whether a record is a JSON object with this mark as one of its own fields. False if it is not a valid JSON
+    /// object.
+    package static func isSet(in record: UnsafeRawBufferPointer) -> Bool {
+        guard let base = record.baseAddress else { return false }
+        return dp_has_tombstone_mark(base.assumingMemoryBound(to: CChar.self), record.count) != 0
+    }
+
+    /// Reads the mark by the lenient rules. They also accept `"true"`, `1` and `"1"`, and Debezium's `__deleted` if no
+    /// column has that name.
+    static func read(_ record: UnsafeRawBufferPointer, readsDebezium: Bool) -> Reading {
+        guard let base = record.baseAddress else { return .kept }
+        return switch dp_deletion_mark(base.assumingMemoryBound(to: CChar.self), record.count, readsDebezium ? 1 : 0) {
+        case DP_DELETED: .deleted
+        case DP_MARK_MALFORMED: .malformed
+        default: .kept
+        }
+    }
+
+    enum Reading { case kept, deleted, malformed }
+}

@@ -1,0 +1,275 @@
+internal import CRecords
+internal import Glibc
+
+/// Converts records into the form that the log holds: a JSON object, or comma-separated values in the order of the
+/// table's columns, with decimal points and ISO dates. A record that cannot be read becomes a ``RefusedRecord``.
+package final class RecordForm {
+    package enum Outcome {
+        /// The bytes are the record's value.
+        case value
+        /// The bytes are the key of a row to delete.
+        case deletion
+    }
+
+    private let layout: InputLayout
+    private let isPlain: Bool
+    /// The fields of the last record are the first `fieldCount`.
+    private var fields: UnsafeMutableBufferPointer<dp_field> = .allocate(capacity: 0)
+    private var fieldCount: Int = 0
+    /// The log's form of the last record is the first `rowBytes`.
+    private var row: UnsafeMutableBufferPointer<UInt8> = .allocate(capacity: 0)
+    private var rowBytes: Int = 0
+    /// Whether numbers may have other marks than a decimal point.
+    private let convertsNumbers: Bool
+    private let null: [UInt8]?
+    /// The last date that was converted.
+    private var dateText: [UInt8] = []
+
+    package init(_ layout: InputLayout) {
+        self.layout = layout
+        isPlain = layout.isPlain
+        null = layout.null.map { Array($0.utf8) }
+        convertsNumbers = layout.decimal != 0x2E || layout.hasProvenPoint == true
+    }
+
+    deinit {
+        fields.deallocate()
+        row.deallocate()
+    }
+
+    /// Whether the text holds a record. An empty line does not, nor do separators with nothing between them.
+    package func holds(_ record: UnsafeRawBufferPointer) -> Bool {
+        guard let first = record.first else { return false }
+        switch layout.form {
+        case .asIs: return true
+        case .fields:
+            guard first == layout.delimiter || first == layout.quote || first == 0x20, layout.columns.count > 1 else {
+                return true
+            }
+            return !record.allSatisfy { $0 == layout.delimiter || $0 == layout.quote || $0 == 0x20 }
+        default: return first > 0x20 || record.contains { $0 > 0x20 }
+        }
+    }
+
+    /// Appends the log's form of a record for which ``holds(_:)`` is true.
+    package func append(_ record: UnsafeRawBufferPointer, to bytes: inout [UInt8]) -> Outcome {
+        switch layout.form {
+        case .fields: return appendRow(record, to: &bytes)
+        case .asIs:
+            bytes.append(contentsOf: record)
+            return .value
+        default: return appendObject(record, to: &bytes)
+        }
+    }
+
+    private func appendRow(_ record: UnsafeRawBufferPointer, to bytes: inout [UInt8]) -> Outcome {
+        guard !isPlain || mayGroup(record), record.count <= SourceDecoder.recordBytesMax else {
+            bytes.append(contentsOf: record)
+            return .value
+        }
+        do throws(RowFailure) {
+            let outcome: Outcome = try makeRow(record)
+            bytes.append(contentsOf: UnsafeBufferPointer(rebasing: row[..<rowBytes]))
+            return outcome
+        } catch {
+            RefusedRecord.append(record, because: error.message, to: &bytes)
+            return .value
+        }
+    }
+
+    /// Whether a record may have commas between thousands, which only quoted fields can.
+    private func mayGroup(_ record: UnsafeRawBufferPointer) -> Bool {
+        guard layout.hasProvenPoint == true, let start = record.baseAddress else { return false }
+        return memchr(start, 0x22, record.count) != nil
+    }
+
+    private func appendObject(_ record: UnsafeRawBufferPointer, to bytes: inout [UInt8]) -> Outcome {
+        var end = record.count
+        while end > 0, record[end - 1] <= 0x20 { end -= 1 }
+        let record = UnsafeRawBufferPointer(rebasing: record[..<end])
+        let mark: TombstoneMark.Reading =
+            switch layout.form {
+            case .marked: TombstoneMark.isSet(in: record) ? .deleted : .kept
+            case .objectWithMark: TombstoneMark.read(record, readsDebezium: false)
+            case .objectWithAnyMark: TombstoneMark.read(record, readsDebezium: true)
+            default: .kept
+            }
+        if mark == .malformed {
+            RefusedRecord.append(
+                record, because: "the deletion mark must be true, false, 1 or 0", to: &bytes)
+            return .value
+        }
+        bytes.append(contentsOf: record)
+        // The whole object serves as the key, since only the key's columns of a tombstone are read.
+        return mark == .deleted ? .deletion : .value
+    }
+
+    // MARK: fields
+
+    private func makeRow(_ record: UnsafeRawBufferPointer) throws(RowFailure) -> Outcome {
+        if let refusal = layout.refusal { throw RowFailure("22P04", refusal) }
+        guard split(record) else {
+            throw RowFailure("22P04", "a quoted field is not closed, or text follows its closing quote")
+        }
+        let expected = layout.fieldCount == 0 ? layout.columns.count : layout.fieldCount
+        while fieldCount > expected, fields[fieldCount - 1].start == fields[fieldCount - 1].end { fieldCount -= 1 }
+        guard fieldCount == expected else {
+            let place = layout.fieldCount == 0 ? "the table has \(expected) columns" : "the header has \(expected)"
+            throw RowFailure("22P04", "\(fieldCount) \(fieldCount == 1 ? "field" : "fields"), where \(place)")
+        }
+        rowBytes = 0
+        for column in layout.columns {
+            if let number = column.field { try add(fields[number], column.kind, of: record) }
+            room(1).pointee = 0x2C
+            rowBytes &+= 1
+        }
+        rowBytes = max(rowBytes - 1, 0)
+        guard let deletion = layout.deletion else { return .value }
+        switch String(decoding: record[fields[deletion].start..<fields[deletion].end], as: UTF8.self).lowercased() {
+        case "true", "t", "1", "yes": return .deletion
+        case "", "false", "f", "0", "no": return .value
+        default: throw RowFailure("22P02", "the deletion mark must be true, false, 1 or 0")
+        }
+    }
+
+    /// Where so many more bytes of the row go.
+    @inline(__always)
+    private func room(_ size: Int) -> UnsafeMutablePointer<UInt8> {
+        if rowBytes &+ size >= row.count { grow(to: 2 * (rowBytes + size) + 256) }
+        return row.baseAddress.unsafelyUnwrapped + rowBytes
+    }
+
+    private func grow(to size: Int) {
+        let grown: UnsafeMutableBufferPointer<UInt8> = .allocate(capacity: size)
+        _ = grown.initialize(fromContentsOf: row[..<rowBytes])
+        row.deallocate()
+        row = grown
+    }
+
+    @inline(__always)
+    private func add(
+        _ field: dp_field, _ kind: InputLayout.Column.Kind, of record: UnsafeRawBufferPointer
+    ) throws(RowFailure) {
+        let text: UnsafeBufferPointer<UInt8> = UnsafeBufferPointer(
+            start: record.baseAddress.unsafelyUnwrapped.assumingMemoryBound(to: UInt8.self) + field.start,
+            count: field.end &- field.start)
+        if text.count == null?.count, isNull(text), !field.is_quoted || kind != .text { return }
+        if kind == .number, convertsNumbers, !text.isEmpty {
+            if Numerals.writeSimple(text, decimal: layout.decimal, to: room(text.count)) {
+                return rowBytes &+= text.count
+            }
+            if try addSpelled(number: text) { return }
+        }
+        if kind == .time, let order = layout.dateOrder, try addSpelled(date: text, order) { return }
+        guard field.is_plain else {
+            return rowBytes += Self.writeQuoted(text, doubled: field.is_quoted ? layout.quote : 0, room(2 * text.count + 2))
+        }
+        room(text.count).update(from: text.baseAddress.unsafelyUnwrapped, count: text.count)
+        rowBytes &+= text.count
+    }
+
+    private func isNull(_ text: UnsafeBufferPointer<UInt8>) -> Bool { null?.elementsEqual(text) == true }
+
+    /// Returns false if the text is no such number.
+    private func addSpelled(number text: UnsafeBufferPointer<UInt8>) throws(RowFailure) -> Bool {
+        switch Numerals.read(text, decimal: layout.decimal == 0 ? nil : layout.decimal) {
+        case .plain(let plain): add(plain)
+        case .other: return false
+        case .ambiguous: throw Numerals.ambiguity(text)
+        }
+        return true
+    }
+
+    /// Returns false if the text is no such date.
+    private func addSpelled(date text: UnsafeBufferPointer<UInt8>, _ order: DateOrder) throws(RowFailure) -> Bool {
+        guard let date: SpelledDate = SpelledDate(text) else { return false }
+        dateText.removeAll(keepingCapacity: true)
+        try date.append(order, to: &dateText)
+        add(dateText)
+        return true
+    }
+
+    private func add(_ text: [UInt8]) {
+        text.withUnsafeBufferPointer { rowBytes += Self.write($0, room(2 * $0.count + 2)) }
+    }
+
+    /// Appends a row of values as a record of fields; nil stands for NULL.
+    package static func append(_ columns: [Column?], row: Int, to bytes: inout [UInt8]) {
+        var text: [UInt8] = []
+        for (index, column) in columns.enumerated() {
+            if index > 0 { bytes.append(0x2C) }
+            guard let column, !column.isNull(row) else { continue }
+            text.removeAll(keepingCapacity: true)
+            TextFormat.append(column, row: row, to: &text)
+            withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 2 * text.count + 2) { field in
+                let count: Int = text.withUnsafeBufferPointer { write($0, field.baseAddress.unsafelyUnwrapped) }
+                bytes.append(contentsOf: field[..<count])
+            }
+        }
+    }
+
+    /// Writes a field, in quotes if it needs them. Returns its length.
+    private static func write(_ text: UnsafeBufferPointer<UInt8>, _ target: UnsafeMutablePointer<UInt8>) -> Int {
+        guard let source: UnsafePointer<UInt8> = text.baseAddress, !text.isEmpty,
+            !text.contains(where: { $0 == 0x2C || $0 == 0x22 || $0 == 0x0A || $0 == 0x0D })
+        else { return writeQuoted(text, doubled: 0, target) }
+        target.update(from: source, count: text.count)
+        return text.count
+    }
+
+    /// - Parameter doubled: the character that stands twice for each one in the text; 0 for none.
+    private static func writeQuoted(
+        _ text: UnsafeBufferPointer<UInt8>, doubled: UInt8, _ target: UnsafeMutablePointer<UInt8>
+    ) -> Int {
+        var (position, count): (Int, Int) = (0, 1)
+        target[0] = 0x22
+        if let source: UnsafePointer<UInt8> = text.baseAddress, doubled == 0 || doubled == 0x22,
+            doubled == 0x22 || memchr(source, 0x22, text.count) == nil
+        {
+            (target + 1).update(from: source, count: text.count)
+            (position, count) = (text.count, text.count + 1)
+        }
+        while position < text.count {
+            let byte: UInt8 = text[position]
+            position += doubled != 0 && byte == doubled ? 2 : 1
+            (target[count], target[count + 1]) = (byte, byte)
+            count += byte == 0x22 ? 2 : 1
+        }
+        target[count] = 0x22
+        return count + 1
+    }
+
+    /// Finds the fields; false if the quoting is broken.
+    private func split(_ record: UnsafeRawBufferPointer) -> Bool {
+        while true {
+            fieldCount = dp_split(
+                record.baseAddress?.assumingMemoryBound(to: CChar.self), record.count,
+                CChar(truncatingIfNeeded: layout.delimiter), CChar(truncatingIfNeeded: layout.quote), layout.isSpaced,
+                fields.baseAddress, fields.count)
+            if fieldCount <= fields.count { return fieldCount > 0 }
+            fields.deallocate()
+            fields = .allocate(capacity: fieldCount)
+        }
+    }
+
+    /// The fields of a record as text; nil if the quoting is broken.
+    func texts(_ record: UnsafeRawBufferPointer) -> [FieldText]? {
+        guard split(record) else { return nil }
+        return fields[..<fieldCount].map { field in
+            var text: [UInt8] = []
+            var position = field.start
+            while position < field.end {
+                text.append(record[position])
+                position += field.is_quoted && record[position] == layout.quote ? 2 : 1
+            }
+            return FieldText(bytes: text, isQuoted: field.is_quoted)
+        }
+    }
+
+    struct FieldText {
+        var bytes: [UInt8]
+        var isQuoted: Bool
+        var string: String { String(decoding: bytes, as: UTF8.self) }
+        var isBlank: Bool { bytes.allSatisfy { $0 == 0x20 } }
+    }
+}

@@ -1,0 +1,77 @@
+/// A block of raw memory that columns share. It is aligned to 16 bytes, and to 64 unless it is small.
+///
+/// Its creator fills it. Once a ``Column`` holds it, it never changes.
+// SAFETY: the memory is written only before the buffer is shared (by the builder that made it) and is
+// immutable from then on, so that threads may read it at once.
+package final class ColumnBuffer: @unchecked Sendable {
+    package let base: UnsafeMutableRawPointer
+    /// How many bytes are allocated.
+    package let capacity: Int
+
+    /// Allocates `capacity` bytes without initialising them.
+    package init(capacity: Int) {
+        self.capacity = capacity
+        // The allocator has no fast path for wider alignments.
+        base = UnsafeMutableRawPointer.allocate(byteCount: max(capacity, 1), alignment: capacity < 1024 ? 16 : 64)
+        if capacity >= LargeBuffers.bytesMin { LargeBuffers.note(self) }
+    }
+
+    deinit {
+        base.deallocate()
+    }
+}
+
+/// Which rows of a column are not NULL. There is one bit for each row, the least significant first, and 1 means a
+/// value.
+package struct Validity: Sendable {
+    /// `(count + 63) / 64` words. Bits after `count` are undefined.
+    package let words: ColumnBuffer
+    package let count: Int
+
+    /// Creates a bitmap by calling `isValid` for each row.
+    package init(count: Int, _ isValid: (Int) -> Bool) {
+        self.init(uninitialized: count) { words in
+            for word in 0..<words.count {
+                var bits: UInt64 = 0
+                let start = word * 64
+                let end = min(start + 64, count)
+                // Without a branch, which NULLs at random places would mislead.
+                for row in start..<end { bits |= (isValid(row) ? 1 : 0) &<< UInt64(truncatingIfNeeded: row) }
+                words[word] = bits
+            }
+        }
+    }
+
+    /// The first `count` bits of `words`.
+    package init(words: ColumnBuffer, count: Int) {
+        self.words = words
+        self.count = count
+    }
+
+    /// Creates a bitmap. `fill` must write all its words.
+    package init(uninitialized count: Int, _ fill: (UnsafeMutableBufferPointer<UInt64>) -> Void) {
+        self.count = count
+        let wordCount = (count + 63) / 64
+        words = ColumnBuffer(capacity: wordCount * 8)
+        fill(UnsafeMutableBufferPointer(start: words.base.assumingMemoryBound(to: UInt64.self), count: wordCount))
+    }
+
+    package func isValid(_ row: Int) -> Bool {
+        let word = words.base.load(fromByteOffset: (row >> 6) &* 8, as: UInt64.self)
+        return (word >> UInt64(row & 63)) & 1 == 1
+    }
+
+    /// The rows that are valid in both. nil means that all are valid, both here and in the result.
+    package static func and(_ first: Validity?, _ second: Validity?) -> Validity? {
+        guard let first else { return second }
+        guard let second else { return first }
+        precondition(first.count == second.count)
+        return Validity(uninitialized: first.count) { words in
+            for word in 0..<words.count {
+                words[word] =
+                    first.words.base.load(fromByteOffset: word &* 8, as: UInt64.self)
+                    & second.words.base.load(fromByteOffset: word &* 8, as: UInt64.self)
+            }
+        }
+    }
+}

@@ -1,0 +1,45 @@
+import Glibc
+
+/// Counts the large columns that a query or a view makes while it works on a batch. No operator keeps them yet, but a batch of
+/// long texts can take gigabytes.
+package final class LargeBuffers {
+    /// Smaller buffers are not counted.
+    static var bytesMin: Int { 4 << 20 }
+
+    private struct Entry {
+        weak var buffer: ColumnBuffer?
+    }
+
+    private static let key: pthread_key_t = {
+        var key = pthread_key_t()
+        let result = pthread_key_create(&key, nil)
+        precondition(result == 0, "no key for the threads' large buffers: error \(result)")
+        return key
+    }()
+
+    private var entries: [Entry] = []
+
+    package init() {}
+
+    /// The bytes of those that still exist.
+    package var byteCount: Int { entries.reduce(0) { $0 + ($1.buffer?.capacity ?? 0) } }
+
+    /// Counts the buffers that this thread makes within `body`.
+    package func counting<Value, Failure>(_ body: () throws(Failure) -> Value) throws(Failure) -> Value {
+        let before = pthread_getspecific(Self.key)
+        pthread_setspecific(Self.key, Unmanaged.passUnretained(self).toOpaque())
+        defer {
+            pthread_setspecific(Self.key, before)
+            entries = []
+        }
+        return try body()
+    }
+
+    @inline(never)
+    package static func note(_ buffer: ColumnBuffer) {
+        guard let pointer = pthread_getspecific(key) else { return }
+        let counter = Unmanaged<LargeBuffers>.fromOpaque(pointer).takeUnretainedValue()
+        counter.entries.removeAll { $0.buffer == nil }
+        counter.entries.append(Entry(buffer: buffer))
+    }
+}

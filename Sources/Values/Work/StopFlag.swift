@@ -1,0 +1,21 @@
+/// Tells an operator, or all operators of a worker, that their work is no longer needed.
+package final class StopFlag {
+    /// The flag for all operators of the worker.
+    private let common: StopFlag?
+    private var isOwn = false
+    /// Only on the common flag: called between the parts of long work, so that others get their turn.
+    package var pause: (() -> Void)?
+
+    package init(common: StopFlag? = nil) { self.common = common }
+
+    package var isSet: Bool {
+        get { isOwn || common?.isOwn == true }
+        set { isOwn = newValue }
+    }
+
+    /// Gives others their turn; returns whether the work must end.
+    package func endsWork() -> Bool {
+        (common ?? self).pause?()
+        return isSet
+    }
+}
