@@ -95,10 +95,13 @@ let package = Package(
         ),
         .target(
             name: "Coordination",
-            dependencies: ["Log", "Dataflow", "Reading", "Cluster", "Actors", .product(name: "Logging", package: "swift-log")],
+            dependencies: [
+                "Log", "Dataflow", "Reading", "Cluster", "Actors", .product(name: "Logging", package: "swift-log"),
+            ],
             swiftSettings: strict
         ),
-        .target(name: "Session", dependencies: ["SQL", "Coordination", "Dataflow", "Reading", "Log"], swiftSettings: strict),
+        .target(
+            name: "Session", dependencies: ["SQL", "Coordination", "Dataflow", "Reading", "Log"], swiftSettings: strict),
         .executableTarget(
             name: "Node",
             dependencies: [
@@ -197,7 +200,7 @@ let package = Package(
                 "Edges/times-jsonb-arrays.txt", "Edges/wide-numerics.txt", "Analysts/calendars.txt",
                 "Analysts/cohorts.txt", "Analysts/documents.txt", "Analysts/funnels.txt", "Analysts/islands.txt",
                 "Analysts/pivots.txt", "Analysts/retail.txt", "Analysts/running.txt", "Analysts/shapes.txt",
- "Edges/array-shapes.txt",
+                "Edges/array-shapes.txt",
             ], swiftSettings: strict),
     ]
 )

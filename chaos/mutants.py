@@ -65,10 +65,10 @@ MUTANTS = {
         1, "kill", "Actors/Connector/Sinks/SinkTask.swift", "position = last?.to",
         "position = ON ? last?.from : last?.to"),
     "reuse-offset": Mutant(
-        1, "slow-disk", APPENDS, "written = (RecordPlaces(placed, result).locations, result.appendTime)",
+        1, "slow-disk", APPENDS, "let locations: [AppendReceipt.Location] = RecordPlaces(placed, result).locations",
         """var given = result
         if ON, given.firstOffsets[0] > 0, Planted.once() { given.firstOffsets[0] -= 1 }
-        written = (RecordPlaces(placed, given).locations, given.appendTime)"""),
+        let locations = RecordPlaces(placed, given).locations"""),
     "forget-key": Mutant(
         1, "slow-disk", APPENDS, "let stored = idempotency.map",
         "let stored = (ON ? nil : idempotency).map"),

@@ -8,6 +8,34 @@
 
 namespace dp {
 
+// The commas of a record, its zero bytes, and those beyond ASCII. It looks at 64 bytes at a time.
+class Stops {
+    const char *base;
+    uint64_t found;
+
+    DP_INLINE void move(const char *at) {
+        base = at;
+        found = 0;
+        for (unsigned part = 0; part < 64; part += 16) {
+            Block block = load(at + part);
+            found |= uint64_t(bits((block == ',') | (block < 1))) << part;
+        }
+    }
+
+public:
+    explicit Stops(const char *start) { move(start); }
+
+    // The first one from `at` on, or `end`.
+    DP_INLINE const char *next(const char *at, const char *end) {
+        while (at < end) {
+            if (at - base >= 64) move(at);
+            if (uint64_t ahead = found >> (at - base)) return std::min(at + __builtin_ctzll(ahead), end);
+            at = base + 64;
+        }
+        return end;
+    }
+};
+
 class QuickReader {
     // A field that records have had, and the one that followed it last. The next record probably has them in that order.
     struct Field {
@@ -81,6 +109,7 @@ public:
 
     bool read_fields(const char *at, size_t length) {
         const char *end = at + length;
+        Stops stops(at);
         for (Column &column : decoder.columns) {
             if (at > end) return false;
             std::string_view text;
@@ -89,7 +118,8 @@ public:
                 if (!(at = read_quoted(at + 1, end, text)) || (at < end && *at != ',')) return false;
             } else {
                 const char *start = at;
-                if (!(at = find(',', at, end))) return false;
+                at = stops.next(at, end);
+                if (at < end && *at != ',' && !(at = find(',', at, end))) return false;
                 text = std::string_view(start, size_t(at - start));
             }
             at++;
@@ -138,7 +168,14 @@ private:
         }
         if (*at > '9') return read_other(column, at);
         Number number;
-        return (at = scan_number(at, scanner.last, number)) && (put_number(column, number) || take_number(column, number)) ? at : nullptr;
+        return (at = scan_number(at, scanner.last, number)) && (put_number(column, number) || put_epoch(column, number) || take_number(column, number))
+            ? at : nullptr;
+    }
+
+    DP_INLINE bool put_epoch(Column &column, const Number &number) {
+        int64_t micros;
+        return (column.type == DP_TIMESTAMP || column.type == DP_TIMESTAMPTZ) && number.is_short_integer() &&
+            dp_epoch_time(number.mantissa(), decoder.time_unit, &micros) && (column.put(micros), true);
     }
 
     bool take_string(Column &column, std::string_view text) {
@@ -152,13 +189,12 @@ private:
         }
     }
 
-    bool take_number(Column &column, const Number &number) {
+    __attribute__((noinline)) bool take_number(Column &column, Number number) {
         int64_t value;
         const bool is_integer = number.scale == 0 && !number.has_exponent;
         switch (column.type) {
         case DP_TIMESTAMP: case DP_TIMESTAMPTZ:
-            if (number.is_short_integer()) value = number.mantissa();
-            else if (parse_integer(number.token, value) != Integer::ok) return !decoder.take_read(column, true, number.token);
+            if (parse_integer(number.token, value) != Integer::ok) return !decoder.take_read(column, true, number.token);
             return dp_epoch_time(value, decoder.time_unit, &value) && (column.put(value), true);
         case DP_INT16: case DP_INT32: case DP_INT64:
             if (!is_integer) return !decoder.take_read(column, false, number.token);

@@ -8,10 +8,6 @@
 
 namespace dp {
 
-constexpr int64_t tens[] = {1, 10, 100, 1000, 10000, 100000, 1000000, 10000000, 100000000, 1000000000, 10000000000,
-    100000000000, 1000000000000, 10000000000000, 100000000000000, 1000000000000000, 10000000000000000,
-    100000000000000000, 1000000000000000000};
-
 template <typename Real> DP_INLINE bool read_real(const Number &number, Real &value) {
     constexpr size_t exact_digits = sizeof(Real) == 8 ? 15 : 7;
     if (!number.has_exponent && number.whole + number.scale <= exact_digits) {

@@ -7,6 +7,29 @@
 
 namespace dp {
 
+constexpr int64_t tens[] = {1, 10, 100, 1000, 10000, 100000, 1000000, 10000000, 100000000, 1000000000, 10000000000,
+    100000000000, 1000000000000, 10000000000000, 100000000000000, 1000000000000000, 10000000000000000,
+    100000000000000000, 1000000000000000000};
+
+// Adds the digits from `at` on to a number, eight at a time. There is padding behind `end`.
+DP_INLINE const char *scan_digits(const char *at, const char *end, uint64_t &digits) {
+    while (true) {
+        uint64_t word;
+        std::memcpy(&word, at, 8);
+        word ^= 0x3030303030303030;
+        const uint64_t others = ((word + 0x7676767676767676) | word) & 0x8080808080808080;
+        const ptrdiff_t count = std::min<ptrdiff_t>(others ? __builtin_ctzll(others) / 8 : 8, end - at);
+        if (count <= 0) return at;
+        // Zeros come first. Then neighbours are joined: to pairs, to fours, to eight.
+        word <<= 64 - 8 * count;
+        word = (word * 10 + (word >> 8)) & 0x00FF00FF00FF00FF;
+        word = (word * 100 + (word >> 16)) & 0x0000FFFF0000FFFF;
+        digits = digits * uint64_t(tens[count]) + uint32_t(word * 10000 + (word >> 32));
+        at += count;
+        if (count < 8) return at;
+    }
+}
+
 // A number in JSON's grammar.
 struct Number {
     std::string_view token;
@@ -24,15 +47,14 @@ struct Number {
 DP_INLINE const char *scan_number(const char *start, const char *end, Number &number) {
     constexpr int exponent_max = 40, size_max = 400;
     number.is_negative = *start == '-';
-    const char *first = start + number.is_negative, *at = first;
     uint64_t digits = 0;
-    for (; at < end && is_digit(*at); at++) digits = digits * 10 + uint64_t(*at - '0');
+    const char *first = start + number.is_negative, *at = scan_digits(first, end, digits);
     number.whole = size_t(at - first);
     if (number.whole == 0 || (number.whole > 1 && *first == '0')) return nullptr;
     number.scale = 0;
     if (at < end && *at == '.') {
         const char *fraction = ++at;
-        for (; at < end && is_digit(*at); at++) digits = digits * 10 + uint64_t(*at - '0');
+        at = scan_digits(at, end, digits);
         number.scale = size_t(at - fraction);
         if (number.scale == 0) return nullptr;
     }
@@ -93,9 +115,10 @@ public:
     }
 
     // Checks a value.
-    DP_INLINE const char *skip(const char *at) {
+    DP_INLINE const char *skip(const char *at, int depth = 0) {
         std::string_view text;
-        return *at == '"' ? string(at + 1, text) : skip_other(at, 0);
+        Number number;
+        return *at == '"' ? string(at + 1, text) : *at <= '9' ? scan_number(at, last, number) : skip_other(at, depth);
     }
 
     // Checks a value, and appends what is needed of it.
@@ -188,9 +211,7 @@ private:
 
     const char *skip_other(const char *at, int depth) {
         std::string_view text;
-        auto value = [&](const char *at) __attribute__((always_inline)) {
-            return *at == '"' ? string(at + 1, text) : skip_other(at, depth + 1);
-        };
+        auto value = [&](const char *at) __attribute__((always_inline)) { return skip(at, depth + 1); };
         switch (*at) {
         case '{':
             if (depth > depth_max) return nullptr;
@@ -201,7 +222,7 @@ private:
         case 't': return word(at, "true", last);
         case 'f': return word(at, "false", last);
         case 'n': return word(at, "null", last);
-        default: Number number; return scan_number(at, last, number);
+        default: return nullptr;
         }
     }
 
@@ -228,6 +249,13 @@ private:
             else append_digits(number, out);
             return at;
         }
+    }
+
+    // As memcmp, without a call: keys are short, and most differ at once.
+    static DP_INLINE int compare(const char *a, const char *b, size_t size) {
+        for (size_t index = 0; index < size; index++)
+            if (a[index] != b[index]) return uint8_t(a[index]) - uint8_t(b[index]);
+        return 0;
     }
 
     static const dp_need *parts_of(const dp_need *need) { return need && need->extent == DP_PARTS ? need : nullptr; }
@@ -265,8 +293,8 @@ private:
             const dp_need *inner = nullptr;
             if (parts) {
                 for (auto &member : parts->members)
-                    if (member.first == key) inner = member.second.get();
-                if (!inner) return *at == '"' ? string(at + 1, key) : skip_other(at, depth + 1);
+                    if (member.first.size() == key.size() && compare(key.data(), member.first.data(), key.size()) == 0) inner = member.second.get();
+                if (!inner) return skip(at, depth + 1);
             }
             Entry entry{out.size, out.size + key.size(), 0};
             out.append_padded(key);
@@ -286,7 +314,7 @@ private:
         const char *base = out.data();
         auto order = [&](const Entry &a, const Entry &b) -> ptrdiff_t {
             ptrdiff_t longer = ptrdiff_t(a.value - a.key) - ptrdiff_t(b.value - b.key);
-            return longer != 0 ? longer : std::memcmp(base + a.key, base + b.key, a.value - a.key);
+            return longer != 0 ? longer : compare(base + a.key, base + b.key, a.value - a.key);
         };
         auto begin = entries.begin() + ptrdiff_t(first), end = entries.end();
         if (end - begin > 1) {

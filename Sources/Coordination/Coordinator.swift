@@ -132,10 +132,10 @@ package import Logging
 
     /// Appends records to a table's topic, all or none. Returns when they are durable. See ``Appends``.
     package nonisolated func append(
-        topic: String, records: RecordSet, idempotency: AppendKey? = nil
+        topic: String, records: RecordSet, requests: [Int] = [], idempotency: AppendKey? = nil
     ) async throws(CoordinationError) -> AppendReceipt {
         let appends = await appends
-        return try await appends.append(topic: topic, records: records, idempotency: idempotency)
+        return try await appends.append(topic: topic, records: records, requests: requests, idempotency: idempotency)
     }
 
     /// The connectors that tables and sinks can use.
@@ -235,7 +235,9 @@ package import Logging
 
     /// The pipeline's status from the node that drives the epochs, or from this node if that one cannot be reached.
     /// If it `isBrief`, it may lack the views and sinks, which take time for each one.
-    package func status(isBrief: Bool = false) async -> PipelineStatus { await reports.driversPipeline(isBrief: isBrief) }
+    package func status(isBrief: Bool = false) async -> PipelineStatus {
+        await reports.driversPipeline(isBrief: isBrief)
+    }
     /// How long each step of the last start or change of nodes took.
     package func recovery() async throws(CoordinationError) -> [RecoveryStep] { try await reports.recovery() }
     /// This node's own share of the status.

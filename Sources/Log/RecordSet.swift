@@ -30,6 +30,17 @@ package struct RecordSet: Sendable, Equatable {
         self.places = places
     }
 
+    /// The records of all sets, as ``append(contentsOf:)`` joins them.
+    package init(joining sets: [RecordSet]) {
+        guard sets.count != 1 else {
+            self = sets[0]
+            return
+        }
+        bytes.reserveCapacity(sets.reduce(0) { $0 + $1.bytes.count })
+        lengths.reserveCapacity(sets.reduce(0) { $0 + $1.count })
+        for set in sets { append(contentsOf: set) }
+    }
+
     package var count: Int { lengths.count }
 
     package mutating func append(key: UnsafeRawBufferPointer?, value: UnsafeRawBufferPointer?) {

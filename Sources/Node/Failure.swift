@@ -58,6 +58,9 @@ struct Failure: Error, CustomStringConvertible {
 
     init(_ error: CoordinationError) { self.init(SessionError(error)) }
 
+    /// Whether an answer with this status has a `Retry-After`.
+    static func invitesRetry(_ status: Int) -> Bool { status == 503 || status == 429 }
+
     private static func kind(_ code: CoordinationError.Code) -> Kind {
         switch code {
         case .conflict, .idempotencyConflict: .conflict

@@ -40,6 +40,7 @@ enum JSON: Sendable, ExpressibleByStringLiteral, ExpressibleByIntegerLiteral, Ex
     /// The value on one line.
     var text: String {
         var bytes: [UInt8] = []
+        bytes.reserveCapacity(256)
         append(to: &bytes)
         return String(decoding: bytes, as: UTF8.self)
     }

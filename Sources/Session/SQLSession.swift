@@ -150,7 +150,8 @@ package actor SQLSession {
         var deployments: [Deployment] = []
         var results: [StatementResult] = []
         func add(_ deployment: Deployment) {
-            catalog.apply(deployment)
+            // Changing the catalog copies it, and only later statements need that.
+            if !others.isEmpty { catalog.apply(deployment) }
             deployments.append(deployment)
             let notice = catalog.since(deployment.relation).map {
                 "\"\(deployment.relation.name)\" begins with the records after \(TextFormat.string(.timestamp($0))) UTC; older ones were deleted"

@@ -56,6 +56,13 @@ package struct Verdict: Sendable {
         }
     }
 
+    /// The verdict on some of the records, if none at all is refused.
+    package func ofAccepted(count: Int) -> Verdict? { refusals.isEmpty ? Verdict(recordCount: count, tableCount) : nil }
+
+    private init(recordCount: Int, _ tableCount: Int) {
+        (self.recordCount, self.tableCount) = (recordCount, tableCount)
+    }
+
     private mutating func decode(_ records: RecordSet, as table: TableSchema, isFirst: Bool, _ appendTime: Int64) {
         var schema = table
         schema.eventTime?.lateness = .max

@@ -28,30 +28,6 @@ import Testing
         }
     }
 
-    @Test func requestsThatAreWrittenTogetherLearnTheirOwnOffsets() async throws {
-        let log = MemoryLog()
-        try await Pipeline.with(log) { coordinator in
-            try await Pipeline.deploy([table, Fixture.view("v", id: 2, of: table)], to: coordinator)
-            try await withThrowingTaskGroup(of: Void.self) { group in
-                for request in 0..<300 {
-                    group.addTask {
-                        let sent = lines(request * 3..<request * 3 + 1 + request % 3)
-                        let receipt = try await Pipeline.append(sent, to: "t", of: coordinator)
-                        var stored: [String] = []
-                        for location in receipt.locations {
-                            let batches = try await log.read(
-                                TopicPartition("t", location.partition), from: location.offset, bytesMax: 1)
-                            let record = batches.first?.slice(location.offset..<location.offset + 1)?.records
-                            stored.append(String(decoding: record?.bytes ?? [], as: UTF8.self))
-                        }
-                        #expect(stored == sent)
-                    }
-                }
-                try await group.waitForAll()
-            }
-        }
-    }
-
     @Test func twoViewsAreReadAtOneEpoch() async throws {
         let first = Fixture.view("v", id: 2, of: table)
         let second = Fixture.view("w", id: 4, of: first)

@@ -45,7 +45,11 @@ struct EmbeddedLogTests {
         for places in [[0], [3, 4, 200, 70_000], [127, 128, 16_384], []] as [[Int32]] {
             var set = RecordSet()
             for place in places { set.append(value: Array("value \(place)".utf8)) }
-            if places.isEmpty { set.append(value: [1]) } else { set = RecordSet(bytes: set.bytes, lengths: set.lengths, places: places) }
+            if places.isEmpty {
+                set.append(value: [1])
+            } else {
+                set = RecordSet(bytes: set.bytes, lengths: set.lengths, places: places)
+            }
             sets.append(set)
             _ = try await writer.append([PartitionAppend(partition: .init("t", 0), records: set)], idempotency: nil)
         }

@@ -20,6 +20,12 @@ package struct ControlState: Sendable {
     /// The offset of the next record to fold.
     package private(set) var nextOffset: Int64 = 0
     package private(set) var catalog = Catalog()
+    /// A copy to try a record on.
+    var forTrial: ControlState {
+        var copy: ControlState = self
+        copy.catalog.keepsIndex = false
+        return copy
+    }
     /// All nodes deployed, in order of deployment, which is a topological one.
     package var nodes: [GraphNode] { catalog.nodes }
     /// Topics that tables read, by name.

@@ -55,7 +55,8 @@ extension EpochDriver {
 
     /// The source nodes of the tables that have records between the committed frontier and this one.
     func changedSources(upTo frontier: Frontier, _ fold: ControlState) -> Set<OperatorID> {
-        let moved: Set<String> = Set(frontier.offsets.filter { $0.value != committed.frontier[$0.key] }.keys.map(\.topic))
+        let moved: Set<String> = Set(
+            frontier.offsets.filter { $0.value != committed.frontier[$0.key] }.keys.map(\.topic))
         return Set(fold.orderedTopics.filter { moved.contains($0.frontierName) }.flatMap(\.tables).map(\.node))
     }
 

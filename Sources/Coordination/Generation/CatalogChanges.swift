@@ -202,7 +202,7 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
     /// Checks whether the record would be accepted now. Returns the state that it would make.
     @discardableResult
     func trial(_ record: ControlRecord) throws(CoordinationError) -> ControlState {
-        var trial = state
+        var trial = state.forTrial
         switch trial.apply(.record(record), offset: max(state.nextOffset, 0), appendTime: 0) {
         case .accepted: return trial
         case .stale(let expected):

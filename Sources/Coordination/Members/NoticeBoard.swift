@@ -37,7 +37,9 @@ final class NoticeBoard: Sendable {
                 continue
             }
             var told: CommitNotice = notice
-            if readsBrief, sent?.activeVersion == notice.activeVersion { (told.activeSince, told.isBrief) = ([:], true) }
+            if readsBrief, sent?.activeVersion == notice.activeVersion {
+                (told.activeSince, told.isBrief) = ([:], true)
+            }
             sent = nil
             do throws(CoordinationError) {
                 try await member.tell(told)

@@ -6,7 +6,7 @@ internal import Log
 @NodeActor final class Appends {
     private unowned let node: Coordinator
     private nonisolated let context: NodeContext
-    private var writing: (writer: any LogWriter, groups: AppendGroups)?
+    private var writer: (any LogWriter)?
     /// The partition for the next request's records, by topic.
     private var nextPartition: [String: Int] = [:]
     /// By topic, records that clients have appended here.
@@ -19,9 +19,8 @@ internal import Log
 
     /// Opens this node's writer. Call it once.
     func open() async throws(CoordinationError) {
-        guard writing == nil else { return }
-        let writer: any LogWriter = try await context.openWriter(Self.writerID + node.writerSuffix)
-        writing = (writer, AppendGroups(writer))
+        guard writer == nil else { return }
+        writer = try await context.openWriter(Self.writerID + node.writerSuffix)
     }
 
     private static let writerID = "ingest"
@@ -49,8 +48,9 @@ internal import Log
     /// records go to one partition, and requests that follow each other use another one.
     /// - Throws: ``CoordinationError``: `topicUnknown`, `notWritable`, `tooLarge`, `idempotencyConflict`, `logBusy`,
     ///   `diskFull`, `indefinite`, `log`; `notReady` while the node replays.
+    /// - Parameter requests: if the records are those of several requests, how many each has.
     nonisolated func append(
-        topic name: String, records: RecordSet, idempotency: Coordinator.AppendKey?
+        topic name: String, records: RecordSet, requests: [Int], idempotency: Coordinator.AppendKey?
     ) async throws(CoordinationError) -> AppendReceipt {
         let start = MonotonicClock.nanoseconds
         guard records.bytes.count <= context.configuration.appendBytesMax else {
@@ -58,7 +58,7 @@ internal import Log
                 .tooLarge,
                 "the records have \(records.bytes.count) bytes, more than \(context.configuration.appendBytesMax)")
         }
-        let target = try await target(name)
+        let target = try await target(name, requests)
         if let idempotency, let answer = try await storedAnswer(name, idempotency) { return answer }
         guard records.count > 0 else { return AppendReceipt(topic: name, locations: []) }
         // This runs on the caller's executor, so that large requests do not hold up the coordinator.
@@ -68,14 +68,9 @@ internal import Log
                 AppendAnswer.encode(RecordPlaces(placed, result))
             }
         }
-        let written: AppendGroups.Answer
+        let result: AppendResult
         do throws(LogError) {
-            if stored == nil, placed.sets.count == 1, records.bytes.count <= AppendGroups.requestBytesMax {
-                written = try await target.groups.append(placed.sets[0], to: TopicPartition(name, placed.partitions[0]))
-            } else {
-                let result: AppendResult = try await target.writer.append(placed.appends(to: name), idempotency: stored)
-                written = (RecordPlaces(placed, result).locations, result.appendTime)
-            }
+            result = try await target.writer.append(placed.appends(to: name), idempotency: stored)
         } catch {
             // If two appends use one key at the same time, the second one finds the first one's answer.
             if error.code == .idempotencyConflict, let idempotency,
@@ -86,7 +81,8 @@ internal import Log
             if error.code == .topicUnknown { throw CoordinationError(.topicUnknown, error.message) }
             throw CoordinationError(error)
         }
-        let receipt = AppendReceipt(topic: name, locations: written.locations, appendTime: written.appendTime)
+        let locations: [AppendReceipt.Location] = RecordPlaces(placed, result).locations
+        let receipt = AppendReceipt(topic: name, locations: locations, appendTime: result.appendTime)
         await note(receipt.frontier, records.count, of: name, start: start)
         return receipt
     }
@@ -94,32 +90,38 @@ internal import Log
     /// Where an append goes. The actor decides this at once.
     private struct AppendTarget: Sendable {
         var writer: any LogWriter
-        var groups: AppendGroups
         var partitionCount: Int
         /// The table whose key decides the partition. nil if the partition is fixed.
         var keyed: TableSchema?
         var partition: Int
+        /// If they go to one partition after the other, how many records each request has.
+        var requests: [Int] = []
 
         func place(_ records: RecordSet) -> PlacedRecords {
             if let keyed { return KeyPlacement(keyed, partitionCount: partitionCount).place(records) }
-            return PlacedRecords(records, partition: partition)
+            if requests.isEmpty { return PlacedRecords(records, partition: partition) }
+            let partitions: [Int] = requests.enumerated().flatMap { number, count in
+                repeatElement((partition + number) % partitionCount, count: count)
+            }
+            return PlacedRecords(records, partitions: partitions)
         }
     }
 
-    private func target(_ name: String) throws(CoordinationError) -> AppendTarget {
+    private func target(_ name: String, _ requests: [Int]) throws(CoordinationError) -> AppendTarget {
         try node.served.check()
         let topic = try writableTopic(name)
-        guard let (writer, groups) = writing else { preconditionFailure("the node is ready before the writer is open") }
-        var target = AppendTarget(writer: writer, groups: groups, partitionCount: topic.partitionCount, partition: 0)
+        guard let writer else { preconditionFailure("the node is ready before the writer is open") }
+        var target = AppendTarget(writer: writer, partitionCount: topic.partitionCount, partition: 0)
         if let table = topic.tables.first(where: { !$0.schema.primaryKey.isEmpty }), topic.partitionCount > 1 {
             target.keyed = table.schema
-        } else if groups.isGathering(name), topic.tables.allSatisfy({ $0.schema.eventTime == nil }) {
-            // Requests that are written together make one batch, unless that could make some of them late.
-            target.partition = ((nextPartition[name] ?? 0) + topic.partitionCount - 1) % topic.partitionCount
-        } else {
-            target.partition = nextPartition[name] ?? 0
-            nextPartition[name] = (target.partition + 1) % topic.partitionCount
+            return target
         }
+        // Requests that come together make one batch, unless that could make some of them late.
+        if requests.count > 1, topic.tables.contains(where: { $0.schema.eventTime != nil }) {
+            target.requests = requests
+        }
+        target.partition = nextPartition[name] ?? 0
+        nextPartition[name] = (target.partition + max(target.requests.count, 1)) % topic.partitionCount
         return target
     }
 

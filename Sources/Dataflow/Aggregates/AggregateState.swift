@@ -310,6 +310,11 @@ final class NumericSumState: AggregateState {
         defer { DecimalScratch.release(to: scratch) }
         let builder = ColumnBuilder(type: .numeric, capacity: slots.count)
         for (row, slot) in slots.enumerated() {
+            let only: Part = parts[Int(slot)]
+            if !isAverage, others.isEmpty, rests.isEmpty, only.count != 0, let sum: Decimal = only.decimal {
+                builder.append(sum)
+                continue
+            }
             let present = ([parts[Int(slot)]] + (others[slot] ?? [])).filter {
                 $0.count != 0 || $0.low != 0 || $0.high != 0
             }

@@ -207,6 +207,11 @@ private final class MultisetExtremeState<Value: OrderedValue>: AggregateState {
 private struct BytesOrder {
     let type: DataType
 
+    @inline(__always)
+    static func isSame(_ a: [UInt8], _ b: UnsafeBufferPointer<UInt8>) -> Bool {
+        a.count == b.count && a.withUnsafeBufferPointer { RowOrder.compareBytes($0, b) == 0 }
+    }
+
     /// SQL's order.
     func order(_ a: UnsafeBufferPointer<UInt8>, _ b: UnsafeBufferPointer<UInt8>) -> Int {
         type == .text
@@ -254,6 +259,9 @@ private final class AppendOnlyBytesExtremeState: AggregateState {
             let slot = Int(slots[row])
             Kernels.withBytes(argument, row) { value in
                 let isKept = best[slot]?.withUnsafeBufferPointer { old in
+                    if ordering.type != .text, old.count == value.count, RowOrder.compareBytes(old, value) == 0 {
+                        return true
+                    }
                     let order = ordering.order(value, old)
                     return order == 0 ? ordering.exactOrder(value, old) >= 0 : (order > 0) != isMax
                 }
@@ -311,14 +319,19 @@ private final class MultisetBytesExtremeState: AggregateState {
         _ slots: UnsafeBufferPointer<Int32>, _ argument: Column?, _ weights: UnsafeBufferPointer<Int64>?
     ) {
         guard let argument else { return }
-        for row in 0..<slots.count {
-            let value = Kernels.withBytes(argument, row) { Array($0) }
-            bytes += bags[Int(slots[row])].add(
-                value, weight: weights?[row] ?? 1,
-                isBetter: {
-                    let order = ordering.order($0, $1)
-                    return order == 0 ? ordering.exactOrder($0, $1) < 0 : (order > 0) == isMax
-                }, order: ordering.exactOrder, size: \.count)
+        argument.withText { offsets, texts in
+            for row in 0..<slots.count {
+                let (slot, weight): (Int, Int64) = (Int(slots[row]), weights?[row] ?? 1)
+                let value: UnsafeBufferPointer<UInt8> = UnsafeBufferPointer(
+                    start: texts + Int(offsets[row]), count: Int(offsets[row + 1] - offsets[row]))
+                if bags[slot].addToSole(weight: weight, if: { BytesOrder.isSame($0, value) }) { continue }
+                bytes += bags[slot].add(
+                    Array(value), weight: weight,
+                    isBetter: {
+                        let order = ordering.order($0, $1)
+                        return order == 0 ? ordering.exactOrder($0, $1) < 0 : (order > 0) == isMax
+                    }, order: { ordering.exactOrder($0, $1) }, size: { $0.count })
+            }
         }
     }
 

@@ -71,13 +71,14 @@ extension Worker {
 
     /// Between two epochs. Only views whose rows are placed by their columns count: no move puts an exchange before them.
     package var derivedViews: [DerivedView] {
-        let (installed, places) = (installed, places)
-        let nodes = Dictionary(installed.map { ($0.spec.id, $0) }) { first, _ in first }
-        return installed.compactMap { spec, outlet in
-            guard case .view(let view) = spec.kind, outlet != nil, case .columns = places.place(of: spec.inputs[0])
+        let places: RowPlaces = places
+        return order.compactMap { id in
+            guard let outlet = nodes[id], case .view(let view) = outlet.spec.kind, !outlet.stop.isSet,
+                case .columns = places.place(of: outlet.spec.inputs[0])
             else { return nil }
-            var (steps, input): ([Operator], OperatorID) = ([], spec.inputs[0])
-            while let node = nodes[input], let operation = node.operation {
+            var (steps, input): ([Operator], OperatorID) = ([], outlet.spec.inputs[0])
+            while let node = nodes[input], !node.stop.isSet {
+                let operation: Operator = node.operation
                 if operation.showsWhatItReads, case .columns = places.place(ofTable: 0, node.spec) {
                     return DerivedView(
                         name: view.name, source: "\(input.rawValue).0", origin: operation, steps: steps.reversed(),

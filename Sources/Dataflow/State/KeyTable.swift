@@ -227,12 +227,14 @@ package final class KeyTable {
                 $0.loadUnaligned(as: UInt32.self) == $1.loadUnaligned(as: UInt32.self)
                     && $0.load(fromByteOffset: 4, as: UInt8.self) == $1.load(fromByteOffset: 4, as: UInt8.self)
             }
-        case 14:
-            // A group's number and a 64-bit number.
-            probe(keys, rows, slots, inserts) {
-                $0.loadUnaligned(as: UInt64.self) == $1.loadUnaligned(as: UInt64.self)
-                    && $0.loadUnaligned(fromByteOffset: 6, as: UInt64.self)
-                        == $1.loadUnaligned(fromByteOffset: 6, as: UInt64.self)
+        case let stride? where (8...24).contains(stride):
+            // Three words, which may overlap.
+            let (middle, last): (Int, Int) = ((stride - 8) / 2, stride - 8)
+            probe(keys, rows, slots, inserts) { stored, key in
+                func differs(_ offset: Int) -> UInt64 {
+                    (stored + offset).loadUnaligned(as: UInt64.self) ^ (key + offset).loadUnaligned(as: UInt64.self)
+                }
+                return differs(0) | differs(middle) | differs(last) == 0
             }
         case let stride?: probe(keys, rows, slots, inserts) { memcmp($0, $1, stride) == 0 }
         case nil: probeText(keys, rows, slots, inserts)

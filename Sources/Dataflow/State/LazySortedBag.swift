@@ -10,11 +10,20 @@ struct LazySortedBag<Element> {
     private var bag: SortedBag<Element>?
     private var best: Element?
 
+    /// Adds to the weight of the only element, if it `isMeant` and stays. Returns false otherwise.
+    @inline(__always)
+    mutating func addToSole(weight: Int64, if isMeant: (Element) -> Bool) -> Bool {
+        guard soleWeight != 0, soleWeight + weight > 0, best.map(isMeant) == true else { return false }
+        soleWeight += weight
+        return true
+    }
+
     /// Adds to an element's weight. Returns how much the total `size` of the elements kept has changed.
     mutating func add(
         _ element: Element, weight: Int64, isBetter: (Element, Element) -> Bool, order: (Element, Element) -> Int,
         size: (Element) -> Int
     ) -> Int {
+        if addToSole(weight: weight, if: { order($0, element) == 0 }) { return 0 }
         if weight > 0, bag == nil {
             if best == nil {
                 (best, soleWeight) = (element, weight)

@@ -165,7 +165,8 @@ package final class RowStore {
     private func storeShort(
         _ index: Int, _ column: Column, _ rows: UnsafeBufferPointer<Int32>, _ numbers: UnsafeMutablePointer<Int32>
     ) -> Bool {
-        let shorts: UnsafeMutablePointer<ShortDecimal> = columns[index].values.assumingMemoryBound(to: ShortDecimal.self)
+        let shorts: UnsafeMutablePointer<ShortDecimal> = columns[index].values.assumingMemoryBound(
+            to: ShortDecimal.self)
         var fits: Bool = true
         column.withValues(as: Decimal.self) { source in
             for position in 0..<rows.count {

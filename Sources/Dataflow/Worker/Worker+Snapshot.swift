@@ -44,10 +44,10 @@ extension Worker {
 
     private func outletPlaces(_ places: RowPlaces) -> [String: StatePlace] {
         var found: [String: StatePlace] = [:]
-        for (spec, _) in installed {
-            switch spec.kind {
-            case .view(let view): found[view.name] = places.place(of: spec.inputs[0])
-            case .sink(let sink): found[sink.name] = places.place(of: spec.inputs[0])
+        for case let node? in order.lazy.map({ self.nodes[$0] }) {
+            switch node.spec.kind {
+            case .view(let view): found[view.name] = places.place(of: node.spec.inputs[0])
+            case .sink(let sink): found[sink.name] = places.place(of: node.spec.inputs[0])
             default: break
             }
         }
@@ -112,8 +112,10 @@ extension Worker {
     }
 
     var places: RowPlaces {
+        if let knownPlaces { return knownPlaces }
         var places = RowPlaces()
-        for (spec, _) in installed { places.add(spec) }
+        for id in order { if let node = nodes[id] { places.add(node.spec) } }
+        knownPlaces = places
         return places
     }
 

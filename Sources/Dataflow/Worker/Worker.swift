@@ -12,7 +12,11 @@ package final class Worker {
     private let owners: [Int32]
     var nodes: [OperatorID: Node] = [:]
     /// In topological order.
-    var order: [OperatorID] = []
+    var order: [OperatorID] = [] {
+        didSet { knownPlaces = nil }
+    }
+    /// See ``places``.
+    var knownPlaces: RowPlaces?
     /// The consumers of each output, including outputs of other workers' nodes.
     var consumers: [OperatorID: [(node: Node, port: Int)]] = [:]
     /// The source node of each table.

@@ -30,7 +30,8 @@ package enum BooleanKernels {
 
     /// A boolean column from words with values and validity.
     @inline(__always)
-    package static func make(_ count: Int, isNullable: Bool = false, _ body: (Int) -> (value: UInt64, valid: UInt64)) -> Column
+    package static func make(_ count: Int, isNullable: Bool = false, _ body: (Int) -> (value: UInt64, valid: UInt64))
+        -> Column
     {
         let values = ColumnBuffer(capacity: (count + 63) / 64 * 64)
         let store = { (index: Int, bits: UInt64) in

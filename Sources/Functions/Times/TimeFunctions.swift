@@ -144,7 +144,14 @@ package enum TimeFunctions {
         ScalarFunction(name, [type, .interval], type, documentation) { arguments, count, validity, errors in
             arguments[0].withValues(as: Int64.self) { times in
                 arguments[1].withValues(as: Interval.self) { sizes in
-                    Kernels.rows(type, count, validity, &errors) { i throws(RowFailure) -> Int64 in
+                    // The next row is usually in the same window.
+                    var last: (size: Interval, start: Int64, end: Int64) = (Interval(microseconds: 0), 0, 0)
+                    return Kernels.rows(type, count, validity, &errors) { i throws(RowFailure) -> Int64 in
+                        if times[i] >= last.start, times[i] < last.end, sizes[i].microseconds == last.size.microseconds,
+                            sizes[i].days == last.size.days, sizes[i].months == 0
+                        {
+                            return atEnd ? last.end : last.start
+                        }
                         guard sizes[i].months == 0, let step = Int64(exactly: sizes[i].span), step > 0 else {
                             throw RowFailure("22023", "a window's size must be positive and without months")
                         }
@@ -153,6 +160,7 @@ package enum TimeFunctions {
                         guard let end = Calendar.add(Interval(microseconds: step), to: start) else {
                             throw .timestampRange
                         }
+                        if Calendar.isFinite(start) { last = (sizes[i], start, end) }
                         return atEnd ? end : start
                     }
                 }

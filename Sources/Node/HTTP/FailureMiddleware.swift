@@ -66,9 +66,13 @@ struct FailureMiddleware: RouterMiddleware {
         return Failure(.notFound, "there is no such path; see /openapi.json for all paths")
     }
 
+    static func serves(_ authority: String, _ settings: NodeSettings) -> Bool {
+        settings.isInsecure || authority.isEmpty
+            || ["127.0.0.1", "localhost", "[::1]"].contains(OriginCheck.host(of: authority).lowercased())
+    }
+
     private func checkHost(_ request: Request) throws {
-        guard !settings.isInsecure, let authority = request.head.authority, !authority.isEmpty else { return }
-        guard ["127.0.0.1", "localhost", "[::1]"].contains(OriginCheck.host(of: authority).lowercased()) else {
+        if let authority = request.head.authority, !Self.serves(authority, settings) {
             throw Failure(.misdirected, "this node does not serve the host \"\(authority.prefix(100))\"")
         }
     }
@@ -76,7 +80,7 @@ struct FailureMiddleware: RouterMiddleware {
     private func response(_ failure: Failure, _ context: NodeRequestContext) -> Response {
         var response = Response(failure.json)
         response.status = .init(code: failure.status)
-        if failure.status == 503 || failure.status == 429 { response.headers[.retryAfter] = "1" }
+        if Failure.invitesRetry(failure.status) { response.headers[.retryAfter] = "1" }
         if case .methodNotAllowed(let methods) = failure.kind {
             // Every GET route also answers HEAD.
             response.headers[.allow] = (methods + (methods.contains("GET") ? ["HEAD"] : [])).joined(separator: ", ")
@@ -86,7 +90,7 @@ struct FailureMiddleware: RouterMiddleware {
         response.headers[.connection] = "close"
         let channel = context.channel
         let isTooLarge = failure.status == 413
-        let bytes = ByteBuffer(string: failure.json.text + "\n")
+        let bytes = failure.json.line
         response.body = ResponseBody(contentLength: bytes.readableBytes) { writer in
             try await writer.write(bytes)
             try await writer.finish(nil)

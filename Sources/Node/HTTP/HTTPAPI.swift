@@ -14,12 +14,12 @@ struct HTTPAPI {
     var queries = QueryMetrics()
     var bodies = BodyReader()
     var connections = ConnectionWatch.Limits()
+    let requests: RequestMetrics = RequestMetrics()
 
     func router() -> Router<NodeRequestContext> {
         let router = Router(context: NodeRequestContext.self, options: .autoGenerateHeadEndpoints)
         var bodies = bodies
         bodies.roomBytes = coordinator.memory.others
-        let requests = RequestMetrics()
         router.add(middleware: RequestMetricsMiddleware(metrics: requests))
         router.add(middleware: FailureMiddleware(settings: settings))
         router.add(middleware: StartMiddleware(coordinator: coordinator))
@@ -44,4 +44,9 @@ extension Response {
     }
 
     init(_ json: JSON) { self.init(json: json.text) }
+}
+
+extension JSON {
+    /// The text, with a line end.
+    var line: ByteBuffer { ByteBuffer(string: text + "\n") }
 }

@@ -6,6 +6,7 @@ internal import NIOCore
 enum HTTPServer {
     /// The most bytes of a request's header, including its path and query.
     static let headerBytesMax = 16 << 10
+    static let name: String = "dataprism"
 
     /// A server for `api`. It tells `listening` the port once it takes requests.
     static func application(
@@ -18,17 +19,19 @@ enum HTTPServer {
         var limits = api.connections
         limits.bodyTime = api.bodies.time
         let connections = limits
+        let way: PushShortcut.Way = PushShortcut.Way(
+            pushes: SmallPushes(api.coordinator), metrics: api.requests, settings: api.settings)
         return Application(
             router: api.router(),
             server: .http1(
                 configuration: .init(
-                    additionalChannelHandlers: [ConnectionWatchInstaller(connections)], idleTimeout: .seconds(300),
+                    additionalChannelHandlers: [ConnectionWatchInstaller(connections, way)], idleTimeout: .seconds(300),
                     httpDecoderConfiguration: .init(
                         maxHeaderFieldSize: headerBytesMax, maxHeaderListSize: headerBytesMax, maxHeaderFieldCount: 200)
                 )
             ),
             configuration: ApplicationConfiguration(
-                address: .hostname(api.settings.host, port: api.settings.port), serverName: "dataprism"),
+                address: .hostname(api.settings.host, port: api.settings.port), serverName: name),
             onServerRunning: { channel in
                 channel.eventLoop.execute {
                     let watch = AcceptWatch { error in

@@ -16,6 +16,8 @@ package struct Catalog: Sendable {
     package private(set) var ordered: [Relation] = []
     /// Kept as relations come; made anew once some have gone.
     private var index: KnownNodes? = KnownNodes()
+    /// A copy that only tries a change clears it, which spares it copying the index.
+    package var keepsIndex: Bool = true
 
     package init() {}
 
@@ -43,7 +45,11 @@ package struct Catalog: Sendable {
         let place = ordered.lastIndex { $0.sequence <= relation.sequence }.map { $0 + 1 } ?? 0
         ordered.insert(relation, at: place)
         nodes += deployment.graph.nodes
-        if index == nil { index = known } else { for node in deployment.graph.nodes { index?.add(node) } }
+        if index == nil || !keepsIndex {
+            index = keepsIndex ? known : nil
+        } else {
+            for node in deployment.graph.nodes { index?.add(node) }
+        }
         for node in deployment.graph.nodes { nextOperator = max(nextOperator, node.id.rawValue + 1) }
     }
 

@@ -146,14 +146,3 @@ final class JSONValueReader {
         }
     }
 }
-
-extension Datum {
-    /// Whether it contains a number with more than 38 digits. By the first reading rules, such a record is malformed.
-    package var hasWideNumeric: Bool {
-        switch self {
-        case .wideNumeric: true
-        case .array(let values, .numeric, _): values.contains(where: \.hasWideNumeric)
-        default: false
-        }
-    }
-}

@@ -162,9 +162,15 @@ package final class RecordForm {
         }
         if kind == .time, let order = layout.dateOrder, try addSpelled(date: text, order) { return }
         guard field.is_plain else {
-            return rowBytes += Self.writeQuoted(text, doubled: field.is_quoted ? layout.quote : 0, room(2 * text.count + 2))
+            return rowBytes += Self.writeQuoted(
+                text, doubled: field.is_quoted ? layout.quote : 0, room(2 * text.count + 2))
         }
-        room(text.count).update(from: text.baseAddress.unsafelyUnwrapped, count: text.count)
+        // A copy of a fixed size needs no call.
+        if text.count <= 16, record.count &- field.start >= 16 {
+            memcpy(room(16), text.baseAddress.unsafelyUnwrapped, 16)
+        } else {
+            memcpy(room(text.count), text.baseAddress.unsafelyUnwrapped, text.count)
+        }
         rowBytes &+= text.count
     }
 

@@ -17,7 +17,8 @@ package struct StateBytes {
 
     /// A `bytea` column with what `body` passes for each slot.
     @inline(__always)
-    package static func column(_ slots: UnsafeBufferPointer<Int32>, _ body: (Int32, inout StateBytes) -> Void) -> Column {
+    package static func column(_ slots: UnsafeBufferPointer<Int32>, _ body: (Int32, inout StateBytes) -> Void) -> Column
+    {
         let offsets = ColumnBuffer(capacity: (slots.count + 1) * 4)
         let ends = offsets.base.assumingMemoryBound(to: UInt32.self)
         var bytes = StateBytes()

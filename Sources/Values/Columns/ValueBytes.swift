@@ -237,6 +237,16 @@ extension Column {
     package func normalized() -> Column {
         guard type.storage == .bytes, type.hasSeveralEncodings else { return self }
         let builder = ColumnBuilder(type: type, capacity: count)
+        if type == .character, validity == nil {
+            withText { offsets, bytes in
+                for row in 0..<count {
+                    let (start, end): (Int, Int) = (Int(offsets[row]), Int(offsets[row + 1]))
+                    builder.append(
+                        utf8: RowOrder.unpadded(UnsafeBufferPointer(start: bytes + start, count: end - start)))
+                }
+            }
+            return builder.finish()
+        }
         var scratch: [UInt8] = []
         for row in 0..<count {
             if isNull(row) {

@@ -15,7 +15,9 @@ package struct PlainNumber {
             if digit <= 9 {
                 mantissa = mantissa &* 10 &+ Int64(digit)
             } else {
-                guard text[position] == 0x2E, scale == 0, position > start, position &+ 1 < text.count else { return nil }
+                guard text[position] == 0x2E, scale == 0, position > start, position &+ 1 < text.count else {
+                    return nil
+                }
                 scale = text.count &- position &- 1
             }
         }

@@ -296,7 +296,9 @@ package struct BigInteger: Equatable {
 
     /// `numerator / denominator × 2^exponent`, or its square root if positive, rounded to the nearest double (ties to
     /// even).
-    package static func double(_ numerator: BigInteger, over denominator: BigInteger, exponent: Int, isRoot: Bool = false)
+    package static func double(
+        _ numerator: BigInteger, over denominator: BigInteger, exponent: Int, isRoot: Bool = false
+    )
         -> Double
     {
         if numerator.isZero { return 0 }

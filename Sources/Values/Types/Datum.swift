@@ -48,3 +48,14 @@ package indirect enum Datum: Hashable, Sendable, Codable {
     /// The JSON value `null`, which is a value.
     package var isJSONNull: Bool { if case .jsonb("null") = self { true } else { false } }
 }
+
+extension Datum {
+    /// Whether it contains a number with more than 38 digits. By the first reading rules, such a record is malformed.
+    package var hasWideNumeric: Bool {
+        switch self {
+        case .wideNumeric: true
+        case .array(let values, .numeric, _): values.contains(where: \.hasWideNumeric)
+        default: false
+        }
+    }
+}

@@ -15,10 +15,14 @@ import Testing
             decoders[2].needs = schema.sourceColumns.map { _ in .nothing }
             for _ in 0..<3 {
                 let records = (0..<1 + random.rng.below(60)).map { _ in random.record(schema) }
-                let (general, quick, checked) = (decoders[0].decode(records), decoders[1].decode(records), decoders[2].decode(records))
+                let (general, quick, checked) = (
+                    decoders[0].decode(records), decoders[1].decode(records), decoders[2].decode(records)
+                )
                 for (expected, found) in zip(general.rows.rawRows, quick.rows.rawRows) where expected != found {
                     let number = expected[schema.columns.count + 1].map { Int($0[0]) } ?? 0
-                    Issue.record("seed \(seed), \(schema.columns.map(\.typeName)): \(String(decoding: records[number], as: UTF8.self))")
+                    Issue.record(
+                        "seed \(seed), \(schema.columns.map(\.typeName)): \(String(decoding: records[number], as: UTF8.self))"
+                    )
                     return (0, 0)
                 }
                 let refused = general.dead.rawRows
@@ -46,7 +50,10 @@ import Testing
     /// Whatever stands behind a record, it is no part of it.
     @Test func aRecordEndsWhereItsLengthSays() {
         let schema = TextTable([ColumnSchema(name: "a", type: .jsonb)], .json).schema
-        let pairs = [("{\"a\":{}", "}"), ("{\"a\":\"}", "\"}"), ("{\"a\":[{}", ",1]}"), ("{\"a}", "\":1}"), ("{\"a\":\"\\u00}", "1\"}")]
+        let pairs = [
+            ("{\"a\":{}", "}"), ("{\"a\":\"}", "\"}"), ("{\"a\":[{}", ",1]}"), ("{\"a}", "\":1}"),
+            ("{\"a\":\"\\u00}", "1\"}"),
+        ]
         for (first, second) in pairs {
             let records = [first, second, String(repeating: " ", count: 200)].map { Array($0.utf8) }
             #expect(SourceDecoder(schema: schema, partition: 0).decode(records).rows.count == 0, "\(first)")
@@ -60,7 +67,9 @@ import Testing
         for _ in 0..<300 {
             let (delimiter, quote) = (rng.pick([",", ";", "|"]), rng.pick(["\"", "'"]))
             let columns = (0..<2 + rng.below(5)).map { ColumnSchema(name: "c\($0)", type: .text) }
-            let rows = (0..<5).map { _ in columns.map { _ in "x" + (0..<rng.below(4)).map { _ in rng.pick(pieces) }.joined() } }
+            let rows = (0..<5).map { _ in
+                columns.map { _ in "x" + (0..<rng.below(4)).map { _ in rng.pick(pieces) }.joined() }
+            }
             let text = rows.map { row in
                 row.map { field in
                     guard field.contains(delimiter) || field.contains("\n") || rng.chance(20) else { return field }

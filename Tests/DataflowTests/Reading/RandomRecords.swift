@@ -25,7 +25,8 @@ struct RandomRecords {
             let name = rng.pick(["c", "column_with_a_rather_long_name_", "größe"]) + "\(index)"
             return ColumnSchema(name: name, type: type, modifier: modifier, isNullable: rng.chance(85))
         }
-        let options = rng.chance(80) ? [:] : rng.pick([["time_unit": "seconds"], ["decimal": ","], ["date_order": "dmy"]])
+        let options =
+            rng.chance(80) ? [:] : rng.pick([["time_unit": "seconds"], ["decimal": ","], ["date_order": "dmy"]])
         return TableSchema(
             name: "t", topic: "t", columns: columns, primaryKey: rng.chance(20) ? [0] : [], format: format,
             connector: "file", options: odd == 0 ? [:] : options, rules: ReadingRules.newest)
@@ -34,7 +35,10 @@ struct RandomRecords {
     mutating func record(_ schema: TableSchema) -> [UInt8] {
         var bytes = Array((schema.format == .csv ? fields(schema) : object(schema)).utf8)
         while rng.chance(odd), !bytes.isEmpty {
-            let (at, byte) = (rng.below(bytes.count), rng.pick(Array("\"\\{}[],:.-+eEu0 9\t\0n".utf8) + [0x80, 0xC3, 0xED, 0xF4, 0xFF]))
+            let (at, byte) = (
+                rng.below(bytes.count),
+                rng.pick(Array("\"\\{}[],:.-+eEu0 9\t\0n".utf8) + [0x80, 0xC3, 0xED, 0xF4, 0xFF])
+            )
             switch rng.below(4) {
             case 0: bytes[at] = byte
             case 1: bytes.insert(byte, at: at)
@@ -49,7 +53,9 @@ struct RandomRecords {
         schema.columns.map { column in
             if column.isNullable, schema.primaryKey.isEmpty, rng.chance(5) { return rng.pick(["", "NULL", "\\N"]) }
             var text = value(column.type)
-            if text.hasPrefix("\""), column.type != .jsonb, column.type != .json { text = String(text.dropFirst().dropLast()) }
+            if text.hasPrefix("\""), column.type != .jsonb, column.type != .json {
+                text = String(text.dropFirst().dropLast())
+            }
             if column.type.element != nil { text = "{1,2}" }
             if column.modifier == .length(12), odd == 0 { text = String(text.prefix(6)) }
             let needsQuotes = text.contains(",") || text.contains("\"") || text.isEmpty
@@ -70,7 +76,8 @@ struct RandomRecords {
         for number in 0..<rng.below(3) { members.append(("x\(number)_\(rng.below(odd == 0 ? 2 : 30))", document(2))) }
         if rng.chance(odd) { members.append(("_deleted", rng.pick(["true", "false", "\"0\"", "null", "2"]))) }
         if rng.chance(20) { members.shuffle(using: &rng) }
-        return "{" + members.map { "\(blank())\"\($0)\"\(blank()):\(blank())\($1)\(blank())" }.joined(separator: ",") + "}"
+        return "{" + members.map { "\(blank())\"\($0)\"\(blank()):\(blank())\($1)\(blank())" }.joined(separator: ",")
+            + "}"
     }
 
     private mutating func blank() -> String { rng.chance(90) ? "" : rng.pick([" ", "\n  ", "\t", "\r\n"]) }
@@ -97,20 +104,31 @@ struct RandomRecords {
     }
 
     private mutating func text(_ pieces: Int) -> String {
-        let usual = ["a", "Zz", " ", "ä", "€", "😀", "\\\"", "\\n", "\\/", "\\u00e9", "\\u20AC", "\\ud83d\\ude00", ",", "}"]
-        let rare = ["\\u0000", "\\ud83d", "\\ude00", "\\x", "\\u12", "\u{7F}", "\u{1}", "https://example.org/a/long/way"]
+        let usual = [
+            "a", "Zz", " ", "ä", "€", "😀", "\\\"", "\\n", "\\/", "\\u00e9", "\\u20AC", "\\ud83d\\ude00", ",", "}",
+        ]
+        let rare = [
+            "\\u0000", "\\ud83d", "\\ude00", "\\x", "\\u12", "\u{7F}", "\u{1}", "https://example.org/a/long/way",
+        ]
         return "\"" + (0..<rng.below(pieces + 1)).map { _ in rng.pick(rng.chance(odd) ? rare : usual) }.joined() + "\""
     }
 
     private mutating func date() -> String {
-        let rare = ["2024-02-29", "1900-02-29", "2000-02-29", "0001-01-01", "0000-01-01", "9999-12-31", "2026-13-01", "2026-04-31", "5.1.2026"]
-        return rng.chance(2 * odd) ? rng.pick(rare) : "\(1960 + rng.below(90))-0\(1 + rng.below(9))-\(10 + rng.below(19))"
+        let rare = [
+            "2024-02-29", "1900-02-29", "2000-02-29", "0001-01-01", "0000-01-01", "9999-12-31", "2026-13-01",
+            "2026-04-31", "5.1.2026",
+        ]
+        return rng.chance(2 * odd)
+            ? rng.pick(rare) : "\(1960 + rng.below(90))-0\(1 + rng.below(9))-\(10 + rng.below(19))"
     }
 
     private mutating func clock() -> String {
-        if rng.chance(odd) { return rng.pick(["24:00:00", "23:59:60", "10:11", "23:59:59.9999995", "01:02:03.", "01:02:03.0000005"]) }
+        if rng.chance(odd) {
+            return rng.pick(["24:00:00", "23:59:60", "10:11", "23:59:59.9999995", "01:02:03.", "01:02:03.0000005"])
+        }
         let places = rng.pick([0, 0, 1, 3, 6, 7, 9, 17])
-        return "\(10 + rng.below(14)):0\(rng.below(10)):\(10 + rng.below(50))" + (places == 0 ? "" : "." + digits(places))
+        return "\(10 + rng.below(14)):0\(rng.below(10)):\(10 + rng.below(50))"
+            + (places == 0 ? "" : "." + digits(places))
     }
 
     mutating func document(_ depth: Int) -> String {
@@ -118,7 +136,9 @@ struct RandomRecords {
         case 0: return rng.pick(["true", "false", "null"])
         case 1: return rng.chance(odd + 5) && odd > 0 ? anyNumber() : number(whole: 5, fraction: 3)
         case 2, 3: return text(12)
-        case 4, 5: return "[" + (0..<rng.below(4)).map { _ in blank() + document(depth - 1) }.joined(separator: ",") + blank() + "]"
+        case 4, 5:
+            return "[" + (0..<rng.below(4)).map { _ in blank() + document(depth - 1) }.joined(separator: ",") + blank()
+                + "]"
         default:
             let members = (0..<rng.below(5)).map { _ in "\"\(rng.pick(Self.keys))\":\(blank())\(document(depth - 1))" }
             return "{" + members.joined(separator: "," + blank()) + "}"
@@ -139,18 +159,25 @@ struct RandomRecords {
         }
         switch type {
         case .boolean: return rng.pick(["true", "false"])
-        case .smallint, .integer, .bigint: return number(whole: type == .smallint ? 4 : type == .integer ? 9 : 18, fraction: 0)
+        case .smallint, .integer, .bigint:
+            return number(whole: type == .smallint ? 4 : type == .integer ? 9 : 18, fraction: 0)
         case .numeric: return number(whole: 5, fraction: 4)
         case .real, .double: return number(whole: 6, fraction: rng.pick([2, 12]))
-        case .uuid: return "\"" + [8, 4, 4, 4, 12].map { (0..<$0).map { _ in rng.pick(["0", "7", "a", "F"]) }.joined() }.joined(separator: "-") + "\""
+        case .uuid:
+            return "\""
+                + [8, 4, 4, 4, 12].map { (0..<$0).map { _ in rng.pick(["0", "7", "a", "F"]) }.joined() }.joined(
+                    separator: "-") + "\""
         case .date: return "\"\(date())\""
         case .time: return "\"\(clock())\""
         case .timestamp, .timestamptz:
-            let zone = rng.pick(rng.chance(odd) ? ["+16:00", "-01:60", "z", " UTC", "+1", "+01:00:30"] : ["", "Z", "+02:00", "-0530", "+01"])
+            let zone = rng.pick(
+                rng.chance(odd)
+                    ? ["+16:00", "-01:60", "z", " UTC", "+1", "+01:00:30"] : ["", "Z", "+02:00", "-0530", "+01"])
             return "\"\(date())\(rng.pick(["T", " "]))\(clock())\(zone)\""
         case .interval: return "\"\(rng.below(9)) days\""
         case .jsonb, .json: return rng.chance(50) ? document(3) : "{\"a\":\(document(2)),\"b\":[\(document(2))]}"
-        case .array(let element): return "[" + (0..<rng.below(5)).map { _ in value(element.type) }.joined(separator: "," + blank()) + "]"
+        case .array(let element):
+            return "[" + (0..<rng.below(5)).map { _ in value(element.type) }.joined(separator: "," + blank()) + "]"
         default: return text(6)
         }
     }

@@ -42,7 +42,9 @@ import Testing
         }
     }
 
-    @Test(arguments: ["36028797018963968", "-36028797018963969", "NaN", "1e-70", "1" + String(repeating: "0", count: 60)])
+    @Test(arguments: [
+        "36028797018963968", "-36028797018963969", "NaN", "1e-70", "1" + String(repeating: "0", count: 60),
+    ])
     func shortNumericsStayWhenALongOneComes(long: String) throws {
         let store = RowStore(types: [.numeric])
         let texts = ["0", "-0.01", "12.50", "36028797018963967", "-36028797018963968", nil, long, "7"]

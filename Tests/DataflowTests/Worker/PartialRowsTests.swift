@@ -36,7 +36,8 @@ import Testing
         var documents = [0, 1]
         if rng.chance(50) { add(.filter(.not(.isNull(path(rng.pick(documents), &rng))))) }
         if rng.chance(50) {
-            let call = OperatorKind.Expand.Call(key: "jsonb_array_elements(jsonb)", arguments: [path(0, &rng)], types: [.jsonb])
+            let call = OperatorKind.Expand.Call(
+                key: "jsonb_array_elements(jsonb)", arguments: [path(0, &rng)], types: [.jsonb])
             documents.append(types.count)
             types.append(.jsonb)
             add(.expand(OperatorKind.Expand(functions: [call], keepsEmpty: rng.chance(30))))

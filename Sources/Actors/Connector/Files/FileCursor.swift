@@ -19,9 +19,17 @@ package struct FileMark: Hashable, Sendable, Codable {
         self.hash = hash
     }
 
-    /// Adds one record's bytes with its line end. It multiplies and folds words of eight bytes, padded with zeros. This
-    /// is a stored format.
-    mutating func mix(_ record: UnsafeRawBufferPointer) {
+    /// Counts one record's bytes, with its line end.
+    @inline(__always)
+    mutating func add(_ record: UnsafeRawBufferPointer, isHashed: Bool) {
+        if isHashed { mix(record) }
+        bytes += Int64(record.count)
+        records += 1
+    }
+
+    /// Multiplies and folds words of eight bytes, padded with zeros. This is a stored format.
+    @inline(__always)
+    private mutating func mix(_ record: UnsafeRawBufferPointer) {
         var state = hash ^ UInt64(record.count) &* 0x9E37_79B9_7F4A_7C15
         var position = 0
         while position + 8 <= record.count {
@@ -39,8 +47,6 @@ package struct FileMark: Hashable, Sendable, Codable {
             state = Self.fold(state ^ word)
         }
         hash = state
-        bytes += Int64(record.count)
-        records += 1
     }
 
     @inline(__always)
@@ -141,27 +147,15 @@ final class FileCursor {
     ) -> Bool {
         var isLimited = false
         pending.withUnsafeBytes { all in
-            guard let base = all.baseAddress else { return }
             while pendingUsed < all.count {
+                if isDirect, toSkip == 0 { takeObjects(all, limit, collecting, &bytes, &lengths) }
+                guard pendingUsed < all.count else { return }
                 if mark.records >= limit {
                     isLimited = true
                     return
                 }
-                if isDirect, toSkip == 0, all[pendingUsed] == UInt8(ascii: "{"),
-                    let found = memchr(base + pendingUsed, 0x0A, all.count - pendingUsed)
-                {
-                    let end = UnsafeRawPointer(found) - base
-                    count(UnsafeRawBufferPointer(rebasing: all[pendingUsed...end]))
-                    if collecting {
-                        let stop = all[end - 1] == 0x0D ? end - 1 : end
-                        bytes.append(contentsOf: UnsafeRawBufferPointer(rebasing: all[pendingUsed..<stop]))
-                        lengths.append(RecordSet.Lengths(key: -1, value: Int32(stop - pendingUsed)))
-                    }
-                    pendingUsed = end + 1
-                    continue
-                }
                 guard let piece = cutter.next(in: all, from: pendingUsed, isLast: isLast) else { return }
-                count(UnsafeRawBufferPointer(rebasing: all[pendingUsed..<piece.end]))
+                mark.add(UnsafeRawBufferPointer(rebasing: all[pendingUsed..<piece.end]), isHashed: isHashing)
                 pendingUsed = piece.end
                 guard form.holds(piece.record), toSkip == 0 else {
                     mark.records -= 1
@@ -180,15 +174,33 @@ final class FileCursor {
         return isLimited
     }
 
-    /// Counts the bytes of a record in the text, with its line end.
-    @inline(__always)
-    private func count(_ text: UnsafeRawBufferPointer) {
-        if isHashing {
-            mark.mix(text)
-        } else {
-            mark.bytes += Int64(text.count)
-            mark.records += 1
+    /// Takes the complete lines that begin with a brace, up to the first other one. The log holds them as they are.
+    private func takeObjects(
+        _ all: UnsafeRawBufferPointer, _ limit: Int64, _ collecting: Bool, _ bytes: inout [UInt8],
+        _ lengths: inout [RecordSet.Lengths]
+    ) {
+        guard let base: UnsafeRawPointer = all.baseAddress else { return }
+        let isHashing: Bool = isHashing
+        var (position, mark): (Int, FileMark) = (pendingUsed, mark)
+        let room: Int = collecting ? all.count - position : 0
+        bytes.append(addingCapacity: room) { output in
+            output.withUnsafeMutableBufferPointer { target, used in
+                while position < all.count, mark.records < limit, all[position] == UInt8(ascii: "{"),
+                    let found: UnsafeMutableRawPointer = memchr(base + position, 0x0A, all.count &- position)
+                {
+                    let size: Int = UnsafeRawPointer(found) - (base + position)
+                    mark.add(UnsafeRawBufferPointer(start: base + position, count: size &+ 1), isHashed: isHashing)
+                    if collecting {
+                        let length: Int = all[position &+ size &- 1] == 0x0D ? size &- 1 : size
+                        memcpy(target.baseAddress.unsafelyUnwrapped + used, base + position, length)
+                        used &+= length
+                        lengths.append(RecordSet.Lengths(key: -1, value: Int32(truncatingIfNeeded: length)))
+                    }
+                    position &+= size &+ 1
+                }
+            }
         }
+        (pendingUsed, self.mark) = (position, mark)
     }
 
     /// Reads more of the file after the pending bytes. Returns false if there is no more.

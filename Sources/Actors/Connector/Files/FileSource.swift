@@ -23,16 +23,23 @@ package struct FileSource: ConnectorSource {
 
     /// Records on their way to the log, in batches of about this size.
     private struct Batches {
-        private(set) var list: [(partition: Int, records: RecordSet)] = []
+        private var parts: [(partition: Int, sets: [RecordSet], bytes: Int)] = []
         /// The index of each partition's last batch.
         private var last: [Int: Int] = [:]
 
         mutating func add(_ records: RecordSet, to partition: Int) {
-            if let index = last[partition], list[index].records.bytes.count + records.bytes.count <= bytesPerPiece {
-                return list[index].records.append(contentsOf: records)
+            guard let index = last[partition], parts[index].bytes + records.bytes.count <= bytesPerPiece else {
+                last[partition] = parts.count
+                return parts.append((partition, [records], records.bytes.count))
             }
-            last[partition] = list.count
-            list.append((partition, records))
+            parts[index].sets.append(records)
+            parts[index].bytes += records.bytes.count
+        }
+
+        /// Leaves none.
+        mutating func take() -> [(partition: Int, records: RecordSet)] {
+            defer { self = Batches() }
+            return parts.map { ($0.partition, RecordSet(joining: $0.sets)) }
         }
     }
 
@@ -64,8 +71,9 @@ package struct FileSource: ConnectorSource {
                 }
                 last = step
             }
-            if !batches.list.isEmpty {
-                try await writer.append(batches.list, position: last.position)
+            let list: [(partition: Int, records: RecordSet)] = batches.take()
+            if !list.isEmpty {
+                try await writer.append(list, position: last.position)
                 rounds = min(2 * rounds, max(1, Self.piecesPerAppend / last.records.count))
                 continue
             }

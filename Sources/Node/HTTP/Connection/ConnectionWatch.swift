@@ -62,7 +62,7 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
 
     /// Whether the connection watches the time of such a body. A small one nearly always comes with its header, and only
     /// the connection can see that it needs no timer then.
-    static func timesBody(of length: Int?) -> Bool { length.map { $0 <= 1024 } ?? false }
+    static func timesBody(of length: Int?) -> Bool { length.map { $0 <= 4096 } ?? false }
 
     init(_ limits: Limits = Limits()) { self.limits = limits }
 
@@ -144,7 +144,7 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
 
     /// Answers something that is not a whole request yet, and closes the connection.
     private func refuse(_ failure: Failure, _ context: ChannelHandlerContext) {
-        let body = ByteBuffer(string: failure.json.text + "\n")
+        let body = failure.json.line
         let head = HTTPResponseHead(
             version: .http1_1, status: .init(statusCode: failure.status),
             headers: [
@@ -273,18 +273,20 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
     }
 }
 
-/// Puts a ``ConnectionWatch`` at the right place in the pipeline. Only the pipeline knows that place.
+/// Puts a ``ConnectionWatch`` and a ``PushShortcut`` at the right place in the pipeline. Only the pipeline knows that place.
 final class ConnectionWatchInstaller: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = NIOAny
 
     private let limits: ConnectionWatch.Limits
+    private let way: PushShortcut.Way
 
-    init(_ limits: ConnectionWatch.Limits) { self.limits = limits }
+    init(_ limits: ConnectionWatch.Limits, _ way: PushShortcut.Way) { (self.limits, self.way) = (limits, way) }
 
     func handlerAdded(context: ChannelHandlerContext) {
         let pipeline = context.pipeline.syncOperations
         do {
             let decoder = try pipeline.handler(type: ByteToMessageHandler<HTTPRequestDecoder>.self)
+            try pipeline.addHandler(PushShortcut(way), position: .after(decoder))
             try pipeline.addHandler(ConnectionWatch(limits), position: .after(decoder))
         } catch {
             context.fireErrorCaught(error)

@@ -6,18 +6,19 @@ internal import Hummingbird
 internal import Log
 internal import Session
 
-/// `/topics/{topic}/records`.
+/// `/topics/{topic}/records`. Small, plain pushes usually take the ``PushShortcut`` instead.
 struct RecordRoutes {
     let sessions: Sessions
     let coordinator: Coordinator
     let bodies: BodyReader
 
+    static let path: String = "/topics/{topic}/records"
     /// The most bytes of a topic's name.
     private static let nameBytesMax = 249
     private static let keyHeader = HTTPField.Name("Idempotency-Key")
 
     func add(to router: Router<NodeRequestContext>) {
-        router.post("/topics/{topic}/records") { request, context in try await append(request, context) }
+        router.post(RouterPath(Self.path)) { request, context in try await append(request, context) }
     }
 
     /// `?judged=1` waits until the records are judged, and counts late ones too. `?strict=1` answers 422 if no record
@@ -36,7 +37,7 @@ struct RecordRoutes {
         let body = try bodies.unpacked(try await bodies.read(request, context, in: room), request, in: room)
         let key = try Self.key(request, body)
         let tables: [TableSchema] = await coordinator.tables(of: topic)
-        let ingest = try Ingest(body, tables: tables, charset: Self.charset(request)) {
+        let ingest = try Ingest(body, tables: tables, charset: request.headers[.contentType].flatMap(Self.charset)) {
             try bodies.hold(body.count, records: $0, in: room)
         }
         let receipt: AppendReceipt
@@ -64,8 +65,9 @@ struct RecordRoutes {
     }
 
     /// The encoding in `Content-Type: text/csv; charset=…`. nil for UTF-8, as everywhere.
-    private static func charset(_ request: Request) -> String? {
-        let parameters = request.headers[.contentType]?.lowercased().split(separator: ";").dropFirst() ?? []
+    static func charset(of contentType: String) -> String? {
+        guard contentType.utf8.contains(UInt8(ascii: ";")) else { return nil }
+        let parameters = contentType.lowercased().split(separator: ";").dropFirst()
         let texts = parameters.map { $0.filter { $0 != " " && $0 != "\"" } }
         return texts.first { $0.hasPrefix("charset=") && $0 != "charset=utf-8" }.map { String($0.dropFirst(8)) }
     }

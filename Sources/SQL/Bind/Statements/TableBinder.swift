@@ -208,14 +208,3 @@ enum TableBinder {
         return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
     }
 }
-
-extension Datum {
-    /// Whether it contains a number with more than 38 digits. By the first reading rules, such a record is malformed.
-    fileprivate var hasWideNumeric: Bool {
-        switch self {
-        case .wideNumeric: true
-        case .array(let values, .numeric, _): values.contains(where: \.hasWideNumeric)
-        default: false
-        }
-    }
-}

@@ -52,7 +52,9 @@ package struct JSONText {
     }
 
     /// Passes on the members of an object as written, including repeated keys, until `body` returns false.
-    package func forEachMember(_ body: (_ key: JSONText, _ value: JSONText) throws(RowFailure) -> Bool) throws(RowFailure) {
+    package func forEachMember(_ body: (_ key: JSONText, _ value: JSONText) throws(RowFailure) -> Bool)
+        throws(RowFailure)
+    {
         var position = 1
         while let key = next(&position), let value = next(&position) {
             guard try body(key, value) else { return }

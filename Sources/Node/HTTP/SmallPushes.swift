@@ -1,0 +1,116 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import NIOCore
+internal import Session
+internal import Synchronization
+
+/// Makes one append of the small pushes to a topic that arrive while the last ones are written.
+///
+/// An append costs the node, the log and every operator about as much as a hundred records. Nobody waits for a group to
+/// fill: the first push is written at once.
+final class SmallPushes: Sendable {
+    enum Answer: Sendable {
+        case stored(ByteBuffer)
+        case failed(Failure)
+        /// Nothing was appended. The route must answer, because it knows all that can be wrong with a request.
+        case declined
+    }
+
+    struct Push: Sendable {
+        var body: [UInt8]
+        var loop: any EventLoop
+        /// It is called on the `loop`.
+        var answer: @Sendable (Answer) -> Void
+    }
+
+    private static let groupMax: Int = 256
+
+    private let coordinator: Coordinator
+    /// A topic is here as long as a task writes its pushes.
+    private let waiting: Mutex<[String: [Push]]> = Mutex([:])
+
+    init(_ coordinator: Coordinator) { self.coordinator = coordinator }
+
+    func add(_ push: Push, to topic: String) {
+        let isFirst: Bool = waiting.withLock { waiting in
+            defer { waiting[topic, default: []].append(push) }
+            return waiting[topic] == nil
+        }
+        // A task of its own, so that a client that goes away does not cancel the records of others.
+        if isFirst { Task { await writeAll(topic) } }
+    }
+
+    private func writeAll(_ topic: String) async {
+        while true {
+            let group: [Push] = waiting.withLock { waiting in
+                let all: [Push] = waiting[topic] ?? []
+                waiting[topic] = all.isEmpty ? nil : Array(all.dropFirst(Self.groupMax))
+                return Array(all.prefix(Self.groupMax))
+            }
+            if group.isEmpty { return }
+            await write(group, to: topic)
+        }
+    }
+
+    private func write(_ group: [Push], to topic: String) async {
+        let tables: [TableSchema] = await coordinator.tables(of: topic)
+        var taken: [(push: Push, ingest: Ingest)] = []
+        for push in group {
+            if let ingest: Ingest = Self.ingest(push.body, tables) {
+                taken.append((push, ingest))
+            } else {
+                Self.send([(push, .declined)])
+            }
+        }
+        if taken.isEmpty { return }
+        let records: RecordSet = RecordSet(joining: taken.map { $0.ingest.records })
+        let receipt: AppendReceipt
+        do throws(CoordinationError) {
+            receipt = try await coordinator.append(
+                topic: topic, records: records, requests: taken.map { $0.ingest.records.count })
+        } catch {
+            return Self.send(taken.map { ($0.push, .failed(Failure(error))) })
+        }
+        // The next group is written meanwhile.
+        Task { [taken] in Self.answer(taken, records, receipt, topic, tables) }
+    }
+
+    /// nil unless the body is plain text with records.
+    private static func ingest(_ body: [UInt8], _ tables: [TableSchema]) -> Ingest? {
+        guard !tables.isEmpty, BodyEncoding(firstBytesOf: body) == nil else { return nil }
+        do {
+            let ingest: Ingest = try Ingest(body, tables: tables)
+            return ingest.records.count > 0 ? ingest : nil
+        } catch {
+            return nil
+        }
+    }
+
+    private static func answer(
+        _ group: [(push: Push, ingest: Ingest)], _ records: RecordSet, _ receipt: AppendReceipt, _ topic: String,
+        _ tables: [TableSchema]
+    ) {
+        let time: Int64 = receipt.appendTime ?? WallClock.microseconds
+        let all: Verdict = Verdict(records, tables: tables, appendTime: time)
+        var rest: ArraySlice<AppendReceipt.Location> = receipt.locations[...]
+        send(
+            group.map { push, ingest in
+                let count: Int = ingest.records.count
+                let own: AppendReceipt = AppendReceipt(
+                    topic: topic, locations: Array(rest.prefix(count)), appendTime: time)
+                rest = rest.dropFirst(count)
+                let verdict: Verdict =
+                    all.ofAccepted(count: count) ?? Verdict(ingest.records, tables: tables, appendTime: time)
+                return (push, .stored(ingest.answer(own, verdict, isJudged: false).line))
+            })
+    }
+
+    /// Wakes each loop once.
+    private static func send(_ answers: [(push: Push, answer: Answer)]) {
+        for same in Dictionary(grouping: answers, by: { ObjectIdentifier($0.push.loop) }).values {
+            same[0].push.loop.execute { for (push, answer) in same { push.answer(answer) } }
+        }
+    }
+}

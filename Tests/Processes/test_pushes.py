@@ -1,0 +1,85 @@
+"""Small pushes take a shortcut past the routes, and share appends. A client must not be able to tell."""
+
+import json
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+pytestmark = pytest.mark.seconds(5)
+PIPELINE = """
+CREATE TABLE plain (id bigint, name text);
+CREATE TABLE keyed (id bigint PRIMARY KEY, name text);
+CREATE TABLE timed (id bigint, at timestamp) WITH (event_time = 'at', lateness = '1 day');
+CREATE TABLE fields (id bigint, name text) WITH (format = 'csv');
+CREATE TABLE made (id bigint) WITH (connector = 'file', path = '{folder}/made.json');
+"""
+# The route looks at this header, so a request that has it takes the long way.
+LONG_WAY = {"Sec-Fetch-Site": "none"}
+
+
+@pytest.fixture
+def shop(node, folder):
+    (folder / "made.json").write_text('{"id":1}\n')
+    return node.deploy(PIPELINE.format(folder=folder))
+
+
+def test_both_ways_give_the_same_answers(shop):
+    def answer(topic, body, headers):
+        status, given, text = shop.request("POST", f"/topics/{topic}/records", body, headers)
+        members = json.loads(text)
+        return status, sorted(given), list(members), {k: v for k, v in members.items() if k not in ("token", "offsets")}
+
+    statuses = set()
+    for topic, body, headers in [
+        ("plain", b'{"id":1}', {}), ("plain", b'{"id":1}\n{"id":"x"}\n\n[', {}), ("plain", b'{"di":1}', {}),
+        ("plain", b"", {}), ("plain", b" \n", {}), ("plain", b"\x1f\x8b broken", {}), ("plain", b"\xff\xfe{", {}),
+        ("keyed", b'{"id":1}\n{"id":2,"_deleted":true}', {}), ("timed", b'{"id":1,"at":"2999-01-01"}', {}),
+        ("fields", b"name;id\nnut;2\n", {"Content-Type": "text/csv"}),
+        ("fields", b"3,M\xfcller\n", {"Content-Type": "text/csv; charset=latin1"}),
+        ("made", b'{"id":1}', {}), ("unknown", b'{"id":1}', {}), ("", b'{"id":1}', {}),
+        ("plain", b'{"id":1}', {"Host": "example.com"}), ("plain", b'{"id":1}', {"Origin": "https://example.com"}),
+        ("plain", b'{"id":1}', {"Content-Encoding": "br"}),
+    ]:
+        short = answer(topic, body, headers)
+        assert short == answer(topic, body, headers | LONG_WAY), (topic, body, headers)
+        statuses.add(short[0])
+    assert statuses >= {200, 400, 403, 404, 409, 415, 421}
+
+
+@pytest.mark.parametrize("table", ["plain", "keyed", "timed"])
+def test_pushes_at_once_learn_their_own_places_and_verdicts(table, shop):
+    def push(number):
+        ids = [3 * number + more for more in range(1 + number % 3)]
+        bad = [{"id": "x"}] if number % 7 == 0 else []
+        return ids, len(bad), shop.append(table, [{"id": each, "at": "2026-01-01"} for each in ids] + bad)
+
+    with ThreadPoolExecutor(24) as pool:
+        pushes = list(pool.map(push, range(400)))
+    newest = {run["partition"]: answer["token"] for _, run, answer in sorted(
+        ((run["offset"], run, answer) for _, _, answer in pushes for run in answer["offsets"]), key=lambda each: each[0])}
+    rows = shop.sql(f"SELECT id, _partition, _offset FROM {table}", after=list(newest.values()))
+    stored = {(row["_partition"], row["_offset"]): row["id"] for row in rows}
+    for ids, bad, answer in pushes:
+        places = [(run["partition"], run["offset"] + more) for run in answer["offsets"] for more in range(run["count"])]
+        assert [stored.get(place) for place in places] == ids + [None] * bad
+        assert (answer["accepted"], answer["malformed"]) == (len(ids), bad)
+
+
+def test_requests_that_are_sent_ahead_are_answered_in_order(shop):
+    def push(topic, count):
+        body = '{"id":1}\n' * count
+        return f"POST /topics/{topic}/records HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}"
+
+    health = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    sent = [push("plain", 1), push("plain", 2), health, push("plain", 3), push("unknown", 1), push("plain", 4)]
+    with socket.create_connection((shop.host, shop.port), timeout=60) as client, client.makefile("rb") as answers:
+        for requests in (sent, sent[4:], sent[:2]):
+            client.sendall("".join(requests).encode())
+            for request in requests:
+                status = int(answers.readline().split()[1])
+                headers = dict(line.lower().split(b":", 1) for line in iter(answers.readline, b"\r\n"))
+                body = answers.read(int(headers[b"content-length"]))
+                assert status == (404 if "unknown" in request else 200)
+                if "plain" in request:
+                    assert json.loads(body)["records"] == request.count("{")
