@@ -177,6 +177,10 @@ private final class GroupCommit {
         var outcomes: [LogError?] = []
         var hasWritten = false
         do throws(LogError) {
+            guard !connection.isGone else {
+                throw LogError(
+                    .storage, "\(path) was deleted or moved while it was in use; put it back, or restore a backup")
+            }
             try makeRoom(for: group.reduce(0) { $0 + $1.bytes })
             guard locks.takeTurn(atMost: options.busyMilliseconds) else { throw heldUp() }
             defer { locks.endTurn() }

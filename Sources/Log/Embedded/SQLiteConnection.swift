@@ -137,6 +137,12 @@ final class SQLiteConnection {
         }
     }
 
+    /// Whether the path no longer leads to the open file.
+    var isGone: Bool {
+        var hasMoved: Int32 = 0
+        return sqlite3_file_control(handle, "main", SQLITE_FCNTL_HAS_MOVED, &hasMoved) == SQLITE_OK && hasMoved != 0
+    }
+
     var isInTransaction: Bool { sqlite3_get_autocommit(handle) == 0 }
 
     /// SQLITE_IOERR_FSYNC.

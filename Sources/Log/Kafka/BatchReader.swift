@@ -13,8 +13,8 @@ final class BatchReader {
 
     func append(_ message: UnsafePointer<rd_kafka_message_t>) {
         let offset = message.pointee.offset
-        var kind = RD_KAFKA_TIMESTAMP_NOT_AVAILABLE
-        let time = rd_kafka_message_timestamp(message, &kind) * 1000
+        // A stored record that has no time has always had this one.
+        let time: Int64 = KafkaTime.microseconds(of: message) ?? -1000
         if offset != next || time != self.time || lengths.isEmpty {
             endBatch()
             (first, self.time) = (offset, time)

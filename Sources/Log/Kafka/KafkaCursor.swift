@@ -180,9 +180,7 @@ extension KafkaRecords {
     mutating func append(_ message: UnsafePointer<rd_kafka_message_t>, withHeaders: Bool) {
         records.append(message)
         offsets.append(message.pointee.offset)
-        var kind = RD_KAFKA_TIMESTAMP_NOT_AVAILABLE
-        let time = rd_kafka_message_timestamp(message, &kind)
-        times.append(kind == RD_KAFKA_TIMESTAMP_NOT_AVAILABLE ? -1 : time * 1000)
+        times.append(KafkaTime.microseconds(of: message) ?? -1)
         if withHeaders { headers.append(Self.headers(of: message)) }
     }
 

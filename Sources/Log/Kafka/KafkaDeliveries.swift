@@ -64,8 +64,7 @@ final class KafkaDeliveries: @unchecked Sendable {
         } else {
             places[number].runs.append(OffsetRun(offset: offset, count: 1))
         }
-        var kind = RD_KAFKA_TIMESTAMP_NOT_AVAILABLE
-        places[number].time = rd_kafka_message_timestamp(message, &kind) * 1000
+        places[number].time = KafkaTime.microseconds(of: message) ?? -1000
     }
 
     func fail(_ number: Int, _ error: rd_kafka_resp_err_t) {

@@ -211,9 +211,7 @@ package final class KafkaLog: EventLog {
                     name: name,
                     configuration: TopicConfiguration(
                         partitions: count,
-                        retentionAge: retention["retention.ms"].flatMap { Int64($0) }.flatMap {
-                            $0 < 0 ? nil : $0 * 1000
-                        },
+                        retentionAge: retention["retention.ms"].flatMap { Int64($0) }.flatMap(KafkaTime.microseconds),
                         retentionBytes: retention["retention.bytes"].flatMap { Int64($0) }.flatMap { $0 < 0 ? nil : $0 }
                     )))
         }

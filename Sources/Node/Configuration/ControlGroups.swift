@@ -76,7 +76,14 @@ struct ControlGroups {
     }
 
     private static func text(_ path: String) -> String? {
-        // Files of /proc and of control groups report a size of 0, so `contents(atPath:)` reads to their end.
-        FileManager.default.contents(atPath: path).map { String(decoding: $0, as: UTF8.self) }
+        // A file of /proc gives one page for each read. `contents(atPath:)` takes that for the end.
+        guard let file: FileHandle = FileHandle(forReadingAtPath: path) else { return nil }
+        var bytes: Data = Data()
+        do {
+            while let part: Data = try file.read(upToCount: 4096), !part.isEmpty { bytes += part }
+        } catch {
+            return nil
+        }
+        return String(decoding: bytes, as: UTF8.self)
     }
 }

@@ -82,12 +82,20 @@ struct S3Bucket: SnapshotBucket {
     func sizes(prefix start: String) async throws(SnapshotError) -> [String: Int] {
         var sizes: [String: Int] = [:]
         var query = ["list-type": "2", "prefix": prefix + start, "delimiter": "/"]
+        var tokens: Set<String> = []
         repeat {
             let page = try await send(.GET, nil, query).text
             for (key, size) in zip(Self.values("Key", page), Self.values("Size", page)) {
                 sizes[String(key.split(separator: "/").last ?? "")] = Int(size)
             }
-            query["continuation-token"] = Self.values("NextContinuationToken", page).first
+            let token: String? = Self.values("NextContinuationToken", page).first { !$0.isEmpty }
+            let isTruncated: Bool = Self.values("IsTruncated", page).first.map { $0 == "true" } ?? (token != nil)
+            guard !isTruncated || token.map({ tokens.insert($0).inserted }) == true else {
+                throw SnapshotError(
+                    "the bucket's list of \"\(prefix + start)\" goes on, but has no new continuation token; check the server",
+                    isTemporary: true)
+            }
+            query["continuation-token"] = isTruncated ? token : nil
         } while query["continuation-token"] != nil
         return sizes
     }
@@ -141,8 +149,15 @@ struct S3Bucket: SnapshotBucket {
     /// The texts of all XML elements with this name.
     private static func values(_ name: String, _ xml: String) -> [String] {
         xml.components(separatedBy: "<\(name)>").dropFirst().map {
-            String($0.prefix { $0 != "<" }).replacing("&amp;", with: "&")
+            String($0.prefix { $0 != "<" }).replacing(/&(#?\w+);/) { character($0.1) ?? String($0.0) }
         }
+    }
+
+    /// What `&name;` stands for in XML.
+    private static func character(_ name: Substring) -> String? {
+        guard name.first == "#" else { return ["amp": "&", "apos": "'", "quot": "\"", "lt": "<", "gt": ">"][name] }
+        let number: UInt32? = name.hasPrefix("#x") ? UInt32(name.dropFirst(2), radix: 16) : UInt32(name.dropFirst())
+        return number.flatMap(Unicode.Scalar.init).map(String.init)
     }
 
     /// Does work on a thread that may wait for the disk.

@@ -50,7 +50,7 @@ actor HTTPSink: SinkTarget {
         while begun.slices < text.sliceCount {
             var body = text.header
             let count = text.rows(ofSlice: begun.slices).append(to: &body)
-            if count > 0 { try await post(body, key: "\(sink.name)-\(sink.id)-\(epoch)-\(begun.slices)") }
+            if count > 0 { try await post(body, key: "\(sink.plainName)-\(sink.id)-\(epoch)-\(begun.slices)") }
             begun.slices += 1
         }
     }

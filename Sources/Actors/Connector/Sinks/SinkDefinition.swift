@@ -13,6 +13,16 @@ package struct SinkDefinition: Sendable {
     /// Whether rows are never removed.
     package var isAppendOnly: Bool
 
+    /// The name as topics and HTTP headers allow it: any other byte is written as "-" and its hexadecimal digits. Use it
+    /// together with the id, because two names may give the same.
+    var plainName: String {
+        name.utf8.map { byte in
+            let letter: Character = Character(Unicode.Scalar(byte))
+            let isPlain: Bool = letter.isASCII && (letter.isLetter || letter.isNumber || "._-".contains(letter))
+            return isPlain ? String(letter) : "-" + String(byte, radix: 16)
+        }.joined()
+    }
+
     /// nil if the relation is not a sink with a target.
     package init?(_ relation: Relation, _ catalog: Catalog) {
         guard case .sink = relation.kind, let node = catalog.nodes.first(where: { $0.id == relation.node }),

@@ -1,0 +1,28 @@
+"""No name and no accident keeps a node from starting, or makes it acknowledge what it cannot keep."""
+
+import shutil
+
+import pytest
+from node import Refused
+from support import until
+
+pytestmark = pytest.mark.seconds(5)
+
+
+@pytest.mark.parametrize("name", ["umsätze", "a b/c", "'\t'", "界" * 21])
+def test_sink_of_any_name_writes_before_and_after_a_restart(name, node, folder):
+    (out := folder / "out").mkdir()
+    node.deploy(f"""CREATE TABLE t (a int);
+        CREATE SINK "{name}" FROM t WITH (connector = 'file', path = '{out}', interval = '100 milliseconds');""")
+    for count in (1, 2):
+        node.append("t", [{"a": count}])
+        until(f"{count} files", lambda count=count: sum(not file.name.startswith(".") for file in out.iterdir()) == count)
+        assert node.stop() == 0
+        node.start()
+
+
+def test_push_is_refused_once_the_log_is_deleted(node):
+    node.deploy("CREATE TABLE t (a int);").append("t", [{"a": 1}])
+    shutil.rmtree(f"{node.data}/log")
+    with pytest.raises((Refused, OSError)):
+        node.append("t", [{"a": 2}])
