@@ -78,8 +78,8 @@ final class FileCursor {
     /// How many reads in a row have found nothing new.
     private var idleReads = 0
 
-    /// How many bytes are read at once.
-    private static let chunkBytes = 1 << 20
+    /// How many bytes are read at once. They stay in the processor's cache until they are taken.
+    private static let chunkBytes = 192 << 10
     /// A record without an end within this many bytes stops the file.
     private static let recordBytesMax = 64 << 20
 
@@ -210,16 +210,22 @@ final class FileCursor {
                 "\"\(stream.path)\" has no line end within \(Self.recordBytesMax) bytes after byte \(mark.bytes)",
                 isFinal: true)
         }
-        let rest = pending[pendingUsed...]
-        var outcome: Result<Int, ConnectorError> = .success(0)
-        pending = [UInt8](unsafeUninitializedCapacity: rest.count + Self.chunkBytes) { target, initialized in
-            _ = target.initialize(from: rest)
-            let space = UnsafeMutableRawBufferPointer(rebasing: UnsafeMutableRawBufferPointer(target)[rest.count...])
-            outcome = Result { () throws(ConnectorError) in try stream.read(into: space) }
-            initialized = rest.count
-            if case .success(let count) = outcome { initialized += count }
+        // The room of a very long record is not kept.
+        if pending.capacity > 8 * Self.chunkBytes {
+            pending = pending.withUnsafeBufferPointer { Array($0[pendingUsed...]) }
+        } else {
+            pending.removeFirst(pendingUsed)
         }
         pendingUsed = 0
+        var outcome: Result<Int, ConnectorError> = .success(0)
+        pending.append(addingCapacity: max(Self.chunkBytes, pending.count)) { output in
+            output.withUnsafeMutableBufferPointer { space, used in
+                outcome = Result { () throws(ConnectorError) in
+                    try stream.read(into: UnsafeMutableRawBufferPointer(space))
+                }
+                if case .success(let count) = outcome { used = count }
+            }
+        }
         return try outcome.get() > 0
     }
 }
