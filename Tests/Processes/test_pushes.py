@@ -5,6 +5,7 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from support import until
 
 pytestmark = pytest.mark.seconds(5)
 PIPELINE = """
@@ -83,3 +84,29 @@ def test_requests_that_are_sent_ahead_are_answered_in_order(shop):
                 assert status == (404 if "unknown" in request else 200)
                 if "plain" in request:
                     assert json.loads(body)["records"] == request.count("{")
+
+
+def test_tables_of_a_topic_come_and_go_while_it_gets_pushes(node):
+    node.deploy("CREATE TABLE a (x int) WITH (topic = 't'); CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM a;")
+    with ThreadPoolExecutor(4) as pool:
+        changes = pool.submit(lambda: [node.sql(statement) for _ in range(40) for statement in (
+            "CREATE TABLE b (x int) WITH (topic = 't')", "DROP TABLE b")])
+
+        def push(_):
+            tokens = []
+            while not changes.done():
+                tokens.append(node.append("t", [{"x": 1}])["token"])
+            return tokens
+
+        count = sum(map(len, pool.map(push, range(3))))
+        changes.result()
+    until(f"{count} rows", lambda: node.sql("SELECT * FROM v") == [{"count": count}])
+
+
+def test_update_with_a_deep_document_goes_to_the_partition_of_its_key(node):
+    node.deploy("CREATE TABLE t (id int PRIMARY KEY, document jsonb) WITH (partitions = 4);")
+    deep = json.loads("[" * 100 + "]" * 100)
+    places = [[node.append("t", [{"id": key, "document": document}]) for key in range(8)] for document in (1, deep)]
+    assert all(answer["accepted"] == 1 for answer in places[1])
+    flat, nested = ([answer["offsets"][0]["partition"] for answer in answers] for answers in places)
+    assert flat == nested and len(set(flat)) > 1

@@ -8,40 +8,51 @@ internal import Reading
 /// in SQL share a partition. Records without a readable key will become dead letters, and go to partition 0. The hash
 /// is a stored format: XXH3 of the encoded key, modulo the number of partitions.
 package final class KeyPlacement {
-    private let decoder: SourceDecoder
-    private let encoder: KeyEncoder
-    /// Where the key columns are among the decoded ones, and where the record's number is.
-    private let keys: [Int]
-    private let offsetColumn: Int
+    private let schema: TableSchema
     private let partitionCount: Int
+    private let encoder: KeyEncoder
+    /// It passes over the other fields, so a record that is bad elsewhere still has its key.
+    private let keyDecoder: SourceDecoder
+    /// Columns take values that are too deep to pass over. So the table's own reading has the last word.
+    private lazy var tableDecoder: SourceDecoder = Self.decoder(ofKey: schema)
 
     package init(_ schema: TableSchema, partitionCount: Int) {
         precondition(!schema.primaryKey.isEmpty, "table \(schema.name) has no key")
         var reduced = schema
-        reduced.eventTime = nil
         if schema.format == .csv {
-            keys = schema.primaryKey
-            // The other fields are only passed over.
-            for index in reduced.columns.indices where !keys.contains(index) {
+            for index in reduced.columns.indices where !schema.primaryKey.contains(index) {
                 reduced.columns[index] = ColumnSchema(name: reduced.columns[index].name, type: .text)
             }
         } else {
-            // In JSON records, only the key is decoded.
             reduced.columns = schema.primaryKey.map { schema.columns[$0] }
             reduced.primaryKey = Array(0..<schema.primaryKey.count)
-            keys = reduced.primaryKey
         }
+        self.schema = schema
         self.partitionCount = partitionCount
-        offsetColumn = reduced.columns.count + 1
-        encoder = KeyEncoder(types: keys.map { reduced.columns[$0].type }, equality: .sql)
-        decoder = SourceDecoder(schema: reduced, partition: 0)
-        decoder.needs = reduced.sourceColumns.indices.map { [keys] in keys.contains($0) ? .whole : .nothing }
+        encoder = KeyEncoder(types: schema.primaryKey.map { schema.columns[$0].type }, equality: .sql)
+        keyDecoder = Self.decoder(ofKey: reduced)
+    }
+
+    private static func decoder(ofKey schema: TableSchema) -> SourceDecoder {
+        var timeless: TableSchema = schema
+        timeless.eventTime = nil
+        let decoder: SourceDecoder = SourceDecoder(schema: timeless, partition: 0)
+        decoder.needs = timeless.sourceColumns.indices.map { schema.primaryKey.contains($0) ? .whole : .nothing }
+        return decoder
     }
 
     /// The partition of each record.
     package func partitions(of records: RecordSet) -> [Int] {
         var partitions = Array(repeating: 0, count: records.count)
         guard partitionCount > 1, records.count > 0 else { return partitions }
+        if place(records, by: keyDecoder, in: &partitions) < records.count {
+            _ = place(records, by: tableDecoder, in: &partitions)
+        }
+        return partitions
+    }
+
+    /// Sets the partitions of the records that the decoder accepts. Returns their number.
+    private func place(_ records: RecordSet, by decoder: SourceDecoder, in partitions: inout [Int]) -> Int {
         let batch = records.lengths.withUnsafeBytes { lengths in
             records.bytes.withUnsafeBytes { bytes -> SourceBatch? in
                 guard let lengthBase = lengths.baseAddress else { return nil }
@@ -52,14 +63,15 @@ package final class KeyPlacement {
                         appendTime: 0))
             }
         }
-        guard let rows = batch?.rows, rows.count > 0 else { return partitions }
-        let encoded = encoder.encode(keys.map { rows.columns[$0] }, count: rows.count)
-        rows.columns[offsetColumn].withValues(as: Int64.self) { numbers in
+        guard let rows = batch?.rows, rows.count > 0 else { return 0 }
+        let encoded = encoder.encode(decoder.schema.primaryKey.map { rows.columns[$0] }, count: rows.count)
+        // The offset, which is the record's number, follows the partition.
+        rows.columns[decoder.schema.columns.count + 1].withValues(as: Int64.self) { numbers in
             for row in 0..<rows.count {
                 partitions[Int(numbers[row])] = Int(encoded.hash(at: row) % UInt64(partitionCount))
             }
         }
-        return partitions
+        return rows.count
     }
 
     /// The records of each partition, in order, and the index of each record's set. `first` is the place of the first

@@ -504,7 +504,8 @@ package struct EpochDriver: Sendable {
             setAside: takeAsides())
         plan.viewTime = viewTime(upTo: frontier.offsets, after: committed.frontier, turn.fold)
         plan.snapshot = beginSnapshot(turn)
-        if sparesUnchanged { plan.changed = changedSources(upTo: frontier, turn.fold) }
+        // While a change waits, the lane may still feed a table that the fold no longer has.
+        if sparesUnchanged, changes.isEmpty { plan.changed = changedSources(upTo: frontier, turn.fold) }
         seeds = []
         isForced = false
         phase = .running(Running(record: record))

@@ -8,7 +8,7 @@ final class RecentBatches: Sendable {
     /// Smaller batches are cheap to read.
     static let batchBytesMin: Int = 16 << 10
     static let bytesMax: Int = 64 << 20
-    /// After this many microseconds, a batch makes room for newer ones. Its reader is probably in another process.
+    /// After this many microseconds, the next append drops a batch. Its reader is probably in another process.
     static let ageMax: Int64 = 2_000_000
 
     private let state: Mutex<(batches: [BatchCodec.Place: RecordSet], bytes: Int)> = Mutex(([:], 0))
@@ -16,13 +16,11 @@ final class RecentBatches: Sendable {
     /// If the readers are behind, new batches are passed over: the older ones are needed first.
     func add(_ records: RecordSet, at place: BatchCodec.Place) {
         let size: Int = Self.size(of: records)
-        guard records.bytes.count >= Self.batchBytesMin else { return }
         state.withLock { state in
-            if state.bytes + size > Self.bytesMax {
-                state.batches = state.batches.filter { place.appendTime - $0.key.appendTime < Self.ageMax }
-                state.bytes = state.batches.values.reduce(0) { $0 + Self.size(of: $1) }
+            for old in state.batches.keys.filter({ place.appendTime - $0.appendTime > Self.ageMax }) {
+                state.bytes -= state.batches.removeValue(forKey: old).map(Self.size) ?? 0
             }
-            guard state.bytes + size <= Self.bytesMax else { return }
+            guard records.bytes.count >= Self.batchBytesMin, state.bytes + size <= Self.bytesMax else { return }
             state.batches[place] = records
             state.bytes += size
         }

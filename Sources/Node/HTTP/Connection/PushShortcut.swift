@@ -140,16 +140,18 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
     // MARK: Outgoing
 
     private func finish(_ answer: SmallPushes.Answer, _ context: ChannelHandlerContext) {
-        guard case .writing(let request) = exchange(&state, with: .passing), context.channel.isActive else { return }
+        guard case .writing(let request) = exchange(&state, with: .passing) else { return }
         var needsCompletion: Bool = !held.isEmpty
         switch answer {
         case .stored(let body): respond(to: request, 200, body, context)
         case .failed(let failure): respond(to: request, failure.status, failure.json.line, context)
         case .declined:
+            guard context.channel.isActive else { return }
             pass(request, context)
             context.fireChannelRead(Self.wrapInboundOut(.end(nil)))
             needsCompletion = true
         }
+        guard context.channel.isActive else { return }
         for input in exchange(&held, with: []) { take(input, context) }
         if needsCompletion { context.fireChannelReadComplete() }
         if exchange(&wantsRead, with: false) { read(context: context) }
@@ -163,10 +165,11 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         if Failure.invitesRetry(status) { headers.add(name: "Retry-After", value: "1") }
         let head: HTTPResponseHead = HTTPResponseHead(
             version: .http1_1, status: .init(statusCode: status), headers: headers)
+        way.metrics.record(RecordRoutes.path, status, .nanoseconds((NIODeadline.now() - request.began).nanoseconds))
+        guard context.channel.isActive else { return }
         context.write(Self.wrapOutboundOut(.head(head)), promise: nil)
         context.write(Self.wrapOutboundOut(.body(.byteBuffer(body))), promise: nil)
         context.writeAndFlush(Self.wrapOutboundOut(.end(nil)), promise: nil)
-        way.metrics.record(RecordRoutes.path, status, .nanoseconds((NIODeadline.now() - request.began).nanoseconds))
     }
 
     private static var date: String {
