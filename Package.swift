@@ -94,6 +94,18 @@ let package = Package(
             swiftSettings: strict
         ),
         .target(
+            name: "Connectors",
+            dependencies: [
+                "Log", "Dataflow", "Reading", "Cluster", "Actors", "CZstd", "CZlib",
+                .product(name: "AsyncHTTPClient", package: "async-http-client"),
+                .product(name: "Logging", package: "swift-log"),
+                .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
+                .product(name: "NIOPosix", package: "swift-nio"),
+            ],
+            swiftSettings: strict
+        ),
+        .target(
             name: "Coordination",
             dependencies: [
                 "Log", "Dataflow", "Reading", "Cluster", "Actors", .product(name: "Logging", package: "swift-log"),
@@ -105,7 +117,8 @@ let package = Package(
         .executableTarget(
             name: "Node",
             dependencies: [
-                "Log", "Dataflow", "Reading", "Cluster", "SQL", "Actors", "Coordination", "Session", "CEdit",
+                "Log", "Dataflow", "Reading", "Cluster", "SQL", "Actors", "Connectors", "Coordination", "Session",
+                "CEdit",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "AsyncHTTPClient", package: "async-http-client"),
                 .product(name: "Configuration", package: "swift-configuration"),
@@ -166,7 +179,8 @@ let package = Package(
         .testTarget(
             name: "NodeTests",
             dependencies: [
-                "Node", "Coordination", "Dataflow", "Reading", "Log", "Session", "Simulation", "CZlib", "CZstd",
+                "Node", "Connectors", "Coordination", "Dataflow", "Reading", "Log", "Session", "Simulation", "CZlib",
+                "CZstd",
                 .product(name: "Hummingbird", package: "hummingbird"),
                 .product(name: "Logging", package: "swift-log"),
             ],

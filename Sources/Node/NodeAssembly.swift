@@ -1,5 +1,6 @@
 internal import Actors
 internal import Cluster
+internal import Connectors
 internal import Coordination
 internal import Dataflow
 internal import Foundation

@@ -1,6 +1,6 @@
+import Actors
+import Connectors
 import Testing
-
-@testable import Node
 
 /// Where sinks may post to, as a function of names and addresses: nothing is sent.
 @Suite struct PostTargetsTests {
@@ -38,6 +38,6 @@ import Testing
         let address = try PostTargets(["[2001:DB8::7]:8080"], servesOthers: true)
         #expect(address.isNamed("2001:db8::7", port: 8080) == true)
         #expect(address.isNamed("2001:db8::7", port: 80) == nil)
-        #expect(throws: ConfigurationFailure.self) { try PostTargets(["http://example.com"], servesOthers: false) }
+        #expect(throws: ConnectorError.self) { try PostTargets(["http://example.com"], servesOthers: false) }
     }
 }

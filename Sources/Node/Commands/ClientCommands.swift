@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import AsyncHTTPClient
+internal import Connectors
 internal import Coordination
 internal import Foundation
 internal import HTTPTypes
@@ -74,7 +75,7 @@ struct NodeClient {
         if error is HTTPParserError {
             return "\(url) does not answer in HTTP; if this is a node's --listen port, use its --http port instead"
         }
-        return "no node answers at \(url) (\(Self.reason(error))); start one with: dataprism dev FILE.sql"
+        return "no node answers at \(url) (\(RequestFailure.reason(error))); start one with: dataprism dev FILE.sql"
     }
 
     /// The TLS library's reason in words, without the place in its source code. nil for other errors.
@@ -83,18 +84,6 @@ struct NodeClient {
         guard text.contains("handshakeFailed") else { return nil }
         guard let name = text.firstRange(of: "OPENSSL_internal:") else { return "the handshake failed" }
         return text[name.upperBound...].prefix { $0.isLetter || $0 == "_" }.lowercased().replacing("_", with: " ")
-    }
-
-    static func reason(_ error: any Error) -> String {
-        if let error = error as? IOError { return String(cString: strerror(error.errnoCode)).lowercased() }
-        if let error = error as? NIOConnectionError {
-            if let first = error.connectionErrors.first { return reason(first.error) }
-            return "the host \(error.host) is unknown"
-        }
-        if let error = error as? HTTPClientError, [.connectTimeout, .deadlineExceeded].contains(error) {
-            return "it timed out"
-        }
-        return "\(error)"
     }
 
     /// The message of an error's JSON body. If `text` is what the error is about, its line follows, with a mark under

@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import AsyncHTTPClient
+internal import Connectors
 internal import Coordination
 internal import Foundation
 internal import Glibc
@@ -39,7 +40,7 @@ extension SnapshotCommand {
                 do {
                     for try await piece in response.body { try target.write(piece, of: bytes) }
                 } catch  where !(error is CommandFailure) {
-                    throw CommandFailure("the node's answer broke off (\(NodeClient.reason(error))); export again")
+                    throw CommandFailure("the node's answer broke off (\(RequestFailure.reason(error))); export again")
                 }
                 return bytes
             }

@@ -1,6 +1,7 @@
 internal import Actors
 internal import ArgumentParser
 internal import Configuration
+internal import Connectors
 internal import Coordination
 internal import Foundation
 internal import Log
@@ -119,6 +120,7 @@ struct NodeSettings: Sendable {
                 ?? []
         }
         let origins = try await list("allow-origin", flags.allowOrigin, ",").map(OriginCheck.origin)
+        let postTo = try await list("post-to", flags.postTo, ",")
         let folders = try await list("files", flags.files, ":")
         let files: FileFolders
         do throws(ConnectorError) {
@@ -142,8 +144,9 @@ struct NodeSettings: Sendable {
             host: host, port: port, workers: workers,
             memory: try memory.map { try MemoryLimit.bytes($0) } ?? MemoryLimit.standard,
             isInsecure: insecure, allowedOrigins: Set(origins), files: files,
-            postTargets: try PostTargets(
-                try await list("post-to", flags.postTo, ","), servesOthers: !loopback.contains(host)),
+            postTargets: try ConfigurationFailure.of {
+                try PostTargets(postTo, servesOthers: !loopback.contains(host))
+            },
             hasDefaultAddress: http == nil)
         settings.snapshots = if let given = flags.snapshots { given } else { try await text("snapshots") }
         settings.snapshotInterval = interval
@@ -167,7 +170,7 @@ struct NodeSettings: Sendable {
             throw ConfigurationFailure("snapshots: the name of the folder is empty; leave it out, or say none")
         }
         if let address = settings.snapshots, address.contains("://") {
-            settings.snapshotBucket = try S3Location(address, environment: environment)
+            settings.snapshotBucket = try ConfigurationFailure.of { try S3Location(address, environment: environment) }
         } else if let folder = settings.snapshots, folder != noSnapshots {
             var isFolder: ObjCBool = false
             if FileManager.default.fileExists(atPath: folder, isDirectory: &isFolder), !isFolder.boolValue {
@@ -260,4 +263,13 @@ struct ConfigurationFailure: Error, CustomStringConvertible {
     var description: String
 
     init(_ description: String) { self.description = description }
+
+    /// The value of a connector's setting. What the connector refuses is given wrongly.
+    static func of<Value>(_ make: () throws -> Value) throws(ConfigurationFailure) -> Value {
+        do {
+            return try make()
+        } catch {
+            throw ConfigurationFailure("\(error)")
+        }
+    }
 }

@@ -1,10 +1,11 @@
+package import Actors
 internal import Cluster
 internal import Foundation
 
 /// Where a bucket is, and how requests to it are signed (AWS Signature Version 4).
 ///
 /// The address is `s3://BUCKET/PREFIX`. Everything else comes from the variables that AWS's own tools read.
-struct S3Location: Sendable {
+package struct S3Location: Sendable {
     let bucket: String
     /// Empty, or with a slash at its end.
     let prefix: String
@@ -16,15 +17,15 @@ struct S3Location: Sendable {
     private let region: String
     private let key: (id: String, secret: String, token: String?)
 
-    init(_ address: String, environment: [String: String]) throws(ConfigurationFailure) {
+    package init(_ address: String, environment: [String: String]) throws(ConnectorError) {
         let parts = address.dropFirst("s3://".count).split(separator: "/")
         // The message leaves the address out, because it may have a password.
         guard address.hasPrefix("s3://"), let name = parts.first, Self.escaped(name) == name,
             !address.contains(where: "?@".contains)
-        else { throw ConfigurationFailure("snapshots: the address must be s3://BUCKET or s3://BUCKET/PREFIX") }
+        else { throw ConnectorError("snapshots: the address must be s3://BUCKET or s3://BUCKET/PREFIX") }
         let variables = environment.filter { !$0.value.isEmpty }
         guard let id = variables["AWS_ACCESS_KEY_ID"], let secret = variables["AWS_SECRET_ACCESS_KEY"] else {
-            throw ConfigurationFailure(
+            throw ConnectorError(
                 "snapshots: a bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; set them")
         }
         bucket = String(name)
@@ -40,7 +41,7 @@ struct S3Location: Sendable {
         }
         guard let url = URLComponents(string: endpoint), let scheme = url.scheme, ["http", "https"].contains(scheme),
             let server = url.encodedHost, !server.isEmpty, url.user == nil
-        else { throw ConfigurationFailure("snapshots: AWS_ENDPOINT_URL must be like https://HOST:PORT") }
+        else { throw ConnectorError("snapshots: AWS_ENDPOINT_URL must be like https://HOST:PORT") }
         self.scheme = scheme
         host = server + (url.port.map { ":\($0)" } ?? "")
         root = (url.path.split(separator: "/") + [name]).map { "/" + Self.escaped($0) }.joined()

@@ -1,19 +1,21 @@
-internal import Actors
+package import Actors
 internal import AsyncHTTPClient
 internal import Foundation
 internal import NIOCore
 internal import NIOHTTP1
 
 /// Posts what sinks send to servers, where the node's settings allow it.
-struct HTTPPoster: Poster {
-    let targets: PostTargets
+package struct HTTPPoster: Poster {
+    private let targets: PostTargets
+
+    package init(targets: PostTargets) { self.targets = targets }
 
     /// How long a server may take for an answer.
     private static let answerLimit = TimeAmount.seconds(30)
     /// How much of an answer is read.
     private static let answerBytesMax = 65_536
 
-    func post(
+    package func post(
         _ body: [UInt8], to url: String, headers: [(name: String, value: String)]
     ) async throws(ConnectorError) -> (status: Int, text: String) {
         guard let parts = URL(string: url), let named = parts.host else { throw ConnectorError("\(url) is no address") }

@@ -1,18 +1,20 @@
+package import Actors
+
 /// Where sinks may post to. A statement must not reach through the node what its author cannot.
-struct PostTargets: Sendable, Equatable {
+package struct PostTargets: Sendable, Equatable {
     /// `host` or `host:port`; empty for all servers but those that ``refusal(of:)`` names.
     private let named: Set<String>
     /// Only users of this machine reach the node, so they reach the machine's other ports, too.
     private let allowsOwnMachine: Bool
 
-    static let standard = PostTargets()
+    package static let standard = PostTargets()
 
     private init() { (named, allowsOwnMachine) = ([], true) }
 
     /// - Parameter servesOthers: whether clients may be elsewhere.
-    init(_ named: [String], servesOthers: Bool) throws(ConfigurationFailure) {
+    package init(_ named: [String], servesOthers: Bool) throws(ConnectorError) {
         for name in named where name.contains("/") || name.isEmpty {
-            throw ConfigurationFailure("post-to: \"\(name)\" is not HOST or HOST:PORT, such as hooks.example.com")
+            throw ConnectorError("post-to: \"\(name)\" is not HOST or HOST:PORT, such as hooks.example.com")
         }
         // An IPv6 address has brackets before a port.
         self.named = Set(named.map { $0.lowercased().filter { $0 != "[" && $0 != "]" } })
@@ -22,14 +24,14 @@ struct PostTargets: Sendable, Equatable {
     /// Whether the addresses of a host need no look, because the operator has named it.
     ///
     /// - Returns: nil if it is refused, since others are named.
-    func isNamed(_ host: String, port: Int) -> Bool? {
+    package func isNamed(_ host: String, port: Int) -> Bool? {
         let host = host.lowercased()
         if named.contains(host) || named.contains("\(host):\(port)") { return true }
         return named.isEmpty ? false : nil
     }
 
     /// Why nothing is posted to an address of 4 or 16 bytes; nil if it is.
-    func refusal(of address: [UInt8]) -> String? {
+    package func refusal(of address: [UInt8]) -> String? {
         // IPv4 in IPv6, as it is or for a translator.
         let prefixes: [[UInt8]] = [
             [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF], [0, 0x64, 0xFF, 0x9B, 0, 0, 0, 0, 0, 0, 0, 0],

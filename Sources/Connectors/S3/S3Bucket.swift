@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 internal import AsyncHTTPClient
 internal import Foundation
 internal import NIOCore
@@ -7,7 +7,7 @@ internal import NIOPosix
 
 /// The files of one log's snapshots, in a bucket that speaks S3's protocol. They travel in parts, so that a failure
 /// repeats one part, and no file is ever in memory whole.
-struct S3Bucket: SnapshotBucket {
+package struct S3Bucket: SnapshotBucket {
     private let location: S3Location
     /// What the names of all objects begin with.
     private let prefix: String
@@ -25,14 +25,14 @@ struct S3Bucket: SnapshotBucket {
         return HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
     }()
 
-    init(_ location: S3Location, folder: String) {
+    package init(_ location: S3Location, folder: String) {
         self.location = location
         prefix = location.prefix + folder + "/"
     }
 
-    var address: String { "s3://\(location.bucket)/\(prefix)" }
+    package var address: String { "s3://\(location.bucket)/\(prefix)" }
 
-    func put(_ name: String, from path: String) async throws(SnapshotError) {
+    package func put(_ name: String, from path: String) async throws(SnapshotError) {
         let file = try await onDisk(path) { try FileHandle(forReadingFrom: URL(filePath: path)) }
         let size = Int(try await onDisk(path) { try file.seekToEnd() })
         let step = max(Self.partBytes, size / Self.partsMax + 1)
@@ -64,7 +64,7 @@ struct S3Bucket: SnapshotBucket {
         }
     }
 
-    func get(_ name: String, to path: String) async throws(SnapshotError) {
+    package func get(_ name: String, to path: String) async throws(SnapshotError) {
         let file = try await onDisk(path) {
             _ = FileManager.default.createFile(atPath: path, contents: nil, attributes: [.posixPermissions: 0o600])
             return try FileHandle(forWritingTo: URL(filePath: path))
@@ -79,7 +79,7 @@ struct S3Bucket: SnapshotBucket {
         }
     }
 
-    func sizes(prefix start: String) async throws(SnapshotError) -> [String: Int] {
+    package func sizes(prefix start: String) async throws(SnapshotError) -> [String: Int] {
         var sizes: [String: Int] = [:]
         var query = ["list-type": "2", "prefix": prefix + start, "delimiter": "/"]
         var tokens: Set<String> = []
@@ -100,7 +100,7 @@ struct S3Bucket: SnapshotBucket {
         return sizes
     }
 
-    func delete(_ name: String) async throws(SnapshotError) { try await send(.DELETE, name) }
+    package func delete(_ name: String) async throws(SnapshotError) { try await send(.DELETE, name) }
 
     private struct Answer {
         var headers: HTTPHeaders
@@ -140,7 +140,7 @@ struct S3Bucket: SnapshotBucket {
                 isTemporary = code != "NoSuchKey" && status != 416
                 if (300..<500).contains(status), status != 408, status != 429, code != "RequestTimeout" { break }
             } catch {
-                problem = NodeClient.reason(error)
+                problem = RequestFailure.reason(error)
             }
         }
         throw SnapshotError("\(method.rawValue) \(address)\(name ?? "") failed: \(problem)", isTemporary: isTemporary)
