@@ -136,7 +136,9 @@ enum ArithmeticFunctions {
 
     private static let powers: [ScalarFunction] = [
         Kernels.rowUnary("sqrt", .double, .double, "Square root.") { (a: Double) throws(RowFailure) -> Double in
-            if a < 0 { throw RowFailure("2201F", "cannot take square root of a negative number") }
+            if a < 0 {
+                throw RowFailure(.invalidArgumentForPowerFunction, "cannot take square root of a negative number")
+            }
             return a.squareRoot()
         },
         Kernels.rowUnary("cbrt", .double, .double, "Cube root.") { (a: Double) throws(RowFailure) -> Double in cbrt(a)
@@ -157,8 +159,8 @@ enum ArithmeticFunctions {
         _ name: String, _ documentation: String, _ function: @escaping @Sendable (Double) -> Double
     ) -> ScalarFunction {
         Kernels.rowUnary(name, .double, .double, documentation) { (a: Double) throws(RowFailure) -> Double in
-            if a == 0 { throw RowFailure("2201E", "cannot take logarithm of zero") }
-            if a < 0 { throw RowFailure("2201E", "cannot take logarithm of a negative number") }
+            if a == 0 { throw RowFailure(.invalidArgumentForLogarithm, "cannot take logarithm of zero") }
+            if a < 0 { throw RowFailure(.invalidArgumentForLogarithm, "cannot take logarithm of a negative number") }
             return function(a)
         }
     }
@@ -167,9 +169,13 @@ enum ArithmeticFunctions {
         Kernels.rowBinary(name, .double, .double, .double, "The first raised to the second.") {
             (a: Double, b: Double) throws(RowFailure) -> Double in
             if a.isNaN || b.isNaN { return a == 1 || b == 0 ? 1 : .nan }
-            if a == 0, b < 0 { throw RowFailure("2201F", "zero raised to a negative power is undefined") }
+            if a == 0, b < 0 {
+                throw RowFailure(.invalidArgumentForPowerFunction, "zero raised to a negative power is undefined")
+            }
             if a < 0, b.isFinite, b != b.rounded(.down) {
-                throw RowFailure("2201F", "a negative number raised to a non-integer power yields a complex result")
+                throw RowFailure(
+                    .invalidArgumentForPowerFunction,
+                    "a negative number raised to a non-integer power yields a complex result")
             }
             let value = pow(a, b)
             if a.isInfinite || b.isInfinite { return value }

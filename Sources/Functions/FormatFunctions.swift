@@ -158,7 +158,7 @@ enum FormatFunctions {
 
     // MARK: format
 
-    private static func invalid(_ message: String) -> RowFailure { RowFailure("22023", message) }
+    private static func invalid(_ message: String) -> RowFailure { RowFailure(.invalidParameterValue, message) }
 
     /// Reads a specifier of a template: digits, possibly followed by `$`.
     private struct Specifier {
@@ -225,7 +225,7 @@ enum FormatFunctions {
             var value = 0
             while try byte(position) >= 0x30, try byte(position) <= 0x39 {
                 value = value * 10 + Int(try byte(position) - 0x30)
-                if value > Int(Int32.max) { throw RowFailure("22003", "number is out of range") }
+                if value > Int(Int32.max) { throw RowFailure(.numericValueOutOfRange, "number is out of range") }
                 position += 1
             }
             return position > start ? value : nil
@@ -271,7 +271,7 @@ enum FormatFunctions {
             TextFormat.append(column, row: row, to: &text)
             let string = String(decoding: text, as: UTF8.self)
             guard let value = Int32(string) else {
-                throw RowFailure("22P02", "invalid input syntax for type integer: \"\(string)\"")
+                throw RowFailure(.invalidTextRepresentation, "invalid input syntax for type integer: \"\(string)\"")
             }
             return Int(value)
         }
@@ -283,7 +283,9 @@ enum FormatFunctions {
         switch letter {
         case UInt8(ascii: "s"): return text
         case UInt8(ascii: "I"):
-            if column.isNull(row) { throw RowFailure("22004", "null values cannot be formatted as an SQL identifier") }
+            if column.isNull(row) {
+                throw RowFailure(.nullValueNotAllowed, "null values cannot be formatted as an SQL identifier")
+            }
             return text.withUnsafeBufferPointer { identifier($0) }
         case UInt8(ascii: "L"):
             return column.isNull(row) ? Array("NULL".utf8) : text.withUnsafeBufferPointer { literal($0) }

@@ -51,7 +51,7 @@ enum MathFunctions {
         },
     ]
 
-    private static let inputRange = RowFailure("22003", "input is out of range")
+    private static let inputRange = RowFailure(.numericValueOutOfRange, "input is out of range")
 
     private static func finite(
         _ name: String, _ documentation: String, _ function: @escaping @Sendable (Double) -> Double
@@ -109,7 +109,7 @@ enum MathFunctions {
         RowKernels.value("factorial", [.bigint], .numeric, "The product of 1 … n.") {
             (row) throws(RowFailure) -> Decimal? in
             let number = row.bigint(0)
-            if number < 0 { throw RowFailure("22003", "factorial of a negative number is undefined") }
+            if number < 0 { throw RowFailure(.numericValueOutOfRange, "factorial of a negative number is undefined") }
             // As in PostgreSQL: the next factorial has more digits than a numeric can hold.
             if number > 32_177 { throw .numericOverflow }
             var product = BigInteger(Int64(1))
@@ -120,8 +120,10 @@ enum MathFunctions {
     ]
 
     private static func checkLogarithm(_ value: Decimal) throws(RowFailure) {
-        if value.mantissa == 0 { throw RowFailure("2201E", "cannot take logarithm of zero") }
-        if value.mantissa < 0 { throw RowFailure("2201E", "cannot take logarithm of a negative number") }
+        if value.mantissa == 0 { throw RowFailure(.invalidArgumentForLogarithm, "cannot take logarithm of zero") }
+        if value.mantissa < 0 {
+            throw RowFailure(.invalidArgumentForLogarithm, "cannot take logarithm of a negative number")
+        }
     }
 
     private static func logarithm(
@@ -137,10 +139,12 @@ enum MathFunctions {
         Kernels.rowBinary(name, .numeric, .numeric, .numeric, "The first raised to the second.") {
             (a: Decimal, b: Decimal) throws(RowFailure) -> Decimal in
             if a.mantissa == 0, b.mantissa < 0 {
-                throw RowFailure("2201F", "zero raised to a negative power is undefined")
+                throw RowFailure(.invalidArgumentForPowerFunction, "zero raised to a negative power is undefined")
             }
             if a.mantissa < 0, b.isFinite, !b.isWhole {
-                throw RowFailure("2201F", "a negative number raised to a non-integer power yields a complex result")
+                throw RowFailure(
+                    .invalidArgumentForPowerFunction,
+                    "a negative number raised to a non-integer power yields a complex result")
             }
             return try checked(Decimal.power(a, b))
         }
@@ -257,7 +261,9 @@ enum MathFunctions {
             a.absolute
         },
         Kernels.rowUnary("|/", .double, .double, "Square root.") { (a: Double) throws(RowFailure) -> Double in
-            if a < 0 { throw RowFailure("2201F", "cannot take square root of a negative number") }
+            if a < 0 {
+                throw RowFailure(.invalidArgumentForPowerFunction, "cannot take square root of a negative number")
+            }
             return a.squareRoot()
         },
         Kernels.rowUnary("||/", .double, .double, "Cube root.") { (a: Double) throws(RowFailure) -> Double in cbrt(a) },
@@ -265,7 +271,9 @@ enum MathFunctions {
 
     // MARK: histograms
 
-    private static func bucketFailure(_ what: String) -> RowFailure { RowFailure("2201G", what) }
+    private static func bucketFailure(_ what: String) -> RowFailure {
+        RowFailure(.invalidArgumentForWidthBucketFunction, what)
+    }
 
     private static let buckets: [ScalarFunction] = [
         RowKernels.value(

@@ -50,7 +50,7 @@ enum ModifierFunctions {
         }
         if end < text.count, !isExplicit, text[end...].contains(where: { $0 != 0x20 }) {
             let name = TypeModifier.describe(type, .length(length))
-            throw RowFailure("22001", "value too long for type \(name)")
+            throw RowFailure(.stringDataRightTruncation, "value too long for type \(name)")
         }
         out.append(TextKernels.Bytes(rebasing: text[..<end]))
         guard type == .character, characters < length else { return }

@@ -44,7 +44,9 @@ enum NumericFunctions {
         },
         Kernels.rowUnary("sqrt", .numeric, .numeric, "Square root, to at least 16 significant digits.") {
             (a: Decimal) throws(RowFailure) -> Decimal in
-            if a.mantissa < 0 { throw RowFailure("2201F", "cannot take square root of a negative number") }
+            if a.mantissa < 0 {
+                throw RowFailure(.invalidArgumentForPowerFunction, "cannot take square root of a negative number")
+            }
             return try checked(a.squareRoot)
         },
         numericScale,
@@ -61,7 +63,7 @@ enum NumericFunctions {
                     Kernels.rows(.numeric, count, validity, &errors) { i throws(RowFailure) -> Decimal in
                         let modifier = NumericModifier(precision: Int(precisions[i]), scale: Int(scales[i]))
                         guard let value = values[i].fitting(modifier) else {
-                            throw RowFailure("22003", "numeric field overflow")
+                            throw RowFailure(.numericValueOutOfRange, "numeric field overflow")
                         }
                         return value
                     }

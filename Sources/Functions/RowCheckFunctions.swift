@@ -13,7 +13,7 @@ enum RowCheckFunctions {
                         guard rows[row] > 1, validity?.isValid(row) ?? true,
                             case .text(let message) = messages.datum(at: row)
                         else { continue }
-                        errors.append(RowError(row: row, code: "21000", message: message))
+                        errors.append(RowError(row: row, code: .cardinalityViolation, message: message))
                     }
                 }
             }
@@ -31,7 +31,7 @@ enum RowCheckFunctions {
                             case .text(let code) = codes.datum(at: row),
                             case .text(let message) = messages.datum(at: row)
                         else { continue }
-                        errors.append(RowError(row: row, code: code, message: message))
+                        errors.append(RowError(row: row, code: SQLState(code), message: message))
                     }
                 }
             }

@@ -34,7 +34,7 @@ enum SeriesFunctions {
             func value(_ index: Int) -> Int64 { Int64(arguments[index].withValues(as: Value.self) { $0[row] }) }
             let (first, last, step) = (value(0), value(1), arguments.count > 2 ? value(2) : 1)
             guard step != 0 else {
-                errors.append(RowError(row: row, code: "22023", message: "step size cannot equal zero"))
+                errors.append(RowError(row: row, code: .invalidParameterValue, message: "step size cannot equal zero"))
                 continue
             }
             if step > 0 ? first > last : first < last { continue }
@@ -74,7 +74,7 @@ enum SeriesFunctions {
             let (last, step) = (value(1), arguments.count > 2 ? value(2) : Decimal(1))
             let direction = Decimal.compare(step, Decimal(0))
             guard direction != 0 else {
-                errors.append(RowError(row: row, code: "22023", message: "step size cannot equal zero"))
+                errors.append(RowError(row: row, code: .invalidParameterValue, message: "step size cannot equal zero"))
                 continue
             }
             var current: Decimal? = value(0)
@@ -109,7 +109,8 @@ enum SeriesFunctions {
                 let step = arguments[2].withValues(as: Interval.self) { $0[row] }
                 let direction = RowOrder.compare(step, Interval())
                 guard direction != 0 else {
-                    errors.append(RowError(row: row, code: "22023", message: "step size cannot equal zero"))
+                    errors.append(
+                        RowError(row: row, code: .invalidParameterValue, message: "step size cannot equal zero"))
                     continue
                 }
                 var made: [Int64] = []

@@ -64,7 +64,7 @@ package struct TableFunction: Sendable {
     package static let rowsMax = 1_000_000
 
     package static func tooMany(_ name: String, row: Int) -> RowError {
-        RowError(row: row, code: "54000", message: "\(name) makes more than \(rowsMax) rows of one row")
+        RowError(row: row, code: .programLimitExceeded, message: "\(name) makes more than \(rowsMax) rows of one row")
     }
 }
 

@@ -48,7 +48,7 @@ extension TextFunctions {
     private static func overlay(
         _ text: Bytes, _ part: Bytes, _ start: Int, _ length: Int, _ out: inout TextWriter
     ) throws(RowFailure) {
-        if start <= 0 { throw RowFailure("22011", "negative substring length not allowed") }
+        if start <= 0 { throw RowFailure(.substringError, "negative substring length not allowed") }
         let end = start + length
         guard end <= Int(Int32.max) else { throw .outOfRange(.integer) }
         out.append(slice(text, 0, start - 1))
@@ -82,7 +82,7 @@ extension TextFunctions {
     private static func likeEscape(_ pattern: Bytes, _ escape: Bytes, _ out: inout TextWriter) throws(RowFailure) {
         let backslash = UInt8(ascii: "\\")
         if escape.count > 1, after(escape, 0) < escape.count {
-            throw RowFailure("22025", "invalid escape string")
+            throw RowFailure(.invalidEscapeSequence, "invalid escape string")
         }
         if escape.count == 1, escape[0] == backslash { return out.append(pattern) }
         var position = 0
@@ -109,39 +109,39 @@ extension TextFunctions {
         var high: UInt32?
         while position < text.count {
             guard text[position] == backslash else {
-                if high != nil { throw RowFailure("42601", "invalid Unicode surrogate pair") }
+                if high != nil { throw RowFailure(.syntaxError, "invalid Unicode surrogate pair") }
                 out.append(text[position])
                 position += 1
                 continue
             }
             if position + 1 < text.count, text[position + 1] == backslash {
-                if high != nil { throw RowFailure("42601", "invalid Unicode surrogate pair") }
+                if high != nil { throw RowFailure(.syntaxError, "invalid Unicode surrogate pair") }
                 out.append(backslash)
                 position += 2
                 continue
             }
             guard let (code, length) = escape(text, position) else {
-                throw RowFailure("42601", "invalid Unicode escape")
+                throw RowFailure(.syntaxError, "invalid Unicode escape")
             }
             position += length
             if let first = high {
                 guard code >= 0xDC00, code <= 0xDFFF,
                     let scalar = Unicode.Scalar((first - 0xD800) << 10 + (code - 0xDC00) + 0x10000)
-                else { throw RowFailure("42601", "invalid Unicode surrogate pair") }
+                else { throw RowFailure(.syntaxError, "invalid Unicode surrogate pair") }
                 out.append(scalar)
                 high = nil
             } else if code >= 0xD800, code <= 0xDBFF {
                 high = code
             } else if code >= 0xDC00, code <= 0xDFFF {
-                throw RowFailure("42601", "invalid Unicode surrogate pair")
+                throw RowFailure(.syntaxError, "invalid Unicode surrogate pair")
             } else {
                 guard code > 0, let scalar = Unicode.Scalar(code) else {
-                    throw RowFailure("22023", "invalid Unicode code point: \(paddedHex(code))")
+                    throw RowFailure(.invalidParameterValue, "invalid Unicode code point: \(paddedHex(code))")
                 }
                 out.append(scalar)
             }
         }
-        if high != nil { throw RowFailure("42601", "invalid Unicode surrogate pair") }
+        if high != nil { throw RowFailure(.syntaxError, "invalid Unicode surrogate pair") }
     }
 
     private static func paddedHex(_ code: UInt32) -> String {

@@ -46,7 +46,9 @@ enum TextFunctions {
                 arguments[1].withText { partOffsets, partBytes in
                     arguments[2].withValues(as: Int32.self) { numbers in
                         TextKernels.rows(count, validity, Int(offsets[count]), &errors) { (i, out) throws(RowFailure) in
-                            if numbers[i] == 0 { throw RowFailure("22023", "field position must not be zero") }
+                            if numbers[i] == 0 {
+                                throw RowFailure(.invalidParameterValue, "field position must not be zero")
+                            }
                             let text = TextKernels.slice(offsets, bytes, i)
                             let delimiter = TextKernels.slice(partOffsets, partBytes, i)
                             if let field = field(text, delimiter, Int(numbers[i])) { out.append(text[field]) }
@@ -66,7 +68,7 @@ enum TextFunctions {
                         TextKernels.rows(count, validity, Int(offsets[count]), &errors) { (i, out) throws(RowFailure) in
                             let start = Int(starts[i]) - 1
                             let length = Int(lengths[i])
-                            if length < 0 { throw RowFailure("22011", "negative substring length not allowed") }
+                            if length < 0 { throw RowFailure(.substringError, "negative substring length not allowed") }
                             out.append(slice(TextKernels.slice(offsets, bytes, i), start, start + length))
                         }
                     }
@@ -157,7 +159,7 @@ enum TextFunctions {
             (row, pattern) throws(RowFailure) in
             pattern.use(row.text(1), foldsCase: foldCase)
             guard let matches = pattern.matches(row.text(0)) else {
-                throw RowFailure("22025", "LIKE pattern must not end with escape character")
+                throw RowFailure(.invalidEscapeSequence, "LIKE pattern must not end with escape character")
             }
             return matches != negated
         }
@@ -209,11 +211,12 @@ enum TextFunctions {
             arguments, count, validity, errors in
             arguments[0].withValues(as: Int32.self) { codes in
                 TextKernels.rows(count, validity, count * 4, &errors) { (i, out) throws(RowFailure) in
-                    if codes[i] == 0 { throw RowFailure("54000", "null character not permitted") }
-                    if codes[i] < 0 { throw RowFailure("22023", "character number must be positive") }
+                    if codes[i] == 0 { throw RowFailure(.programLimitExceeded, "null character not permitted") }
+                    if codes[i] < 0 { throw RowFailure(.invalidParameterValue, "character number must be positive") }
                     guard let scalar = Unicode.Scalar(UInt32(codes[i])) else {
                         let reason = codes[i] > 0x10FFFF ? "too large" : "not valid"
-                        throw RowFailure("54000", "requested character \(reason) for encoding: \(codes[i])")
+                        throw RowFailure(
+                            .programLimitExceeded, "requested character \(reason) for encoding: \(codes[i])")
                     }
                     out.append(scalar)
                 }

@@ -10,7 +10,7 @@ struct TimeZoneReader {
         }
         guard let zone = last else {
             let shown = String(decoding: text.prefix(200), as: UTF8.self)
-            throw RowFailure("22023", "time zone \"\(shown)\" not recognized")
+            throw RowFailure(.invalidParameterValue, "time zone \"\(shown)\" not recognized")
         }
         return zone
     }
@@ -53,12 +53,12 @@ enum TimeZoneFunctions {
                 var text: [UInt8] = []
                 TimeText.append(interval: offset, to: &text)
                 throw RowFailure(
-                    "22023",
+                    .invalidParameterValue,
                     "interval time zone \"\(String(decoding: text, as: UTF8.self))\" must not include months or days")
             }
             let seconds = offset.microseconds / 1_000_000
             guard seconds.magnitude <= UInt64(Int32.max) else {
-                throw RowFailure("22009", "time zone displacement out of range")
+                throw RowFailure(.invalidTimeZoneDisplacementValue, "time zone displacement out of range")
             }
             guard let moved = TimeZone.moved(time, by: Int(sign * seconds)) else {
                 throw .timestampRange

@@ -22,7 +22,7 @@ enum WindowFunctions {
                 else {
                     errors.append(
                         RowError(
-                            row: row, code: "22023",
+                            row: row, code: .invalidParameterValue,
                             message:
                                 "a window's slide and size must be positive and without months, and a row in at most \(hopsMax) windows"
                         ))

@@ -1,4 +1,5 @@
 internal import Coordination
+internal import Dataflow
 internal import Session
 internal import Synchronization
 
@@ -44,9 +45,12 @@ struct Failure: Error, CustomStringConvertible {
             switch error.origin {
             case .statement:
                 .statement(
-                    error.code,
-                    error.code == "42P01" ? 404 : error.code == "42P07" || error.code == "2BP01" ? 409 : 400)
-            case .execution: .statement(error.code, error.code == "57014" ? 408 : error.code == "XX000" ? 500 : 422)
+                    error.code.text,
+                    error.code == .undefinedTable
+                        ? 404 : error.code == .duplicateTable || error.code == .dependentObjectsStillExist ? 409 : 400)
+            case .execution:
+                .statement(
+                    error.code.text, error.code == .queryCanceled ? 408 : error.code == .internalError ? 500 : 422)
             case .overload: .overloaded
             case .node(let code): Self.kind(code)
             }

@@ -37,7 +37,7 @@ struct Pipeline: Sendable {
                         parsed, catalog: catalog, connectors: ConnectorRegistry.descriptions)
                 else {
                     throw SQLError(
-                        code: "0A000", message: "a pipeline file may hold only CREATE statements",
+                        code: .featureNotSupported, message: "a pipeline file may hold only CREATE statements",
                         position: parsed.position,
                         hint: "Run other statements with: dataprism sql")
                 }

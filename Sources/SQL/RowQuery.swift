@@ -1,3 +1,5 @@
+internal import Dataflow
+
 /// A request for rows of one relation, built from values. It becomes a syntax tree directly, so no name or value is
 /// ever read as SQL. Only ``condition`` is.
 package struct RowQuery: Sendable {
@@ -76,7 +78,7 @@ extension Parser {
             query.limit == nil, query.offset == nil, case .select(let select) = query.body, select.items.isEmpty,
             select.from.isEmpty, select.groupBy.isEmpty, select.groupingSets == nil, select.having == nil,
             select.windows.isEmpty, let condition = select.condition
-        else { throw Failure("42601", "this is more than one expression", at: 0) }
+        else { throw Failure(.syntaxError, "this is more than one expression", at: 0) }
         return condition
     }
 }

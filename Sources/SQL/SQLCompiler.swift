@@ -55,8 +55,8 @@ package enum SQLCompiler {
         }
         guard let result else {
             throw Task.isCancelled
-                ? SQLError(code: "57014", message: "canceling statement due to user request or time limit")
-                : SQLError(code: "53000", message: "no thread could be started to compile the statement")
+                ? SQLError(code: .queryCanceled, message: "canceling statement due to user request or time limit")
+                : SQLError(code: .insufficientResources, message: "no thread could be started to compile the statement")
         }
         return try result.get()
     }
@@ -126,7 +126,7 @@ package enum SQLCompiler {
         case .resume(let name):
             guard let relation = catalog[name.text], relation.isQueryable else {
                 throw Failure(
-                    "42P01", "materialized view \"\(name.text)\" does not exist", at: nil,
+                    .undefinedTable, "materialized view \"\(name.text)\" does not exist", at: nil,
                     hint: Suggestion.hint(for: name.text, among: Array(catalog.relations.keys)))
             }
             return .resume(relation.name)
@@ -145,11 +145,11 @@ package enum SQLCompiler {
         guard let (name, ifNotExists) = created(syntax) else { preconditionFailure("not a CREATE statement") }
         if catalog[name.text] != nil {
             if ifNotExists { return .nothing(notice: "relation \"\(name.text)\" already exists, skipping") }
-            throw Failure("42P07", "relation \"\(name.text)\" already exists", at: name.location)
+            throw Failure(.duplicateTable, "relation \"\(name.text)\" already exists", at: name.location)
         }
         guard catalog.relations.count < Catalog.relationsMax else {
             throw Failure(
-                "54000",
+                .programLimitExceeded,
                 "a pipeline has \(Catalog.relationsMax) relations at most: \"\(name.text)\" would be one more",
                 at: name.location, hint: "Drop some, or run another node with its own log.")
         }
@@ -172,7 +172,7 @@ package enum SQLCompiler {
                 "a schema in the name of a new relation", at: name.location, hint: "Names have one part.")
         }
         if name.name.hasPrefix("_dataprism") || name.name.hasSuffix(".dead") {
-            throw Failure("42939", "relation name \"\(name.name)\" is reserved", at: name.location)
+            throw Failure(.reservedName, "relation name \"\(name.name)\" is reserved", at: name.location)
         }
     }
 

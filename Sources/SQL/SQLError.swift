@@ -1,14 +1,15 @@
+package import Dataflow
+
 /// Why a statement was refused, in PostgreSQL's terms.
 package struct SQLError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// PostgreSQL's SQLSTATE.
-    package var code: String
+    package var code: SQLState
     package var message: String
     /// The place in the text as the user typed it: characters, counted from 1.
     package var position: Int?
     package var hint: String?
     package var detail: String?
 
-    package init(code: String, message: String, position: Int? = nil, hint: String? = nil, detail: String? = nil) {
+    package init(code: SQLState, message: String, position: Int? = nil, hint: String? = nil, detail: String? = nil) {
         self.code = code
         self.message = message
         self.position = position
@@ -27,14 +28,14 @@ package struct SQLError: Error, Hashable, Sendable, CustomStringConvertible {
 
 /// An error inside the compiler. Its place is a byte of the parsed text, which may have been rewritten.
 struct Failure: Error {
-    var code: String
+    var code: SQLState
     var message: String
     /// The byte, counted from 0. Negative or nil if unknown.
     var location: Int?
     var hint: String?
     var detail: String?
 
-    init(_ code: String, _ message: String, at location: Int? = nil, hint: String? = nil, detail: String? = nil) {
+    init(_ code: SQLState, _ message: String, at location: Int? = nil, hint: String? = nil, detail: String? = nil) {
         self.code = code
         self.message = message
         self.location = location
@@ -44,6 +45,6 @@ struct Failure: Error {
 
     /// An error about an unsupported part of PostgreSQL's grammar, by name.
     static func unsupported(_ what: String, at location: Int?, hint: String? = nil) -> Failure {
-        Failure("0A000", "\(what) is not supported", at: location, hint: hint)
+        Failure(.featureNotSupported, "\(what) is not supported", at: location, hint: hint)
     }
 }

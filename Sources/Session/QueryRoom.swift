@@ -82,7 +82,8 @@ final class QueryRoom: Sendable {
                 if !isStarted {
                     continuation.resume(
                         returning: .failure(
-                            SessionError(.overload, "53000", "the query could not start a thread; try again soon")
+                            SessionError(
+                                .overload, .insufficientResources, "the query could not start a thread; try again soon")
                         ))
                 }
             }
@@ -260,17 +261,17 @@ final class RunningQuery: Sendable {
         case .cancelled: .cancelled
         case .late: .late
         case .noPlace:
-            SessionError(.overload, "53300", "too many long queries are running; try again soon")
+            SessionError(.overload, .tooManyConnections, "too many long queries are running; try again soon")
         }
     }
 }
 
 extension SessionError {
-    static let cancelled = SessionError(.execution, "57014", "canceling statement due to user request")
-    static let late = SessionError(.execution, "57014", "canceling statement due to statement timeout")
+    static let cancelled = SessionError(.execution, .queryCanceled, "canceling statement due to user request")
+    static let late = SessionError(.execution, .queryCanceled, "canceling statement due to statement timeout")
 
     init(_ error: QueryError) {
-        let origin: Origin = error.code == "53300" ? .overload : .execution
+        let origin: Origin = error.code == .tooManyConnections ? .overload : .execution
         self = error == .cancelled ? .cancelled : SessionError(origin, error.code, error.message)
     }
 }

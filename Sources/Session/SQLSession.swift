@@ -63,7 +63,8 @@ package actor SQLSession {
     {
         guard text.utf8.count <= Self.textBytesMax else {
             throw SessionError(
-                .statement, "54000", "the text has \(text.utf8.count) bytes; the limit is \(Self.textBytesMax)")
+                .statement, .programLimitExceeded,
+                "the text has \(text.utf8.count) bytes; the limit is \(Self.textBytesMax)")
         }
         let statements = try await compile(bytes: text.utf8.count) { () throws(SQLError) in
             try SQLCompiler.parse(text, arguments: arguments)
@@ -105,7 +106,8 @@ package actor SQLSession {
         case .none: return try await executeAtOnce(statements, first)
         case .failed:
             throw SessionError(
-                .statement, "25P02", "current transaction is aborted, commands ignored until end of transaction block")
+                .statement, .inFailedSQLTransaction,
+                "current transaction is aborted, commands ignored until end of transaction block")
         case .open(var transaction):
             do throws(SessionError) {
                 let result = try await execute(first, in: &transaction)
@@ -237,12 +239,12 @@ package actor SQLSession {
         case .set(let name, let text):
             guard let setting = Setting.named(name) else {
                 throw SessionError(
-                    .statement, "42704", "unrecognized configuration parameter \"\(name)\"",
+                    .statement, .undefinedObject, "unrecognized configuration parameter \"\(name)\"",
                     hint: "The parameters are \(Setting.all.map(\.name).joined(separator: ", ")).")
             }
             guard setting.change(&settings, text) else {
                 throw SessionError(
-                    .statement, "22023", "invalid value for parameter \"\(name)\": \"\(text ?? "")\"",
+                    .statement, .invalidParameterValue, "invalid value for parameter \"\(name)\": \"\(text ?? "")\"",
                     hint: "The current value is \(setting.text(settings)).")
             }
             return StatementResult(.session(text == nil ? "RESET" : "SET"))
@@ -251,11 +253,13 @@ package actor SQLSession {
             return StatementResult(.session("RESET"))
         case .prepare(let name, let text):
             guard prepared[name] == nil else {
-                throw SessionError(.statement, "42P05", "prepared statement \"\(name)\" already exists")
+                throw SessionError(
+                    .statement, .duplicatePreparedStatement, "prepared statement \"\(name)\" already exists")
             }
             guard prepared.count < Self.preparedMax else {
                 throw SessionError(
-                    .statement, "54000", "the session has \(Self.preparedMax) prepared statements already",
+                    .statement, .programLimitExceeded,
+                    "the session has \(Self.preparedMax) prepared statements already",
                     hint: "DEALLOCATE ALL removes them.")
             }
             prepared[name] = text
@@ -278,7 +282,7 @@ package actor SQLSession {
     }
 
     private static func notPrepared(_ name: String) -> SessionError {
-        SessionError(.statement, "26000", "prepared statement \"\(name)\" does not exist")
+        SessionError(.statement, .invalidSQLStatementName, "prepared statement \"\(name)\" does not exist")
     }
 
     /// Binds a change of a transaction now, and makes it when the transaction ends.
@@ -301,12 +305,13 @@ package actor SQLSession {
             return Self.inserted(Verdict(records, tables: [schema], appendTime: WallClock.microseconds))
         case .resume:
             throw SessionError(
-                .statement, "25001", "ALTER MATERIALIZED VIEW ... RESUME cannot run inside a transaction block")
+                .statement, .activeSQLTransaction,
+                "ALTER MATERIALIZED VIEW ... RESUME cannot run inside a transaction block")
         case .query, .analyze:
             // Such a query would have to see the transaction's own changes, which do not exist before the COMMIT.
             guard transaction.isEmpty else {
                 throw SessionError(
-                    .statement, "0A000", "a query after a change in the same transaction is not supported",
+                    .statement, .featureNotSupported, "a query after a change in the same transaction is not supported",
                     hint: "COMMIT first. The query then sees the change.")
             }
             return try await execute(bound, catalog)
@@ -378,7 +383,7 @@ package actor SQLSession {
         _ plan: InsertPlan, _ catalog: Catalog
     ) throws(SessionError) -> (RecordSet, TableSchema) {
         guard let relation = catalog[plan.table], case .table(let schema) = relation.kind else {
-            throw SessionError(.statement, "42P01", "there is no table \"\(plan.table)\"")
+            throw SessionError(.statement, .undefinedTable, "there is no table \"\(plan.table)\"")
         }
         return (Insertion.records(plan, schema), schema)
     }
@@ -422,7 +427,7 @@ package actor SQLSession {
                 do throws(SQLError) {
                     return .success(try await SQLCompiler.inBackground(bytes: bytes, body))
                 } catch {
-                    return .failure(error.code == "57014" ? .cancelled : SessionError(error))
+                    return .failure(error.code == .queryCanceled ? .cancelled : SessionError(error))
                 }
             }
             group.addTask {

@@ -1,4 +1,5 @@
 package import Coordination
+package import Dataflow
 package import SQL
 
 /// Why a statement was refused or failed, in PostgreSQL's terms. Each protocol derives the rest of its answer from
@@ -16,15 +17,14 @@ package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible 
     }
 
     package var origin: Origin
-    /// PostgreSQL's SQLSTATE.
-    package var code: String
+    package var code: SQLState
     package var message: String
     /// The place in the text as it was sent: characters, counted from 1.
     package var position: Int?
     package var detail: String?
     package var hint: String?
 
-    package init(_ origin: Origin, _ code: String, _ message: String, hint: String? = nil) {
+    package init(_ origin: Origin, _ code: SQLState, _ message: String, hint: String? = nil) {
         self.origin = origin
         self.code = code
         self.message = message
@@ -46,19 +46,19 @@ package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible 
         }
     }
 
-    private static func state(of code: CoordinationError.Code) -> String {
+    private static func state(of code: CoordinationError.Code) -> SQLState {
         switch code {
-        case .conflict, .idempotencyConflict: "40001"
-        case .refused, .notWritable: "55000"
-        case .relationUnknown, .topicUnknown: "42P01"
-        case .notReady, .superseded: "57P03"
-        case .stopped: "57P01"
-        case .timeout: "57014"
-        case .tooLarge: "54000"
-        case .logBusy: "55P03"
-        case .diskFull: "53100"
-        case .indefinite: "08007"
-        case .log, .sourceFailed: "58030"
+        case .conflict, .idempotencyConflict: .serializationFailure
+        case .refused, .notWritable: .objectNotInPrerequisiteState
+        case .relationUnknown, .topicUnknown: .undefinedTable
+        case .notReady, .superseded: .cannotConnectNow
+        case .stopped: .adminShutdown
+        case .timeout: .queryCanceled
+        case .tooLarge: .programLimitExceeded
+        case .logBusy: .lockNotAvailable
+        case .diskFull: .diskFull
+        case .indefinite: .transactionResolutionUnknown
+        case .log, .sourceFailed: .ioError
         }
     }
 

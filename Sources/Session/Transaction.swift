@@ -54,7 +54,8 @@ struct Transaction {
             others.append(contentsOf: records)
             guard others.bytes.count <= Self.bytesMax else {
                 throw SessionError(
-                    .statement, "54000", "the transaction's rows take more than \(Self.bytesMax >> 20) MiB")
+                    .statement, .programLimitExceeded,
+                    "the transaction's rows take more than \(Self.bytesMax >> 20) MiB")
             }
             change = .append(others, topic: topic)
         case .create, .drop, .append: throw Self.mixed
@@ -65,7 +66,7 @@ struct Transaction {
     private static let bytesMax = 64 << 20
 
     private static let mixed = SessionError(
-        .statement, "0A000", "a transaction with changes of several kinds is not supported",
+        .statement, .featureNotSupported, "a transaction with changes of several kinds is not supported",
         hint:
             "COMMIT between them. One transaction can create relations, drop relations, or insert rows into one topic.")
 }

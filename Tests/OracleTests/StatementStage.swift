@@ -92,9 +92,9 @@ struct StatementStage: Sendable {
                 columns: result.columns.map { "\($0.name) \($0.type.name)" },
                 RowTexts.rows(result.batches, ordered: sql.hasSuffix("-- ordered")))
         } catch let error as SQLError {
-            return .error(error.code, position: error.position, message: error.message)
+            return .error(error.code.text, position: error.position, message: error.message)
         } catch let error as QueryError {
-            return .error(error.code, position: nil, message: error.message)
+            return .error(error.code.text, position: nil, message: error.message)
         } catch {
             return .error("", position: nil, message: "\(error)")
         }
@@ -110,7 +110,7 @@ struct StatementStage: Sendable {
         do {
             try harness.create("CREATE MATERIALIZED VIEW view \(names) AS \(sql)")
         } catch let error as SQLError {
-            let isRefused = expected.allSatisfy { if case .error(error.code, _, _) = $0 { true } else { false } }
+            let isRefused = expected.allSatisfy { if case .error(error.code.text, _, _) = $0 { true } else { false } }
             // An error of constants is one of the rows that meet it, of which there may be none yet.
             if !isRefused { Issue.record("view: \(sql)\n\(error)") }
             return

@@ -308,7 +308,7 @@ struct ErrorTests {
             Issue.record("no error: \(text)")
             return
         }
-        #expect(error.code == wanted.code)
+        #expect("\(error.code)" == wanted.code)
         #expect(error.message == wanted.message)
         #expect(error.position == position, "\(error)")
         if let hint = wanted.hint { #expect(error.hint == hint) }

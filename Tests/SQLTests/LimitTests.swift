@@ -20,7 +20,7 @@ import Testing
                 return nil
             } catch {
                 #expect(error.message.contains("\(Catalog.relationsMax) relations"))
-                return error.code
+                return error.code.text
             }
         }
         #expect(try code() == "54000")

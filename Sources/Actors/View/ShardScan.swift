@@ -38,7 +38,8 @@ extension ViewShard {
             guard error == .cancelled, !Task.isCancelled else { throw error }
         }
         guard slowScans < SlowScan.most else {
-            throw QueryError(code: "53300", message: "too many long queries are reading \"\(name)\"; try again soon")
+            throw QueryError(
+                code: .tooManyConnections, message: "too many long queries are reading \"\(name)\"; try again soon")
         }
         slowScans += 1
         defer { slowScans -= 1 }

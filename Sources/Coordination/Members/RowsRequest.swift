@@ -89,7 +89,7 @@ package enum FragmentAnswer {
             var bytes: [UInt8] = [1]
             for delta in deltas { DeltaCodec.encode(delta, to: &bytes) }
             return bytes
-        case .failure(let error): return [0] + Array(error.code.utf8) + Array(error.message.utf8)
+        case .failure(let error): return [0] + Array(error.code.text.utf8) + Array(error.message.utf8)
         }
     }
 
@@ -99,7 +99,7 @@ package enum FragmentAnswer {
         }
         if first == 0 {
             let code = String(decoding: bytes[1..<6], as: UTF8.self)
-            return .failure(QueryError(code: code, message: String(decoding: bytes[6...], as: UTF8.self)))
+            return .failure(QueryError(code: SQLState(code), message: String(decoding: bytes[6...], as: UTF8.self)))
         }
         do throws(DeltaCodecError) {
             return .success(try DeltaCodec.decodeAll(Array(bytes[1...])))

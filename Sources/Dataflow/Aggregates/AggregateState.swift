@@ -195,7 +195,9 @@ final class IntegerSumState: AggregateState {
                 if let value = Decimal.divide(sum, Decimal(accumulator.count)) {
                     builder.append(value)
                 } else {
-                    failures.append(RowError(row: row, code: "22003", message: Kernels.Failure.numericOverflow.message))
+                    failures.append(
+                        RowError(
+                            row: row, code: .numericValueOutOfRange, message: Kernels.Failure.numericOverflow.message))
                     builder.appendNull()
                 }
             } else if result == .numeric {
@@ -203,7 +205,7 @@ final class IntegerSumState: AggregateState {
             } else if let sum = Int64(exactly: accumulator.sum) {
                 builder.append(sum)
             } else {
-                failures.append(RowError(row: row, code: "22003", message: "bigint out of range"))
+                failures.append(RowError(row: row, code: .numericValueOutOfRange, message: "bigint out of range"))
                 builder.appendNull()
             }
         }
@@ -339,7 +341,8 @@ final class NumericSumState: AggregateState {
             if let total {
                 builder.append(total)
             } else {
-                failures.append(RowError(row: row, code: "22003", message: Kernels.Failure.numericOverflow.message))
+                failures.append(
+                    RowError(row: row, code: .numericValueOutOfRange, message: Kernels.Failure.numericOverflow.message))
                 builder.appendNull()
             }
         }
@@ -412,7 +415,9 @@ final class DoubleSumState: AggregateState {
                 let sum = accumulators[slot].sum.value
                 if sum.isInfinite, accumulators[slot].sum.isOverflow {
                     failures.append(
-                        RowError(row: row, code: "22003", message: Kernels.Failure.outOfRange(.double).message))
+                        RowError(
+                            row: row, code: .numericValueOutOfRange,
+                            message: Kernels.Failure.outOfRange(.double).message))
                     builder.appendNull()
                 } else {
                     builder.append(isAverage ? sum / Double(count) : sum)
@@ -475,7 +480,7 @@ final class IntervalSumState: AggregateState {
             if let value = interval(sum) {
                 builder.append(value)
             } else {
-                failures.append(RowError(row: row, code: "22008", message: "interval out of range"))
+                failures.append(RowError(row: row, code: .datetimeFieldOverflow, message: "interval out of range"))
                 builder.appendNull()
             }
         }

@@ -101,15 +101,16 @@ enum CollectionAggregates {
             var failure: RowFailure?
             for row in start..<end where failure == nil {
                 if arrays.isNull(row) {
-                    failure = RowFailure("22004", "cannot accumulate null arrays")
+                    failure = RowFailure(.nullValueNotAllowed, "cannot accumulate null arrays")
                     continue
                 }
                 arrays.withRaw(row) { raw in
                     let array = ArrayBytes(raw, element: element)
                     if array.count == 0 {
-                        failure = RowFailure("2202E", "cannot accumulate empty arrays")
+                        failure = RowFailure(.arraySubscriptError, "cannot accumulate empty arrays")
                     } else if !stack.append(array) {
-                        failure = RowFailure("2202E", "cannot accumulate arrays of different dimensionality")
+                        failure = RowFailure(
+                            .arraySubscriptError, "cannot accumulate arrays of different dimensionality")
                     } else if stack.dimensionCount > ArrayBytes.dimensionsMax {
                         failure = .tooManyDimensions(stack.dimensionCount)
                     }

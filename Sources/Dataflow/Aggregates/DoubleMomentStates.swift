@@ -63,7 +63,9 @@ final class DoubleMomentState: AggregateState {
             let divisor = BigInteger(count) * BigInteger(isSample ? count - 1 : count)
             let value = BigInteger.double(spread, over: divisor, exponent: exponent, isRoot: isRoot)
             if value.isInfinite {
-                failures.append(RowError(row: row, code: "22003", message: Kernels.Failure.outOfRange(.double).message))
+                failures.append(
+                    RowError(
+                        row: row, code: .numericValueOutOfRange, message: Kernels.Failure.outOfRange(.double).message))
                 builder.appendNull()
             } else {
                 builder.append(value)

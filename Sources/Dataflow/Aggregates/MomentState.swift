@@ -159,7 +159,8 @@ final class MomentState: AggregateState {
             if let value = result(sum, squares, scale, count) {
                 builder.append(value)
             } else {
-                failures.append(RowError(row: row, code: "22003", message: Kernels.Failure.numericOverflow.message))
+                failures.append(
+                    RowError(row: row, code: .numericValueOutOfRange, message: Kernels.Failure.numericOverflow.message))
                 builder.appendNull()
             }
         }

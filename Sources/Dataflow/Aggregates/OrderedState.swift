@@ -247,7 +247,7 @@ final class OrderedState: AggregateState {
             if value == nil {
                 let slot = row / max(fractions.count, 1)
                 if failures.last?.row != slot {
-                    failures.append(RowError(row: slot, code: "22008", message: "interval out of range"))
+                    failures.append(RowError(row: slot, code: .datetimeFieldOverflow, message: "interval out of range"))
                 }
             }
             builder.append(value ?? .null)

@@ -66,7 +66,7 @@ package class Operator {
         let weights = ColumnBuilder(type: .bigint)
         var text: [UInt8] = []
         for failure in failures {
-            codes.append(failure.code)
+            codes.append(failure.code.text)
             messages.append(failure.message)
             text.removeAll(keepingCapacity: true)
             RowText.append(delta.columns, row: failure.row, to: &text)

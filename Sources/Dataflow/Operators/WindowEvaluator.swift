@@ -117,7 +117,9 @@ final class WindowEvaluator {
         guard number > 0 else {
             for row in 0..<count {
                 failures.append(
-                    RowError(row: row, code: "22014", message: "argument of ntile must be greater than zero"))
+                    RowError(
+                        row: row, code: .invalidArgumentForNtileFunction,
+                        message: "argument of ntile must be greater than zero"))
             }
             return Column.repeating(.null, type: .integer, count: count)
         }
@@ -164,7 +166,9 @@ final class WindowEvaluator {
                 guard let wanted = Self.integer(arguments[1], row) else { return Int32(count) }
                 guard wanted > 0 else {
                     failures.append(
-                        RowError(row: row, code: "22016", message: "argument of nth_value must be greater than zero"))
+                        RowError(
+                            row: row, code: .invalidArgumentForNthValueFunction,
+                            message: "argument of nth_value must be greater than zero"))
                     return Int32(count)
                 }
                 if call.frame.exclusion == .none {

@@ -25,7 +25,7 @@ extension QueryRunner {
             bytes += newest.reduce(0) { $0 + $1.byteCount }
             if hold(bytes) != nil || count > rowsMax {
                 throw QueryError(
-                    code: "53200",
+                    code: .outOfMemory,
                     message:
                         "WITH RECURSIVE has made \(count) rows, and more are to come; let a condition end it")
             }

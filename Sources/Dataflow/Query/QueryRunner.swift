@@ -1,10 +1,9 @@
 /// Why a query has no answer.
 package struct QueryError: Error, Equatable, CustomStringConvertible {
-    /// SQLSTATE.
-    package var code: String
+    package var code: SQLState
     package var message: String
 
-    package init(code: String, message: String) {
+    package init(code: SQLState, message: String) {
         self.code = code
         self.message = message
     }
@@ -12,7 +11,7 @@ package struct QueryError: Error, Equatable, CustomStringConvertible {
     package var description: String { "\(message) [\(code)]" }
 
     package static let cancelled = QueryError(
-        code: "57014", message: "canceling statement due to user request or time limit")
+        code: .queryCanceled, message: "canceling statement due to user request or time limit")
 }
 
 /// The answer of a query: rows in order, repeated as often as they occur.
@@ -87,13 +86,13 @@ package struct QueryRunner {
     }
 
     static let tooManyRows = QueryError(
-        code: "54000", message: "the answer has more than \(rowsMax) rows; add a LIMIT")
+        code: .programLimitExceeded, message: "the answer has more than \(rowsMax) rows; add a LIMIT")
 
     /// The error of a query that takes more memory than it may; nil if it does not.
     package static func tooMuchMemory(_ bytes: Int, limit: Int) -> QueryError? {
         guard bytes > limit else { return nil }
         return QueryError(
-            code: "53200",
+            code: .outOfMemory,
             message:
                 "the query holds more than \(limit >> 20) MiB; read fewer rows, or make what it joins or groups a view"
         )
@@ -104,7 +103,7 @@ package struct QueryRunner {
         for node in plan.graph.nodes {
             guard case .scan(let relation) = node.kind else { continue }
             guard let rows = scans[relation] else {
-                throw QueryError(code: "XX000", message: "no rows were given for \(relation)")
+                throw QueryError(code: .internalError, message: "no rows were given for \(relation)")
             }
             for delta in rows { worker.push(delta, source: node.id) }
         }
@@ -168,7 +167,8 @@ package struct QueryRunner {
         for row in order {
             guard weights[Int(row)] > 0 else {
                 throw QueryError(
-                    code: "XX000", message: "a row of the answer has weight \(weights[Int(row)]); this is a defect")
+                    code: .internalError,
+                    message: "a row of the answer has weight \(weights[Int(row)]); this is a defect")
             }
             let copies = weights[Int(row)]
             let skipped = min(skip, copies)

@@ -21,7 +21,7 @@ final class RowCollector: OutletProvider, Outlet {
         do throws(GraphError) {
             try worker.install(nodes + [view], outlets: collector)
         } catch {
-            throw QueryError(code: "XX000", message: error.message)
+            throw QueryError(code: .internalError, message: error.message)
         }
         return worker
     }
@@ -61,7 +61,7 @@ final class RowCollector: OutletProvider, Outlet {
             guard collector.error == nil, delta.count > 0, case .text(let code) = delta.columns[0].datum(at: 0),
                 case .text(let message) = delta.columns[1].datum(at: 0)
             else { return }
-            collector.error = QueryError(code: code, message: message)
+            collector.error = QueryError(code: SQLState(code), message: message)
         }
     }
 }

@@ -113,6 +113,6 @@ package final class MemoryBudget: Sendable {
     /// The error of a query that needs so many bytes.
     package func queryError(_ bytes: Int) -> QueryError {
         QueryRunner.tooMuchMemory(bytes, limit: others)
-            ?? QueryError(code: "53200", message: refusal("the query", bytes) + "; try again, or read fewer rows")
+            ?? QueryError(code: .outOfMemory, message: refusal("the query", bytes) + "; try again, or read fewer rows")
     }
 }

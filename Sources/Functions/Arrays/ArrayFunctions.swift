@@ -192,7 +192,8 @@ enum ArrayFunctions {
                         // Those that are NULL or empty go only beside others like them.
                         if isMixed || stack.count > 0 && stack.count < columns.count {
                             throw RowFailure(
-                                "2202E", "multidimensional arrays must have array expressions with matching dimensions")
+                                .arraySubscriptError,
+                                "multidimensional arrays must have array expressions with matching dimensions")
                         }
                         if stack.dimensionCount > ArrayBytes.dimensionsMax {
                             throw .tooManyDimensions(stack.dimensionCount)
@@ -238,7 +239,8 @@ enum ArrayFunctions {
                 (columns, row, writer) throws(RowFailure) in
                 if columns[0].isNull(row) { return false }
                 if isDeep(columns[0], row) {
-                    throw RowFailure("0A000", "removing elements from multidimensional arrays is not supported")
+                    throw RowFailure(
+                        .featureNotSupported, "removing elements from multidimensional arrays is not supported")
                 }
                 try elements(columns[0], row) { array in
                     for index in 0..<array.count where !isSame(array, index, columns[1], row) {
@@ -271,7 +273,8 @@ enum ArrayFunctions {
                 try elements(columns[0], row) { (array) throws(RowFailure) in
                     let length = array.length(of: 1) ?? 0
                     guard number >= 0, number <= length else {
-                        throw RowFailure("2202E", "number of elements to trim must be between 0 and \(length)")
+                        throw RowFailure(
+                            .arraySubscriptError, "number of elements to trim must be between 0 and \(length)")
                     }
                     slice(array, [array.start..<array.start + length - number], &writer)
                 }
@@ -289,17 +292,17 @@ enum ArrayFunctions {
         -> Bool
     {
         if columns.dropFirst().contains(where: { $0.isNull(row) }) {
-            throw RowFailure("22004", "dimension array or low bound array cannot be null")
+            throw RowFailure(.nullValueNotAllowed, "dimension array or low bound array cannot be null")
         }
         let lengths = try numbers(columns[1], row)
         if lengths.count > ArrayBytes.dimensionsMax { throw .tooManyDimensions(lengths.count) }
         let starts = columns.count > 2 ? try numbers(columns[2], row) : lengths.map { _ in 1 }
-        if starts.count != lengths.count { throw RowFailure("2202E", "wrong number of array subscripts") }
+        if starts.count != lengths.count { throw RowFailure(.arraySubscriptError, "wrong number of array subscripts") }
         if lengths.isEmpty { return true }
         // The product may be too large for an integer.
         let size = lengths.reduce(1.0) { $0 * Double($1) }
         guard lengths.allSatisfy({ $0 >= 0 }), size <= Double(ArrayBytes.countMax) else {
-            throw RowFailure("54000", "array size exceeds the maximum allowed (\(ArrayBytes.countMax))")
+            throw RowFailure(.programLimitExceeded, "array size exceeds the maximum allowed (\(ArrayBytes.countMax))")
         }
         writer.shape = try zip(starts, lengths).map { (start, length) throws(RowFailure) in
             try ArrayBytes.indices(from: start, count: length)
@@ -312,8 +315,8 @@ enum ArrayFunctions {
     private static func numbers(_ column: Column, _ row: Int) throws(RowFailure) -> [Int] {
         var numbers: [Int] = []
         try elements(column, row) { (array) throws(RowFailure) in
-            if array.hasSeveralDimensions { throw RowFailure("2202E", "wrong number of array subscripts") }
-            if array.hasNulls { throw RowFailure("22004", "dimension values cannot be null") }
+            if array.hasSeveralDimensions { throw RowFailure(.arraySubscriptError, "wrong number of array subscripts") }
+            if array.hasNulls { throw RowFailure(.nullValueNotAllowed, "dimension values cannot be null") }
             numbers = (0..<array.count).compactMap(array.raw).map { Int(ValueBytes.load($0, as: Int32.self)) }
         }
         return numbers
@@ -341,7 +344,7 @@ enum ArrayFunctions {
     }
 
     private static func checkFlat(_ column: Column, _ row: Int) throws(RowFailure) {
-        if isDeep(column, row) { throw RowFailure("22000", "argument must be empty or one-dimensional array") }
+        if isDeep(column, row) { throw RowFailure(.dataException, "argument must be empty or one-dimensional array") }
     }
 
     /// The shape of two arrays behind one another, of which one may be a part of the other's dimension.
@@ -349,7 +352,9 @@ enum ArrayFunctions {
         if a.isEmpty || b.isEmpty { return a + b }
         if a.count < b.count { return try joined(b, a) }
         let added = b.count < a.count ? [0..<1] + b : b
-        guard a[1...] == added[1...] else { throw RowFailure("2202E", "cannot concatenate incompatible arrays") }
+        guard a[1...] == added[1...] else {
+            throw RowFailure(.arraySubscriptError, "cannot concatenate incompatible arrays")
+        }
         return [try ArrayBytes.indices(from: a[0].lowerBound, count: a[0].count + added[0].count)] + a[1...]
     }
 
@@ -378,7 +383,7 @@ enum ArrayFunctions {
 
     private static func checkSearched(_ array: ArrayBytes) throws(RowFailure) {
         if array.hasSeveralDimensions {
-            throw RowFailure("0A000", "searching for elements in multidimensional arrays is not supported")
+            throw RowFailure(.featureNotSupported, "searching for elements in multidimensional arrays is not supported")
         }
     }
 
@@ -398,7 +403,7 @@ enum ArrayFunctions {
                             // If the array is empty or NULL, there is nothing to search for, whatever the start is.
                             if array.count == 0 || columns[1].isNull(i) && !array.hasNulls { return }
                             if columns.count > 2, columns[2].isNull(i) {
-                                throw RowFailure("22004", "initial position must not be null")
+                                throw RowFailure(.nullValueNotAllowed, "initial position must not be null")
                             }
                             let first = columns.count > 2 ? columns[2].withValues(as: Int32.self) { $0[i] } : Int32.min
                             for index in (0..<array.count).dropFirst(max(Int(first) - array.start, 0))
@@ -541,9 +546,9 @@ enum ArrayFunctions {
                 (row) throws(RowFailure) -> Int32? in
                 let bounds = row.array(1, of: element)
                 if bounds.hasSeveralDimensions {
-                    throw RowFailure("2202E", "thresholds must be one-dimensional array")
+                    throw RowFailure(.arraySubscriptError, "thresholds must be one-dimensional array")
                 }
-                if bounds.hasNulls { throw RowFailure("22004", "thresholds array must not contain NULLs") }
+                if bounds.hasNulls { throw RowFailure(.nullValueNotAllowed, "thresholds array must not contain NULLs") }
                 return row.withRaw(0, element) { value in
                     var (low, high) = (0, bounds.count)
                     while low < high {

@@ -28,9 +28,11 @@ package struct ArrayStack {
 extension ArrayBytes {
     /// Throws unless the array has keys and values in turn, or pairs of a key and a value.
     func checkPairs() throws(RowFailure) {
-        if dimensionCount > 2 { throw RowFailure("2202E", "wrong number of array subscripts") }
-        if let width = length(of: 2), width != 2 { throw RowFailure("2202E", "array must have two columns") }
-        if count % 2 != 0 { throw RowFailure("2202E", "array must have even number of elements") }
+        if dimensionCount > 2 { throw RowFailure(.arraySubscriptError, "wrong number of array subscripts") }
+        if let width = length(of: 2), width != 2 {
+            throw RowFailure(.arraySubscriptError, "array must have two columns")
+        }
+        if count % 2 != 0 { throw RowFailure(.arraySubscriptError, "array must have even number of elements") }
     }
 }
 
@@ -44,7 +46,8 @@ extension JSONB {
         while let first = parts.first, first.kind == .array {
             guard parts.allSatisfy({ $0.kind == .array && $0.count == first.count }) else {
                 throw RowFailure(
-                    "22P02", "the parts of an array must all be arrays of length \(first.count), as the first is")
+                    .invalidTextRepresentation,
+                    "the parts of an array must all be arrays of length \(first.count), as the first is")
             }
             writer.shape.append(1..<1 + first.count)
             parts = parts.flatMap { part in (0..<part.count).map { part.element($0) } }

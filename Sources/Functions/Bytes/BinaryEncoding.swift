@@ -10,7 +10,7 @@ enum BinaryEncoding {
         case "base64": return .base64
         case "hex": return .hex
         case "escape": return .escape
-        default: throw RowFailure("22023", "unrecognized encoding: \"\(shown)\"")
+        default: throw RowFailure(.invalidParameterValue, "unrecognized encoding: \"\(shown)\"")
         }
     }
 
@@ -53,7 +53,7 @@ enum BinaryEncoding {
             // A blank between the two digits of a byte is an error, too.
             if high == nil, [0x20, 0x0A, 0x09, 0x0D].contains(byte) { continue }
             guard let digit = ByteaText.hexadecimal(byte) else {
-                throw RowFailure("22023", "invalid hexadecimal digit: \"\(character(text, position))\"")
+                throw RowFailure(.invalidParameterValue, "invalid hexadecimal digit: \"\(character(text, position))\"")
             }
             if let first = high {
                 bytes.append(first << 4 | UInt8(digit))
@@ -62,7 +62,7 @@ enum BinaryEncoding {
                 high = UInt8(digit)
             }
         }
-        if high != nil { throw RowFailure("22023", "invalid hexadecimal data: odd number of digits") }
+        if high != nil { throw RowFailure(.invalidParameterValue, "invalid hexadecimal data: odd number of digits") }
         return bytes
     }
 
@@ -85,7 +85,7 @@ enum BinaryEncoding {
                 bytes.append(UInt8(ascii: "\\"))
                 position += 2
             } else {
-                throw RowFailure("22P02", "invalid input syntax for type bytea")
+                throw RowFailure(.invalidTextRepresentation, "invalid input syntax for type bytea")
             }
         }
         return bytes
@@ -127,7 +127,7 @@ enum BinaryEncoding {
             if byte == UInt8(ascii: "=") {
                 if end == 0 {
                     guard count == 2 || count == 3 else {
-                        throw RowFailure("22023", "unexpected \"=\" while decoding base64 sequence")
+                        throw RowFailure(.invalidParameterValue, "unexpected \"=\" while decoding base64 sequence")
                     }
                     end = count == 2 ? 1 : 2
                 }
@@ -135,7 +135,8 @@ enum BinaryEncoding {
                 digit = UInt32(value)
             } else {
                 throw RowFailure(
-                    "22023", "invalid symbol \"\(character(text, position))\" found while decoding base64 sequence")
+                    .invalidParameterValue,
+                    "invalid symbol \"\(character(text, position))\" found while decoding base64 sequence")
             }
             word = word << 6 | digit
             count += 1
@@ -147,7 +148,7 @@ enum BinaryEncoding {
                 count = 0
             }
         }
-        if count != 0 { throw RowFailure("22023", "invalid base64 end sequence") }
+        if count != 0 { throw RowFailure(.invalidParameterValue, "invalid base64 end sequence") }
         return bytes
     }
 

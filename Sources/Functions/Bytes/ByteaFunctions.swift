@@ -40,7 +40,7 @@ enum ByteaFunctions {
                     (row, out) throws(RowFailure) in
                     let start = row.integer(1) - 1
                     let length = types.count > 2 ? row.integer(2) : Int.max / 2 - start
-                    if length < 0 { throw RowFailure("22011", "negative substring length not allowed") }
+                    if length < 0 { throw RowFailure(.substringError, "negative substring length not allowed") }
                     out.append(slice(row.text(0), start, length))
                 }
             }
@@ -69,7 +69,7 @@ enum ByteaFunctions {
             (row, out) throws(RowFailure) in
             let (bytes, part, start) = (row.text(0), row.text(1), row.integer(2))
             let length = types.count > 3 ? row.integer(3) : part.count
-            if start <= 0 { throw RowFailure("22011", "negative substring length not allowed") }
+            if start <= 0 { throw RowFailure(.substringError, "negative substring length not allowed") }
             guard start + length <= Int(Int32.max) else { throw .outOfRange(.integer) }
             out.append(slice(bytes, 0, start - 1))
             out.append(part)
@@ -81,7 +81,7 @@ enum ByteaFunctions {
 
     private static func checked(_ index: Int64, _ count: Int64) throws(RowFailure) -> Int {
         guard index >= 0, index < count else {
-            throw RowFailure("2202E", "index \(index) out of valid range, 0..\(count - 1)")
+            throw RowFailure(.arraySubscriptError, "index \(index) out of valid range, 0..\(count - 1)")
         }
         return Int(index)
     }
@@ -113,7 +113,7 @@ enum ByteaFunctions {
             var bytes = Array(row.text(0))
             let index = try checked(row.bigint(1), Int64(bytes.count) * 8)
             let bit = row.integer(2)
-            guard bit == 0 || bit == 1 else { throw RowFailure("22023", "new bit must be 0 or 1") }
+            guard bit == 0 || bit == 1 else { throw RowFailure(.invalidParameterValue, "new bit must be 0 or 1") }
             let mask: UInt8 = 1 << UInt8(index % 8)
             let byte: UInt8 = bytes[index / 8]
             bytes[index / 8] = bit == 1 ? byte | mask : byte & ~mask
@@ -170,7 +170,8 @@ enum ByteaFunctions {
                     "0x" + String(decoding: hexadecimal([byte]), as: UTF8.self)
                 }
                 throw RowFailure(
-                    "22021", "invalid byte sequence for encoding \"UTF8\": \(shown.joined(separator: " "))")
+                    .characterNotInRepertoire,
+                    "invalid byte sequence for encoding \"UTF8\": \(shown.joined(separator: " "))")
             }
             out.append(row.text(0))
         },
@@ -183,8 +184,8 @@ enum ByteaFunctions {
         if ["latin1", "iso88591", "sqlascii", "win1252", "euckr", "eucjp", "big5", "gbk", "koi8r", "sjis", "latin9"]
             .contains(short)
         {
-            throw RowFailure("0A000", "the encoding \"\(shown)\" is not supported: only UTF8 is")
+            throw RowFailure(.featureNotSupported, "the encoding \"\(shown)\" is not supported: only UTF8 is")
         }
-        throw RowFailure("22023", "invalid \(role) encoding name \"\(shown)\"")
+        throw RowFailure(.invalidParameterValue, "invalid \(role) encoding name \"\(shown)\"")
     }
 }

@@ -69,7 +69,8 @@ enum CastFunctions {
             Kernels.rowUnary(Cast.functionName(to: to), .numeric, to, "Rounded, half away from zero.") {
                 (a: Decimal) throws(RowFailure) -> R in
                 if !a.isFinite {
-                    throw RowFailure("0A000", "cannot convert \(a.isNaN ? "NaN" : "infinity") to \(to.name)")
+                    throw RowFailure(
+                        .featureNotSupported, "cannot convert \(a.isNaN ? "NaN" : "infinity") to \(to.name)")
                 }
                 guard let rounded = a.rounded(to: 0), let value = R(exactly: rounded.mantissa) else {
                     throw .outOfRange(to)
@@ -200,6 +201,6 @@ enum CastFunctions {
             case .array: "array"
             case .object: "object"
             }
-        return RowFailure("22023", "cannot cast jsonb \(kind) to type \(type.name)")
+        return RowFailure(.invalidParameterValue, "cannot cast jsonb \(kind) to type \(type.name)")
     }
 }

@@ -27,7 +27,7 @@ enum TimeCasts {
         if date == DateValue.infinity { return Timestamp.infinity }
         if date == DateValue.negativeInfinity { return Timestamp.negativeInfinity }
         let (value, overflow) = Int64(date).multipliedReportingOverflow(by: Timestamp.microsecondsPerDay)
-        guard !overflow else { throw RowFailure("22008", "date out of range for timestamp") }
+        guard !overflow else { throw RowFailure(.datetimeFieldOverflow, "date out of range for timestamp") }
         return value
     }
 

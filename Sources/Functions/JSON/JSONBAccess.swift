@@ -39,7 +39,7 @@ enum JSONBAccess {
             (row, out) throws(RowFailure) in
             let value = row.jsonb(0)
             if value.kind == .string { return out.append(value.text) }
-            guard value.kind == .array else { throw RowFailure("22P02", "expected JSON array") }
+            guard value.kind == .array else { throw RowFailure(.invalidTextRepresentation, "expected JSON array") }
             let bytes = try value.array(of: .text) {
                 $0.isNull ? .null : .text(String(decoding: Self.text($0), as: UTF8.self))
             }
@@ -178,8 +178,10 @@ enum JSONBAccess {
         RowKernels.value("jsonb_array_length", [.jsonb], .integer, "The number of elements of an array.") {
             (row) throws(RowFailure) -> Int32? in
             let value = row.jsonb(0)
-            if value.kind == .object { throw RowFailure("22023", "cannot get array length of a non-array") }
-            if value.kind != .array { throw RowFailure("22023", "cannot get array length of a scalar") }
+            if value.kind == .object {
+                throw RowFailure(.invalidParameterValue, "cannot get array length of a non-array")
+            }
+            if value.kind != .array { throw RowFailure(.invalidParameterValue, "cannot get array length of a scalar") }
             return Int32(value.count)
         },
     ]
@@ -257,7 +259,7 @@ extension ArgumentRow {
     /// One of one dimension.
     func textList(_ argument: Int) throws(RowFailure) -> ArrayBytes {
         let array = textArray(argument)
-        if array.hasSeveralDimensions { throw RowFailure("2202E", "wrong number of array subscripts") }
+        if array.hasSeveralDimensions { throw RowFailure(.arraySubscriptError, "wrong number of array subscripts") }
         return array
     }
 }

@@ -13,9 +13,9 @@ package enum JSONBBuilding {
         object([texts, texts], "An object of keys and values.") { (row, writer) throws(RowFailure) in
             let (keys, values) = (row.textArray(0), row.textArray(1))
             if keys.dimensionCount != values.dimensionCount || keys.hasSeveralDimensions {
-                throw RowFailure("2202E", "wrong number of array subscripts")
+                throw RowFailure(.arraySubscriptError, "wrong number of array subscripts")
             }
-            if keys.count != values.count { throw RowFailure("2202E", "mismatched array dimensions") }
+            if keys.count != values.count { throw RowFailure(.arraySubscriptError, "mismatched array dimensions") }
             for index in 0..<keys.count { try member(keys.raw(index), values.raw(index), &writer) }
         },
         build("jsonb_build_object", []) { (_, _, writer) throws(RowFailure) in
@@ -48,7 +48,7 @@ package enum JSONBBuilding {
         ) { types in
             build("jsonb_build_object", types) { (columns, row, writer) throws(RowFailure) in
                 if columns.count % 2 != 0 {
-                    throw RowFailure("22023", "argument list must have even number of elements")
+                    throw RowFailure(.invalidParameterValue, "argument list must have even number of elements")
                 }
                 writer.beginObject()
                 for index in stride(from: 0, to: columns.count, by: 2) {
@@ -93,16 +93,16 @@ package enum JSONBBuilding {
     private static func member(
         _ key: UnsafeRawBufferPointer?, _ value: UnsafeRawBufferPointer?, _ writer: inout JSONBWriter
     ) throws(RowFailure) {
-        guard let key else { throw RowFailure("22004", "null value not allowed for object key") }
+        guard let key else { throw RowFailure(.nullValueNotAllowed, "null value not allowed for object key") }
         writer.key(key.bindMemory(to: UInt8.self))
         if let value { writer.string(value.bindMemory(to: UInt8.self)) } else { writer.null() }
     }
 
     /// Throws unless a value can be the key of a member. `null` is the message for NULL.
     package static func checkKey(_ column: Column, _ row: Int, null: @autoclosure () -> String) throws(RowFailure) {
-        if column.isNull(row) { throw RowFailure("22023", null()) }
+        if column.isNull(row) { throw RowFailure(.invalidParameterValue, null()) }
         if column.type == .jsonb || column.type == .json || column.type.element != nil {
-            throw RowFailure("22023", "key value must be scalar, not array, composite, or json")
+            throw RowFailure(.invalidParameterValue, "key value must be scalar, not array, composite, or json")
         }
     }
 

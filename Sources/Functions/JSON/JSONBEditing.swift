@@ -20,9 +20,9 @@ enum JSONBEditing {
         edit("-", [.jsonb, .integer], "Without the element of this index.") { (row, writer) throws(RowFailure) in
             let value = row.jsonb(0)
             if value.kind == .object {
-                throw RowFailure("22023", "cannot delete from object using integer index")
+                throw RowFailure(.invalidParameterValue, "cannot delete from object using integer index")
             }
-            guard value.kind == .array else { throw RowFailure("22023", "cannot delete from scalar") }
+            guard value.kind == .array else { throw RowFailure(.invalidParameterValue, "cannot delete from scalar") }
             let index = row.integer(1) < 0 ? value.count + row.integer(1) : row.integer(1)
             writer.beginArray()
             for place in 0..<value.count where place != index { writer.value(value.element(place)) }
@@ -30,7 +30,7 @@ enum JSONBEditing {
         },
         edit("#-", [.jsonb, texts], "Without what is at the path.") { (row, writer) throws(RowFailure) in
             let (value, path) = (row.jsonb(0), try row.textList(1))
-            guard value.isContainer else { throw RowFailure("22023", "cannot delete path in scalar") }
+            guard value.isContainer else { throw RowFailure(.invalidParameterValue, "cannot delete path in scalar") }
             guard value.count > 0, path.count > 0 else { return writer.value(value) }
             try Editor(path: path, replacement: nil, action: .delete).write(value, 0, &writer)
         },
@@ -65,7 +65,7 @@ enum JSONBEditing {
         ) { (row, writer) throws(RowFailure) in
             let creates = types.count < 4 || row.boolean(3)
             let (value, path) = (row.jsonb(0), try row.textList(1))
-            guard value.isContainer else { throw RowFailure("22023", "cannot set path in scalar") }
+            guard value.isContainer else { throw RowFailure(.invalidParameterValue, "cannot set path in scalar") }
             try set(value, path, row.jsonb(2), creates: creates, &writer)
         }
     }
@@ -88,22 +88,22 @@ enum JSONBEditing {
         writer.reset()
         let treatment = row.isNull(4) ? "" : String(decoding: row.text(4), as: UTF8.self)
         if !row.isNull(4), !row.isNull(2) {
-            guard value.isContainer else { throw RowFailure("22023", "cannot set path in scalar") }
+            guard value.isContainer else { throw RowFailure(.invalidParameterValue, "cannot set path in scalar") }
             try set(value, path, row.jsonb(2), creates: row.boolean(3), &writer)
             return out.append(writer.bytes)
         }
         switch treatment {
-        case "raise_exception": throw RowFailure("22004", "JSON value must not be null")
+        case "raise_exception": throw RowFailure(.nullValueNotAllowed, "JSON value must not be null")
         case "return_target": writer.value(value)
         case "use_json_null":
-            guard value.isContainer else { throw RowFailure("22023", "cannot set path in scalar") }
+            guard value.isContainer else { throw RowFailure(.invalidParameterValue, "cannot set path in scalar") }
             var null = JSONBWriter()
             null.null()
             try null.bytes.withUnsafeBufferPointer { (bytes) throws(RowFailure) in
                 try set(value, path, JSONB(UnsafeRawBufferPointer(bytes)), creates: row.boolean(3), &writer)
             }
         case "delete_key":
-            guard value.isContainer else { throw RowFailure("22023", "cannot delete path in scalar") }
+            guard value.isContainer else { throw RowFailure(.invalidParameterValue, "cannot delete path in scalar") }
             if value.count > 0, path.count > 0 {
                 try Editor(path: path, replacement: nil, action: .delete).write(value, 0, &writer)
             } else {
@@ -111,7 +111,7 @@ enum JSONBEditing {
             }
         default:
             throw RowFailure(
-                "22023",
+                .invalidParameterValue,
                 "null_value_treatment must be \"delete_key\", \"return_target\", \"use_json_null\", or \"raise_exception\""
             )
         }
@@ -124,7 +124,7 @@ enum JSONBEditing {
             "With a new value before the element at the path, or behind it if the fourth is true."
         ) { (row, writer) throws(RowFailure) in
             let (value, path) = (row.jsonb(0), try row.textList(1))
-            guard value.isContainer else { throw RowFailure("22023", "cannot set path in scalar") }
+            guard value.isContainer else { throw RowFailure(.invalidParameterValue, "cannot set path in scalar") }
             guard path.count > 0 else { return writer.value(value) }
             let isAfter = types.count > 3 && row.boolean(3)
             let editor = Editor(path: path, replacement: row.jsonb(2), action: isAfter ? .insertAfter : .insertBefore)
@@ -177,7 +177,7 @@ enum JSONBEditing {
                 if element.kind != .string || !isDeleted(element.text) { writer.value(element) }
             }
             writer.endArray()
-        default: throw RowFailure("22023", "cannot delete from scalar")
+        default: throw RowFailure(.invalidParameterValue, "cannot delete from scalar")
         }
     }
 
@@ -234,7 +234,7 @@ enum JSONBEditing {
 
         func write(_ value: JSONB, _ level: Int, _ writer: inout JSONBWriter) throws(RowFailure) {
             guard let raw = path.raw(level) else {
-                throw RowFailure("22004", "path element at position \(level + 1) is null")
+                throw RowFailure(.nullValueNotAllowed, "path element at position \(level + 1) is null")
             }
             guard value.isContainer else { return writer.value(value) }
             let step = raw.bindMemory(to: UInt8.self)
@@ -262,7 +262,7 @@ enum JSONBEditing {
                     writer.key(key)
                     try write(value.value(index), level + 1, &writer)
                 } else if action == .insertBefore || action == .insertAfter {
-                    throw RowFailure("22023", "cannot replace existing key")
+                    throw RowFailure(.invalidParameterValue, "cannot replace existing key")
                 } else if let replacement {
                     writer.key(key)
                     writer.value(replacement)
@@ -280,7 +280,8 @@ enum JSONBEditing {
         ) throws(RowFailure) {
             guard let index = JSONBAccess.index(step) else {
                 let shown = String(decoding: step, as: UTF8.self)
-                throw RowFailure("22P02", "path element at position \(level + 1) is not an integer: \"\(shown)\"")
+                throw RowFailure(
+                    .invalidTextRepresentation, "path element at position \(level + 1) is not an integer: \"\(shown)\"")
             }
             let count = value.count
             // −1 means before all others, and `count` means after them.

@@ -10,7 +10,7 @@ enum JSONBSetFunctions {
                 let value = row.jsonb(0)
                 guard value.kind == .object else {
                     throw RowFailure(
-                        "22023",
+                        .invalidParameterValue,
                         "cannot call jsonb_object_keys on \(value.kind == .array ? "an array" : "a scalar")")
                 }
                 for index in 0..<value.count { try output.add(utf8: value.key(index)) }
@@ -26,7 +26,8 @@ enum JSONBSetFunctions {
                 let value = row.jsonb(0)
                 guard value.kind == .object else {
                     throw RowFailure(
-                        "22023", "cannot call jsonb_to_record on \(value.kind == .array ? "an array" : "a scalar")")
+                        .invalidParameterValue,
+                        "cannot call jsonb_to_record on \(value.kind == .array ? "an array" : "a scalar")")
                 }
                 try output.add(utf8: value.bytes)
             },
@@ -38,12 +39,13 @@ enum JSONBSetFunctions {
             ) { (row, _, output) throws(RowFailure) in
                 let value = row.jsonb(0)
                 guard value.kind == .array else {
-                    throw RowFailure("22023", "cannot call jsonb_to_recordset on a non-array")
+                    throw RowFailure(.invalidParameterValue, "cannot call jsonb_to_recordset on a non-array")
                 }
                 for index in 0..<value.count {
                     let element = value.element(index)
                     guard element.kind == .object else {
-                        throw RowFailure("22023", "argument of jsonb_to_recordset must be an array of objects")
+                        throw RowFailure(
+                            .invalidParameterValue, "argument of jsonb_to_recordset must be an array of objects")
                     }
                     try output.add(utf8: element.bytes)
                 }
@@ -83,7 +85,8 @@ enum JSONBSetFunctions {
             let value = row.jsonb(0)
             guard value.kind == .array else {
                 throw RowFailure(
-                    "22023", "cannot extract elements from \(value.kind == .object ? "an object" : "a scalar")")
+                    .invalidParameterValue,
+                    "cannot extract elements from \(value.kind == .object ? "an object" : "a scalar")")
             }
             for index in 0..<value.count { try output.add { append(value.element(index), to: $0[0]) } }
         }
@@ -96,7 +99,7 @@ enum JSONBSetFunctions {
         ) { (row, _, output) throws(RowFailure) in
             let value = row.jsonb(0)
             guard value.kind == .object else {
-                throw RowFailure("22023", "cannot call \(name) on a non-object")
+                throw RowFailure(.invalidParameterValue, "cannot call \(name) on a non-object")
             }
             for index in 0..<value.count {
                 try output.add { columns in

@@ -28,8 +28,12 @@ enum JSONFunctions {
             RowKernels.value("json_array_length", [.json], .integer, "The number of elements of an array.") {
                 (row) throws(RowFailure) -> Int32? in
                 let value = JSONText(row.text(0))
-                if value.kind == .object { throw RowFailure("22023", "cannot get array length of a non-array") }
-                if value.kind != .array { throw RowFailure("22023", "cannot get array length of a scalar") }
+                if value.kind == .object {
+                    throw RowFailure(.invalidParameterValue, "cannot get array length of a non-array")
+                }
+                if value.kind != .array {
+                    throw RowFailure(.invalidParameterValue, "cannot get array length of a scalar")
+                }
                 var count: Int32 = 0
                 try value.forEachElement { (_) throws(RowFailure) in
                     count += 1
@@ -52,9 +56,9 @@ enum JSONFunctions {
             object([texts, texts], "An object of keys and values.") { (row) throws(RowFailure) in
                 let (keys, values) = (row.textArray(0), row.textArray(1))
                 if keys.dimensionCount != values.dimensionCount || keys.hasSeveralDimensions {
-                    throw RowFailure("2202E", "wrong number of array subscripts")
+                    throw RowFailure(.arraySubscriptError, "wrong number of array subscripts")
                 }
-                if keys.count != values.count { throw RowFailure("2202E", "mismatched array dimensions") }
+                if keys.count != values.count { throw RowFailure(.arraySubscriptError, "mismatched array dimensions") }
                 return (0..<keys.count).map { (keys.raw($0), values.raw($0)) }
             },
             build("json_build_object", [], "An empty object.") { (_, _, text) throws(RowFailure) in
@@ -94,7 +98,7 @@ enum JSONFunctions {
             build("json_build_object", types, "An object of keys and values in turn.") {
                 (columns, row, text) throws(RowFailure) in
                 if columns.count % 2 != 0 {
-                    throw RowFailure("22023", "argument list must have even number of elements")
+                    throw RowFailure(.invalidParameterValue, "argument list must have even number of elements")
                 }
                 try appendObject(columns, row, separator: ", ", colon: " : ", to: &text)
             }
@@ -283,7 +287,9 @@ enum JSONFunctions {
         RowKernels.bytes("json_object", types, returns: .json, documentation) { (row, out) throws(RowFailure) in
             var text = [UInt8(ascii: "{")]
             for (index, member) in try members(row).enumerated() {
-                guard let key = member.key else { throw RowFailure("22004", "null value not allowed for object key") }
+                guard let key = member.key else {
+                    throw RowFailure(.nullValueNotAllowed, "null value not allowed for object key")
+                }
                 if index > 0 { text.append(contentsOf: ", ".utf8) }
                 JSONB.appendQuoted(key.bindMemory(to: UInt8.self), to: &text)
                 text.append(contentsOf: " : ".utf8)
@@ -310,7 +316,8 @@ enum JSONFunctions {
                 let value = JSONText(row.text(0))
                 guard value.kind == .object else {
                     throw RowFailure(
-                        "22023", "cannot call json_object_keys on \(value.kind == .array ? "an array" : "a scalar")")
+                        .invalidParameterValue,
+                        "cannot call json_object_keys on \(value.kind == .array ? "an array" : "a scalar")")
                 }
                 var made = output
                 try value.forEachMember { (key, _) throws(RowFailure) in
@@ -335,12 +342,13 @@ enum JSONFunctions {
             if row.isNull(0) { return try output.add(raw: nil) }
             let value = JSONText(row.text(0))
             guard value.kind == (isSet ? .array : .object) else {
-                throw RowFailure("22023", "cannot call \(name) on \(isSet ? "a non-array" : "a non-object")")
+                throw RowFailure(
+                    .invalidParameterValue, "cannot call \(name) on \(isSet ? "a non-array" : "a non-object")")
             }
             var made = output
             func add(_ record: JSONText) throws(RowFailure) -> Bool {
                 guard record.kind == .object else {
-                    throw RowFailure("22023", "argument of \(name) must be an array of objects")
+                    throw RowFailure(.invalidParameterValue, "argument of \(name) must be an array of objects")
                 }
                 let bytes = try JSONBParser.parse(record.bytes)
                 try made.add { columns in bytes.withUnsafeBufferPointer { columns[0].append(utf8: $0) } }
@@ -366,7 +374,8 @@ enum JSONFunctions {
             let value = JSONText(row.text(0))
             guard value.kind == .array else {
                 throw RowFailure(
-                    "22023", "cannot call \(name) on \(value.kind == .object ? "a non-array" : "a scalar")")
+                    .invalidParameterValue,
+                    "cannot call \(name) on \(value.kind == .object ? "a non-array" : "a scalar")")
             }
             var made = output
             try value.forEachElement { (element) throws(RowFailure) in
@@ -386,7 +395,8 @@ enum JSONFunctions {
             let value = JSONText(row.text(0))
             guard value.kind == .object else {
                 throw RowFailure(
-                    "22023", "cannot deconstruct \(value.kind == .array ? "an array as an object" : "a scalar")")
+                    .invalidParameterValue,
+                    "cannot deconstruct \(value.kind == .array ? "an array as an object" : "a scalar")")
             }
             var made = output
             try value.forEachMember { (key, value) throws(RowFailure) in

@@ -103,19 +103,22 @@ struct JSONPathParser {
 
     private func syntax() -> RowFailure {
         RowFailure(
-            "42601",
+            .syntaxError,
             token == .end
                 ? "syntax error at end of jsonpath input"
                 : "syntax error at or near \"\(token.shown)\" of jsonpath input")
     }
 
-    private func refused(_ what: String) -> RowFailure { RowFailure("0A000", "\(what) in jsonpath is not supported") }
+    private func refused(_ what: String) -> RowFailure {
+        RowFailure(.featureNotSupported, "\(what) in jsonpath is not supported")
+    }
 
     mutating func path() throws(RowFailure) -> JSONPath.Expression {
         try advance()
         if token == .end {
             throw RowFailure(
-                "22P02", "invalid input syntax for type jsonpath: \"\(String(decoding: text, as: UTF8.self))\"")
+                .invalidTextRepresentation,
+                "invalid input syntax for type jsonpath: \"\(String(decoding: text, as: UTF8.self))\"")
         }
         if token.isKeyword("strict") { throw refused("strict mode") }
         if token.isKeyword("lax") { try advance() }
@@ -154,7 +157,7 @@ struct JSONPathParser {
         depth += 1
         defer { depth -= 1 }
         if depth > Self.depthMax {
-            throw RowFailure("54001", "jsonpath is nested too deeply (at most \(Self.depthMax) levels)")
+            throw RowFailure(.statementTooComplex, "jsonpath is nested too deeply (at most \(Self.depthMax) levels)")
         }
         return try body(&self)
     }
@@ -233,7 +236,8 @@ struct JSONPathParser {
             try advance()
         }
         if let other = flags.first(where: { !"imsxq".contains($0) }) {
-            throw RowFailure("42601", "invalid input syntax for type jsonpath: unknown flag \"\(other)\" of like_regex")
+            throw RowFailure(
+                .syntaxError, "invalid input syntax for type jsonpath: unknown flag \"\(other)\" of like_regex")
         }
         var options = RegexTranslator.Options()
         options.foldsCase = flags.contains("i")
@@ -241,7 +245,8 @@ struct JSONPathParser {
         options.newlineEndsDot = !flags.contains("s")
         options.newlineEndsAnchor = flags.contains("m")
         if flags.contains("x"), !options.isLiteral {
-            throw RowFailure("0A000", "XQuery \"x\" flag (expanded regular expressions) is not implemented")
+            throw RowFailure(
+                .featureNotSupported, "XQuery \"x\" flag (expanded regular expressions) is not implemented")
         }
         // A wrong pattern is an error of the path, whatever the value is.
         var cache = RegexCache()
@@ -297,7 +302,7 @@ struct JSONPathParser {
         switch token {
         case .symbol("$"): source = .root
         case .symbol("@"):
-            if filterDepth == 0 { throw RowFailure("42601", "@ is not allowed in root expressions") }
+            if filterDepth == 0 { throw RowFailure(.syntaxError, "@ is not allowed in root expressions") }
             source = .current
         case .variable(let name): source = .variable(name)
         case .string(let text):
@@ -307,7 +312,7 @@ struct JSONPathParser {
         case .number(let digits): source = .literal(OwnedJSONB(try scalar(digits)))
         case .word("true"), .word("false"), .word("null"): source = .literal(OwnedJSONB(try scalar(token.shown)))
         case let word where word.isKeyword("last"):
-            throw RowFailure("42601", "LAST is allowed only in array subscripts")
+            throw RowFailure(.syntaxError, "LAST is allowed only in array subscripts")
         default: throw syntax()
         }
         try advance()
@@ -335,7 +340,7 @@ struct JSONPathParser {
             }
             stepCount += 1
             if stepCount > Self.stepsMax {
-                throw RowFailure("54001", "jsonpath has too many accessors (at most \(Self.stepsMax))")
+                throw RowFailure(.statementTooComplex, "jsonpath has too many accessors (at most \(Self.stepsMax))")
             }
         }
     }

@@ -80,7 +80,7 @@ struct JSONPathEvaluator {
             let found = name.withUTF8 { key in
                 variables.flatMap { $0.kind == .object ? $0.member(key) : nil }
             }
-            guard let found else { throw RowFailure("42704", "could not find jsonpath variable \"\(name)\"") }
+            guard let found else { throw RowFailure(.undefinedObject, "could not find jsonpath variable \"\(name)\"") }
             return found
         }
     }
@@ -174,18 +174,20 @@ struct JSONPathEvaluator {
         case .path(let path):
             let items = try items(path, current)
             guard items.count == 1, items[0].kind == .number else {
-                throw RowFailure("22033", "jsonpath array subscript is not a single numeric value")
+                throw RowFailure(.invalidSQLJSONSubscript, "jsonpath array subscript is not a single numeric value")
             }
             if let value = Double(String(decoding: items[0].text, as: UTF8.self)), abs(value) < 2_147_483_648 {
                 return Int(value)
             }
         }
-        throw RowFailure("22033", "jsonpath array subscript is out of integer range")
+        throw RowFailure(.invalidSQLJSONSubscript, "jsonpath array subscript is out of integer range")
     }
 
     private mutating func double(_ item: JSONB) throws(RowFailure) -> JSONB {
         guard item.kind == .number || item.kind == .string else {
-            throw RowFailure("22036", "jsonpath item method .double() can only be applied to a string or numeric value")
+            throw RowFailure(
+                .nonNumericSQLJSONItem,
+                "jsonpath item method .double() can only be applied to a string or numeric value")
         }
         let value: Double
         do throws(RowError) {
@@ -193,13 +195,13 @@ struct JSONPathEvaluator {
             value = read
         } catch {
             throw RowFailure(
-                "22036",
+                .nonNumericSQLJSONItem,
                 "\(item.kind == .number ? "numeric" : "string") argument of jsonpath item method .double() is \(item.kind == .number ? "out of range for type double precision" : "not a valid representation of a double precision number")"
             )
         }
         guard value.isFinite else {
             throw RowFailure(
-                "22036",
+                .nonNumericSQLJSONItem,
                 "string argument of jsonpath item method .double() is not a valid representation of a double precision number"
             )
         }
@@ -281,7 +283,7 @@ struct JSONPathEvaluator {
         do throws(RowFailure) {
             return try items(path, current, isFirstOnly: isFirstOnly)
         } catch {
-            if error.code.hasPrefix("22") { return nil }
+            if error.code.isDataException { return nil }
             throw error
         }
     }

@@ -56,12 +56,12 @@ enum JSONPathFunctions {
         let silent = isSilent || row.count > 3 && row.boolean(3)
         let variables = row.count > 2 ? row.jsonb(2) : nil
         if let variables, variables.kind != .object {
-            throw RowFailure("22023", "\"vars\" argument is not an object")
+            throw RowFailure(.invalidParameterValue, "\"vars\" argument is not an object")
         }
         var evaluator = JSONPathEvaluator(root: row.jsonb(0), variables: variables)
         let (items, failure) = evaluator.found(path, isFirstOnly: isFirstOnly)
         // Only errors of the data may be silenced.
-        if let failure, !silent || !failure.code.hasPrefix("22") { throw failure }
+        if let failure, !silent || !failure.code.isDataException { throw failure }
         // The items may lie in the memory of the path or the evaluator, so both must live until `body` has ended.
         defer { withExtendedLifetime((path, evaluator)) {} }
         return try body(items, failure != nil)
@@ -72,7 +72,7 @@ enum JSONPathFunctions {
             if items[0].kind == .boolean { return items[0].isTrue }
             if items[0].isNull { return nil }
         }
-        throw RowFailure("22038", "single boolean result is expected")
+        throw RowFailure(.singletonSQLJSONItemRequired, "single boolean result is expected")
     }
 
     private static func predicate(

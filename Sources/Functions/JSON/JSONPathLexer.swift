@@ -44,7 +44,7 @@ struct JSONPathLexer {
     }
 
     private static func failure(_ message: String) -> RowFailure {
-        RowFailure("42601", "\(message) in jsonpath input")
+        RowFailure(.syntaxError, "\(message) in jsonpath input")
     }
 
     private func byte(_ ahead: Int = 0) -> UInt8? {
@@ -225,11 +225,13 @@ struct JSONPathLexer {
     }
 
     private static let surrogate = RowFailure(
-        "22P02", "invalid input syntax for type jsonpath: a Unicode surrogate without the other of its pair")
+        .invalidTextRepresentation,
+        "invalid input syntax for type jsonpath: a Unicode surrogate without the other of its pair")
 
     private func append(_ code: UInt32, _ bytes: inout [UInt8]) throws(RowFailure) {
         if code == 0 {
-            throw RowFailure("22P05", "unsupported Unicode escape sequence: \\u0000 cannot be converted to text")
+            throw RowFailure(
+                .untranslatableCharacter, "unsupported Unicode escape sequence: \\u0000 cannot be converted to text")
         }
         guard let scalar = Unicode.Scalar(code) else { throw Self.failure("invalid Unicode code point") }
         bytes += Array(String(Character(scalar)).utf8)

@@ -26,7 +26,7 @@ enum NormalizationFunctions {
         case "NFD": options |= UTF8PROC_DECOMPOSE.rawValue
         case "NFKC": options |= UTF8PROC_COMPOSE.rawValue | UTF8PROC_COMPAT.rawValue
         case "NFKD": options |= UTF8PROC_DECOMPOSE.rawValue | UTF8PROC_COMPAT.rawValue
-        default: throw RowFailure("22023", "invalid normalization form: \(form)")
+        default: throw RowFailure(.invalidParameterValue, "invalid normalization form: \(form)")
         }
         let text = row.text(0)
         // ASCII text is the same in every form.

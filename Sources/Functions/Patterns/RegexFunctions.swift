@@ -53,7 +53,7 @@ enum RegexFunctions {
         if flags.contains(UInt8(ascii: "g")) {
             var options = RegexTranslator.Options()
             try options.apply(String(decoding: flags, as: UTF8.self).unicodeScalars, isArgument: true)
-            throw RowFailure("22023", "\(name)() does not support the \"global\" option")
+            throw RowFailure(.invalidParameterValue, "\(name)() does not support the \"global\" option")
         }
         return try cache.regex(row.text(1), flags: flags)
     }
@@ -120,7 +120,7 @@ enum RegexFunctions {
         guard index < types.count else { return nil }
         let value = row.integer(index)
         if value < least || value > most {
-            throw RowFailure("22023", "invalid value for parameter \"\(name)\": \(value)")
+            throw RowFailure(.invalidParameterValue, "invalid value for parameter \"\(name)\": \(value)")
         }
         return value
     }
@@ -277,7 +277,7 @@ enum SimilarPattern {
     /// The escape character of an argument; nil if the argument is empty, which means that there is none.
     static func escape(_ text: TextKernels.Bytes) throws(RowFailure) -> Unicode.Scalar? {
         let scalars = String(decoding: text, as: UTF8.self).unicodeScalars
-        if scalars.count > 1 { throw RowFailure("22025", "invalid escape string") }
+        if scalars.count > 1 { throw RowFailure(.invalidEscapeSequence, "invalid escape string") }
         return scalars.first
     }
 
@@ -292,7 +292,7 @@ enum SimilarPattern {
                 if scalar == "\"", !isInBrackets {
                     if separators > 1 {
                         throw RowFailure(
-                            "2200C",
+                            .invalidUseOfEscapeCharacter,
                             "SQL regular expression may not contain more than two escape-double-quote separators")
                     }
                     result += separators == 0 ? "){1,1}?(" : "){1,1}(?:"

@@ -34,10 +34,11 @@ struct RegexTranslator {
                 case "x": isExpanded = true
                 case "b", "e":
                     throw RowFailure(
-                        "0A000", "basic and extended regular expressions (options b and e) are not supported")
+                        .featureNotSupported,
+                        "basic and extended regular expressions (options b and e) are not supported")
                 default:
                     throw isArgument
-                        ? RowFailure("22023", "invalid regular expression option: \"\(letter)\"")
+                        ? RowFailure(.invalidParameterValue, "invalid regular expression option: \"\(letter)\"")
                         : RegexTranslator.invalid("invalid embedded option")
                 }
             }
@@ -63,11 +64,11 @@ struct RegexTranslator {
     private static let repeatMax = 255
 
     static func invalid(_ reason: String) -> RowFailure {
-        RowFailure("2201B", "invalid regular expression: \(reason)")
+        RowFailure(.invalidRegularExpression, "invalid regular expression: \(reason)")
     }
 
     private static func refused(_ what: String) -> RowFailure {
-        RowFailure("0A000", "\(what) in regular expressions is not supported")
+        RowFailure(.featureNotSupported, "\(what) in regular expressions is not supported")
     }
 
     /// Returns the pattern for RE2.

@@ -24,10 +24,12 @@ enum RangeFunctions {
         ) { (row, writer, out) throws(RowFailure) in
             var marks = "[)"
             if row.count > 2 {
-                if row.isNull(2) { throw RowFailure("22000", "range constructor flags argument must not be null") }
+                if row.isNull(2) {
+                    throw RowFailure(.dataException, "range constructor flags argument must not be null")
+                }
                 marks = row.string(2)
                 guard flags.contains(marks) else {
-                    throw RowFailure("42601", "invalid range bound flags")
+                    throw RowFailure(.syntaxError, "invalid range bound flags")
                 }
             }
             func value(_ argument: Int) -> UnsafeRawBufferPointer? {
@@ -182,7 +184,7 @@ enum RangeFunctions {
         },
         combination("+", "What is in either range, if that is one range.") { (a, b, writer) throws(RowFailure) in
             if areFull(a, b), !overlap(a, b), !touch(a, b) {
-                throw RowFailure("22000", "result of range union would not be contiguous")
+                throw RowFailure(.dataException, "result of range union would not be contiguous")
             }
             try merge(a, b, &writer)
         },
@@ -191,7 +193,7 @@ enum RangeFunctions {
             if a.isEmpty { return writer.setEmpty() }
             guard overlap(a, b) else { return try writer.set(a.lower, a.upper) }
             let (begins, ends) = (a.order(a.lower, b.lower) < 0, a.order(a.upper, b.upper) > 0)
-            if begins, ends { throw RowFailure("22000", "result of range difference would not be contiguous") }
+            if begins, ends { throw RowFailure(.dataException, "result of range difference would not be contiguous") }
             if begins { return try writer.set(a.lower, b.lower.opposite) }
             if ends { return try writer.set(b.upper.opposite, a.upper) }
             writer.setEmpty()

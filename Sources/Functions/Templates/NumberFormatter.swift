@@ -121,7 +121,8 @@ struct NumberFormatter {
         case "TH":
             if template.isRoman || number.first == UInt8(ascii: "#") || isNegative || template.hasPoint { return }
             guard let last = number.last, TemplateNode.isDigit(last) else {
-                throw RowFailure("22P02", "\"\(String(decoding: number, as: UTF8.self))\" is not a number")
+                throw RowFailure(
+                    .invalidTextRepresentation, "\"\(String(decoding: number, as: UTF8.self))\" is not a number")
             }
             let ending = TimeFormatter.ordinal(number)
             out.append(contentsOf: (name == "TH" ? ending.uppercased() : ending).utf8)

@@ -14,8 +14,8 @@ struct NumberReader {
     static func read(
         _ text: TextKernels.Bytes, _ template: NumberTemplate
     ) throws(RowFailure) -> (number: [UInt8], fractionDigits: Int) {
-        if template.isScientific { throw RowFailure("0A000", "\"EEEE\" not supported for input") }
-        if template.isRoman { throw RowFailure("0A000", "\"RN\" not supported for input") }
+        if template.isScientific { throw RowFailure(.featureNotSupported, "\"EEEE\" not supported for input") }
+        if template.isRoman { throw RowFailure(.featureNotSupported, "\"RN\" not supported for input") }
         var reader = NumberReader(template: template, text: Array(text))
         for node in template.nodes {
             if reader.isAtEnd { break }

@@ -30,7 +30,7 @@ struct NumberTemplate {
         for node in nodes where node.kind == .pattern { try add(node.name.uppercased()) }
     }
 
-    private func wrong(_ message: String) -> RowFailure { RowFailure("42601", message) }
+    private func wrong(_ message: String) -> RowFailure { RowFailure(.syntaxError, message) }
 
     private mutating func add(_ pattern: String) throws(RowFailure) {
         if isScientific, pattern != "EEEE" { throw wrong("\"EEEE\" must be the last pattern used") }

@@ -50,7 +50,7 @@ enum TemplateFunctions {
             let (fields, _) = try TimeReader.read(row.text(0), cache.nodes(row.text(1)))
             let days = Calendar.days(year: fields.year, month: fields.month, day: fields.day)
             guard days >= Int(DateValue.earliest), days <= Int(DateValue.latest) else {
-                throw RowFailure("22008", "date out of range: \"\(row.string(0))\"")
+                throw RowFailure(.datetimeFieldOverflow, "date out of range: \"\(row.string(0))\"")
             }
             return Int32(days)
         },
@@ -58,12 +58,13 @@ enum TemplateFunctions {
             "to_timestamp", [.double], .timestamptz, "The time so many seconds after 1970-01-01 00:00:00 UTC."
         ) { (row) throws(RowFailure) -> Int64? in
             let seconds = row.double(0)
-            if seconds.isNaN { throw RowFailure("22008", "timestamp cannot be NaN") }
+            if seconds.isNaN { throw RowFailure(.datetimeFieldOverflow, "timestamp cannot be NaN") }
             if seconds.isInfinite { return seconds > 0 ? Timestamp.infinity : Timestamp.negativeInfinity }
             // PostgreSQL counts from 2000, so it rounds relative to that.
             let microseconds = ((seconds - 946_684_800) * 1e6).rounded(.toNearestOrEven)
             guard seconds >= -210_866_803_200, seconds < 9_224_318_016_000, microseconds.magnitude < 0x1p63 else {
-                throw RowFailure("22008", "timestamp out of range: \"\(TemplateFunctions.general(seconds))\"")
+                throw RowFailure(
+                    .datetimeFieldOverflow, "timestamp out of range: \"\(TemplateFunctions.general(seconds))\"")
             }
             let (sum, overflow) = Int64(microseconds).addingReportingOverflow(946_684_800_000_000)
             guard !overflow, sum >= Calendar.earliest, sum != Timestamp.infinity else { throw .timestampRange }
@@ -80,11 +81,11 @@ enum TemplateFunctions {
             let trimmed = number.drop { $0 == 0x20 }
             guard let value = Array(trimmed).withUnsafeBufferPointer({ DecimalText.parse($0) }) else {
                 let shown = String(decoding: number, as: UTF8.self)
-                throw RowFailure("22P02", "invalid input syntax for type numeric: \"\(shown)\"")
+                throw RowFailure(.invalidTextRepresentation, "invalid input syntax for type numeric: \"\(shown)\"")
             }
             let precision = template.integerDigits + template.shiftDigits + fraction
             guard let fitting = value.fitting(NumericModifier(precision: precision, scale: fraction)) else {
-                throw RowFailure("22003", "numeric field overflow")
+                throw RowFailure(.numericValueOutOfRange, "numeric field overflow")
             }
             guard template.hasShift else { return fitting }
             let power = Decimal.power(Decimal(10), Decimal(Int64(-template.shiftDigits)))

@@ -22,7 +22,7 @@ enum TimeFormatter {
             }
             let upper = node.upper
             if fields.isInterval, datePatterns.contains(upper) {
-                throw RowFailure("22007", "invalid format specification for an interval value")
+                throw RowFailure(.invalidDatetimeFormat, "invalid format specification for an interval value")
             }
             if let text = number(fields, upper, node.isFillMode) {
                 out.append(text)

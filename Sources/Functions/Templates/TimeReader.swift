@@ -109,7 +109,7 @@ struct TimeReader {
             Self.gregorianPatterns.contains(pattern) ? .gregorian : Self.isoPatterns.contains(pattern) ? .isoWeek : nil
         guard let wanted else { return }
         if let convention, convention != wanted {
-            throw RowFailure("22007", "invalid combination of date conventions")
+            throw RowFailure(.invalidDatetimeFormat, "invalid combination of date conventions")
         }
         convention = wanted
     }
@@ -119,7 +119,7 @@ struct TimeReader {
         switch pattern {
         case "FX": isFixed = true
         case "TZ", "OF":
-            throw RowFailure("0A000", "formatting field \"\(node.name)\" is only supported in to_char")
+            throw RowFailure(.featureNotSupported, "formatting field \"\(node.name)\" is only supported in to_char")
         case "TZH", "TZM", "HH", "HH12", "HH24", "MI", "SS", "MS", "US", "FF1", "FF2", "FF3", "FF4", "FF5", "FF6",
             "SSSS", "SSSSS", "AM", "PM", "A.M.", "P.M.":
             try readClock(pattern)
@@ -281,18 +281,21 @@ struct TimeReader {
             (value, position) = (number, end)
         } else {
             if copy.count < length {
-                throw RowFailure("22007", "source string too short for \"\(node.name)\" formatting field")
+                throw RowFailure(
+                    .invalidDatetimeFormat, "source string too short for \"\(node.name)\" formatting field")
             }
             let (number, end) = number(position, position + length)
             let used = end - position
             if used > 0, used < length {
-                throw RowFailure("22007", "invalid value \"\(shown())\" for \"\(node.name)\"")
+                throw RowFailure(.invalidDatetimeFormat, "invalid value \"\(shown())\" for \"\(node.name)\"")
             }
             (value, position) = (number, end)
         }
-        if position == start { throw RowFailure("22007", "invalid value \"\(shown())\" for \"\(node.name)\"") }
+        if position == start {
+            throw RowFailure(.invalidDatetimeFormat, "invalid value \"\(shown())\" for \"\(node.name)\"")
+        }
         guard let fitting = Int32(exactly: value) else {
-            throw RowFailure("22008", "value for \"\(node.name)\" in source string is out of range")
+            throw RowFailure(.datetimeFieldOverflow, "value for \"\(node.name)\" in source string is out of range")
         }
         if let field { try set(field, Int(fitting)) }
         return position - start
@@ -300,7 +303,8 @@ struct TimeReader {
 
     private mutating func set(_ field: WritableKeyPath<Found, Int>, _ value: Int) throws(RowFailure) {
         if found[keyPath: field] != 0, found[keyPath: field] != value {
-            throw RowFailure("22007", "conflicting values for \"\(node.name)\" field in formatting string")
+            throw RowFailure(
+                .invalidDatetimeFormat, "conflicting values for \"\(node.name)\" field in formatting string")
         }
         found[keyPath: field] = value
     }
@@ -317,7 +321,8 @@ struct TimeReader {
         guard let number = words.firstIndex(where: fits) else {
             let shown = rest.prefix { !TemplateNode.isBlank($0) }
             throw RowFailure(
-                "22007", "invalid value \"\(String(decoding: shown, as: UTF8.self))\" for \"\(node.name)\"")
+                .invalidDatetimeFormat,
+                "invalid value \"\(String(decoding: shown, as: UTF8.self))\" for \"\(node.name)\"")
         }
         position += words[number].utf8.count
         if onTop {
@@ -333,10 +338,10 @@ struct TimeReader {
     private mutating func readMillennia() throws(RowFailure) {
         let (thousands, comma) = number(position, text.count)
         guard comma > position, comma < text.count, text[comma] == UInt8(ascii: ",") else {
-            throw RowFailure("22007", "invalid input string for \"Y,YYY\"")
+            throw RowFailure(.invalidDatetimeFormat, "invalid input string for \"Y,YYY\"")
         }
         let (years, end) = number(comma + 1, min(comma + 4, text.count))
-        guard end > comma + 1 else { throw RowFailure("22007", "invalid input string for \"Y,YYY\"") }
+        guard end > comma + 1 else { throw RowFailure(.invalidDatetimeFormat, "invalid input string for \"Y,YYY\"") }
         try set(\.year, years + thousands * 1000)
         found.yearDigits = 4
         position = end
@@ -345,7 +350,8 @@ struct TimeReader {
     // MARK: result
 
     private func overflow() -> RowFailure {
-        RowFailure("22008", "date/time field value out of range: \"\(String(decoding: text, as: UTF8.self))\"")
+        RowFailure(
+            .datetimeFieldOverflow, "date/time field value out of range: \"\(String(decoding: text, as: UTF8.self))\"")
     }
 
     private mutating func result() throws(RowFailure) -> (fields: TemplateFields, zone: Int?) {
@@ -360,7 +366,8 @@ struct TimeReader {
         guard found.zoneSign != 0 else { return (fields, nil) }
         if found.zoneHour < 0 || found.zoneHour > 15 || found.zoneMinute < 0 || found.zoneMinute >= 60 {
             throw RowFailure(
-                "22009", "time zone displacement out of range: \"\(String(decoding: text, as: UTF8.self))\"")
+                .invalidTimeZoneDisplacementValue,
+                "time zone displacement out of range: \"\(String(decoding: text, as: UTF8.self))\"")
         }
         return (fields, found.zoneSign * (found.zoneHour * 3600 + found.zoneMinute * 60))
     }
@@ -376,7 +383,7 @@ struct TimeReader {
         if found.hour != 0 { fields.hour = found.hour }
         if found.is12Hours {
             if fields.hour < 1 || fields.hour > 12 {
-                throw RowFailure("22007", "hour \"\(fields.hour)\" is invalid for the 12-hour clock")
+                throw RowFailure(.invalidDatetimeFormat, "hour \"\(fields.hour)\" is invalid for the 12-hour clock")
             }
             if found.isPM != 0, fields.hour < 12 {
                 fields.hour += 12
@@ -457,7 +464,7 @@ struct TimeReader {
 
     private func setDayOfYear(_ fields: inout TemplateFields, _ given: inout Given) throws(RowFailure) {
         if fields.year == 0, found.isBC == 0 {
-            throw RowFailure("22007", "cannot calculate day of year without year information")
+            throw RowFailure(.invalidDatetimeFormat, "cannot calculate day of year without year information")
         }
         if convention == .isoWeek {
             return setDay(&fields, TemplateFields.isoWeekStart(fields.year, 1) - 1 + found.dayOfYear, &given)

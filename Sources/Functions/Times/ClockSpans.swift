@@ -175,7 +175,7 @@ package struct ClockCondition: Hashable, Sendable {
             // The text is a constant of the plan, so it is read once.
             condition = condition ?? ClockCondition(text: row.string(1))
             guard let spans = condition?.spans(of: row.bigint(0)) else {
-                throw RowFailure("XX000", "\(row.string(1)) is no condition on the clock")
+                throw RowFailure(.internalError, "\(row.string(1)) is no condition on the clock")
             }
             for span in spans {
                 try output.add { columns in

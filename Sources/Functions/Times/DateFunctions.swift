@@ -18,7 +18,7 @@ enum DateFunctions {
             Kernels.rowBinary("-", .date, .date, .integer, "The days between.") {
                 (a: Int32, b: Int32) throws(RowFailure) -> Int32 in
                 guard DateValue.isFinite(a), DateValue.isFinite(b) else {
-                    throw RowFailure("22008", "cannot subtract infinite dates")
+                    throw RowFailure(.datetimeFieldOverflow, "cannot subtract infinite dates")
                 }
                 return a &- b
             },
@@ -37,7 +37,7 @@ enum DateFunctions {
         guard DateValue.isFinite(date) else { return date }
         let sum = Int(date) + days
         guard sum >= Int(DateValue.earliest), sum <= Int(DateValue.latest) else {
-            throw RowFailure("22008", "date out of range")
+            throw RowFailure(.datetimeFieldOverflow, "date out of range")
         }
         return Int32(sum)
     }
@@ -48,7 +48,7 @@ enum DateFunctions {
         let (value, overflow) = Int64(date).multipliedReportingOverflow(by: Timestamp.microsecondsPerDay)
         // The last valid time is one microsecond before infinity.
         guard !overflow, value < Timestamp.infinity else {
-            throw RowFailure("22008", "date out of range for timestamp")
+            throw RowFailure(.datetimeFieldOverflow, "date out of range for timestamp")
         }
         return value
     }

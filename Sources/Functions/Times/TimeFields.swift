@@ -67,7 +67,7 @@ package enum TimeFields {
             }
             guard let field else {
                 let shown = String(decoding: name, as: UTF8.self).lowercased()
-                throw RowFailure("22023", "unit \"\(shown)\" not recognized for type \(type.name)")
+                throw RowFailure(.invalidParameterValue, "unit \"\(shown)\" not recognized for type \(type.name)")
             }
             return field
         }
@@ -75,7 +75,7 @@ package enum TimeFields {
 
     private static func unsupported(_ name: TextKernels.Bytes, _ type: DataType) -> RowFailure {
         let shown = String(decoding: name, as: UTF8.self).lowercased()
-        return RowFailure("0A000", "unit \"\(shown)\" not supported for type \(type.name)")
+        return RowFailure(.featureNotSupported, "unit \"\(shown)\" not supported for type \(type.name)")
     }
 
     // MARK: extract and date_part
@@ -378,7 +378,7 @@ package enum TimeFields {
         case .timezone: throw unsupported(name, type)
         default:
             let shown = String(decoding: name, as: UTF8.self).lowercased()
-            throw RowFailure("22023", "unit \"\(shown)\" not recognized for type \(type.name)")
+            throw RowFailure(.invalidParameterValue, "unit \"\(shown)\" not recognized for type \(type.name)")
         }
         f.day = 1
         if field == .decade || field == .century || field == .millennium { f.month = 1 }
@@ -409,7 +409,8 @@ package enum TimeFields {
         case .week, .timezone: throw unsupported(name, .interval)
         case .dow, .isodow, .doy, .isoyear, .julian, .epoch:
             let shown = String(decoding: name, as: UTF8.self).lowercased()
-            throw RowFailure("22023", "unit \"\(shown)\" not recognized for type \(DataType.interval.name)")
+            throw RowFailure(
+                .invalidParameterValue, "unit \"\(shown)\" not recognized for type \(DataType.interval.name)")
         }
     }
 

@@ -41,7 +41,7 @@ package enum TimeFunctions {
 
     static func difference(_ a: Int64, _ b: Int64) throws(RowFailure) -> Interval {
         guard Calendar.isFinite(a), Calendar.isFinite(b) else {
-            throw RowFailure("22008", "cannot subtract infinite timestamps")
+            throw RowFailure(.datetimeFieldOverflow, "cannot subtract infinite timestamps")
         }
         let (difference, overflow) = a.subtractingReportingOverflow(b)
         if overflow { throw .intervalRange }
@@ -153,7 +153,8 @@ package enum TimeFunctions {
                             return atEnd ? last.end : last.start
                         }
                         guard sizes[i].months == 0, let step = Int64(exactly: sizes[i].span), step > 0 else {
-                            throw RowFailure("22023", "a window's size must be positive and without months")
+                            throw RowFailure(
+                                .invalidParameterValue, "a window's size must be positive and without months")
                         }
                         if !Calendar.isFinite(times[i]) { return times[i] }
                         let start = TimeFields.floorToMultiple(times[i], step)

@@ -68,7 +68,7 @@ enum TimeMakers {
     /// Seconds east of Greenwich for `+hh[:mm[:ss]]` or `+hhmm`; nil if the text has another form, and so is a name.
     private static func displacement(_ text: TextKernels.Bytes) throws(RowFailure) -> Int? {
         func failure(_ what: String) -> RowFailure {
-            RowFailure("22023", "\(what): \"\(String(decoding: text.prefix(200), as: UTF8.self))\"")
+            RowFailure(.invalidParameterValue, "\(what): \"\(String(decoding: text.prefix(200), as: UTF8.self))\"")
         }
         if let first = text.first, TemplateNode.isDigit(first) {
             throw failure("a numeric time zone begins with + or -")
@@ -104,11 +104,11 @@ enum TimeMakers {
         else {
             // make_date shows the year after its own conversion.
             throw RowFailure(
-                "22008", "date field value out of range: \(shown(isDate ? counted : year, month, day))")
+                .datetimeFieldOverflow, "date field value out of range: \(shown(isDate ? counted : year, month, day))")
         }
         // The range of PostgreSQL's Julian days.
         guard counted > -4713 || counted == -4713 && month >= 11, counted < 5_874_898 else {
-            throw RowFailure("22008", "date out of range: \(shown(year, month, day))")
+            throw RowFailure(.datetimeFieldOverflow, "date out of range: \(shown(year, month, day))")
         }
         return Calendar.days(year: counted, month: month, day: day)
     }
@@ -120,7 +120,9 @@ enum TimeMakers {
         guard hour >= 0, hour <= 24, minute >= 0, minute < 60, rest >= 0, rest <= 60e6,
             whole + Int64(rest) <= Timestamp.microsecondsPerDay
         else {
-            throw RowFailure("22008", "time field value out of range: \(hour):\(twoDigits(minute)):\(general(seconds))")
+            throw RowFailure(
+                .datetimeFieldOverflow,
+                "time field value out of range: \(hour):\(twoDigits(minute)):\(general(seconds))")
         }
         return whole + Int64(rest)
     }
@@ -147,7 +149,7 @@ enum TimeMakers {
         let (sum, overflowToo) = product.addingReportingOverflow(clock)
         guard !overflow, !overflowToo, sum >= Calendar.earliest, sum != Timestamp.infinity else {
             let time = "\(row.integer(3)):\(twoDigits(row.integer(4))):\(general(row.double(5)))"
-            throw RowFailure("22008", "timestamp out of range: \(shown(year, month, day)) \(time)")
+            throw RowFailure(.datetimeFieldOverflow, "timestamp out of range: \(shown(year, month, day)) \(time)")
         }
         return sum
     }
@@ -173,13 +175,13 @@ enum TimeMakers {
             ) { (row) throws(RowFailure) -> Int64? in
                 let (stride, time, origin) = (row.interval(0), row.bigint(1), row.bigint(2))
                 if !Calendar.isFinite(time) { return time }
-                if !Calendar.isFinite(origin) { throw RowFailure("22008", "origin out of range") }
+                if !Calendar.isFinite(origin) { throw RowFailure(.datetimeFieldOverflow, "origin out of range") }
                 if stride.months != 0 {
                     throw RowFailure(
-                        "0A000", "timestamps cannot be binned into intervals containing months or years")
+                        .featureNotSupported, "timestamps cannot be binned into intervals containing months or years")
                 }
                 guard let step = Int64(exactly: stride.span) else { throw .intervalRange }
-                if step <= 0 { throw RowFailure("22008", "stride must be greater than zero") }
+                if step <= 0 { throw RowFailure(.datetimeFieldOverflow, "stride must be greater than zero") }
                 let (difference, overflow) = time.subtractingReportingOverflow(origin)
                 if overflow { throw .intervalRange }
                 let remainder = difference % step

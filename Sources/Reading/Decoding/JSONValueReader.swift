@@ -90,7 +90,7 @@ final class JSONValueReader {
             // A number of JSON has a decimal point, whatever the options say.
             if lenient != nil, type.isNumeric { return try Self.withPoint.datum(text, type, modifier) }
             guard isString || type.isNumeric || type == .boolean else {
-                throw RowFailure("22P02", "not a string, as type \(type.name) is written in JSON")
+                throw RowFailure(.invalidTextRepresentation, "not a string, as type \(type.name) is written in JSON")
             }
             return try Self.parse(text, as: type, modifier)
         }
@@ -104,7 +104,7 @@ final class JSONValueReader {
         let bytes = try JSONBParser.parse(text)
         return try bytes.withUnsafeBufferPointer { bytes throws(RowFailure) -> Datum in
             let json = JSONB(bytes)
-            guard json.kind == .array else { throw RowFailure("22P02", "not an array") }
+            guard json.kind == .array else { throw RowFailure(.invalidTextRepresentation, "not an array") }
             if lenient != nil, element != .jsonb, element != .json, json.count > 0, json.element(0).kind == .array {
                 let array = try json.array(of: element) { (part) throws(RowFailure) in try self.element(part, element) }
                 return array.withUnsafeBytes { ValueBytes.datum(type, $0) }
@@ -131,8 +131,8 @@ final class JSONValueReader {
             return try Self.parse(json.text, as: type)
         case .string, .number:
             if let lenient { return try lenient.datum(json.text, type, nil) }
-            throw RowFailure("22P02", "an element of the array is not of type \(type.name)")
-        default: throw RowFailure("22P02", "an element of the array is not of type \(type.name)")
+            throw RowFailure(.invalidTextRepresentation, "an element of the array is not of type \(type.name)")
+        default: throw RowFailure(.invalidTextRepresentation, "an element of the array is not of type \(type.name)")
         }
     }
 

@@ -62,7 +62,7 @@ struct InputText {
         if number >= 20_000, number < 80_000 {
             let date = TextFormat.string(.date(Int32(number) - 25_569))
             return RowFailure(
-                "22007",
+                .invalidDatetimeFormat,
                 "\(shown) may be a spreadsheet's number for \(date): format the column as a date, and save the file again"
             )
         }
@@ -104,7 +104,8 @@ struct InputText {
                 if whole.magnitude >= 100_000_000_000, plain.count <= 12, plain.suffix(4).starts(with: "E+".utf8) {
                     let shown = String(decoding: text, as: UTF8.self)
                     throw RowFailure(
-                        "22P02", "\(shown) may have lost digits in a spreadsheet: save the number with all its digits")
+                        .invalidTextRepresentation,
+                        "\(shown) may have lost digits in a spreadsheet: save the number with all its digits")
                 }
                 var digits: [UInt8] = []
                 IntegerText.append(whole, to: &digits)
@@ -117,7 +118,7 @@ struct InputText {
 
     private static func invalid(_ text: UnsafeBufferPointer<UInt8>, _ type: DataType) -> RowFailure {
         RowFailure(
-            "22P02",
+            .invalidTextRepresentation,
             "invalid input syntax for type \(type.name): \"\(String(decoding: text.prefix(200), as: UTF8.self))\"")
     }
 

@@ -103,7 +103,8 @@ enum Numerals {
     static func ambiguity(_ text: UnsafeBufferPointer<UInt8>) -> RowFailure {
         let shown = String(decoding: text, as: UTF8.self)
         return RowFailure(
-            "22P02", "\(shown) may have a decimal mark or one between thousands: set decimal = '.' or decimal = ','")
+            .invalidTextRepresentation,
+            "\(shown) may have a decimal mark or one between thousands: set decimal = '.' or decimal = ','")
     }
 
     /// Whether the last mark is the decimal one; nil if that is unclear.

@@ -107,15 +107,16 @@ package final class RecordForm {
     // MARK: fields
 
     private func makeRow(_ record: UnsafeRawBufferPointer) throws(RowFailure) -> Outcome {
-        if let refusal = layout.refusal { throw RowFailure("22P04", refusal) }
+        if let refusal = layout.refusal { throw RowFailure(.badCopyFileFormat, refusal) }
         guard split(record) else {
-            throw RowFailure("22P04", "a quoted field is not closed, or text follows its closing quote")
+            throw RowFailure(.badCopyFileFormat, "a quoted field is not closed, or text follows its closing quote")
         }
         let expected = layout.fieldCount == 0 ? layout.columns.count : layout.fieldCount
         while fieldCount > expected, fields[fieldCount - 1].start == fields[fieldCount - 1].end { fieldCount -= 1 }
         guard fieldCount == expected else {
             let place = layout.fieldCount == 0 ? "the table has \(expected) columns" : "the header has \(expected)"
-            throw RowFailure("22P04", "\(fieldCount) \(fieldCount == 1 ? "field" : "fields"), where \(place)")
+            throw RowFailure(
+                .badCopyFileFormat, "\(fieldCount) \(fieldCount == 1 ? "field" : "fields"), where \(place)")
         }
         rowBytes = 0
         for column in layout.columns {
@@ -128,7 +129,7 @@ package final class RecordForm {
         switch String(decoding: record[fields[deletion].start..<fields[deletion].end], as: UTF8.self).lowercased() {
         case "true", "t", "1", "yes": return .deletion
         case "", "false", "f", "0", "no": return .value
-        default: throw RowFailure("22P02", "the deletion mark must be true, false, 1 or 0")
+        default: throw RowFailure(.invalidTextRepresentation, "the deletion mark must be true, false, 1 or 0")
         }
     }
 

@@ -64,7 +64,8 @@ struct SpelledDate {
         guard let order = isNamed ? own : order ?? own else {
             let shown = String(decoding: rest.base[..<rest.startIndex], as: UTF8.self)
             throw RowFailure(
-                "22007", "it is not clear which part of \(shown) is the day: set date_order = 'dmy' or 'mdy'")
+                .invalidDatetimeFormat,
+                "it is not clear which part of \(shown) is the day: set date_order = 'dmy' or 'mdy'")
         }
         let (month, day) = order == .dayFirst ? (second, first) : (first, second)
         IntegerText.append(hasWholeYear ? year : year + (year < 70 ? 2000 : 1900), width: 4, to: &text)

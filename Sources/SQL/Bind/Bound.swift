@@ -101,7 +101,7 @@ enum Coercion {
             if current == type { continue }
             guard Resolution.category(current) == Resolution.category(type) else {
                 throw Failure(
-                    "42804", "\(construct) types \(current.name) and \(type.name) cannot be matched",
+                    .datatypeMismatch, "\(construct) types \(current.name) and \(type.name) cannot be matched",
                     at: operand.location)
             }
             if !Resolution.isPreferred(current), isPossible(from: current, to: type),
@@ -122,7 +122,7 @@ enum Coercion {
         for operand in operands {
             guard let value = try coerce(operand, to: type) else {
                 throw Failure(
-                    "42846", "\(construct) could not convert type \(operand.typeName) to \(type.name)",
+                    .cannotCoerce, "\(construct) could not convert type \(operand.typeName) to \(type.name)",
                     at: operand.location)
             }
             values.append(value)

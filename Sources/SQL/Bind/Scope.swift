@@ -40,17 +40,19 @@ struct Scope {
         }
         if matches.count == 1 { return matches[0] }
         let shown = qualifier.map { "\($0).\(name)" } ?? name
-        if matches.count > 1 { throw Failure("42702", "column reference \"\(name)\" is ambiguous", at: location) }
+        if matches.count > 1 {
+            throw Failure(.ambiguousColumn, "column reference \"\(name)\" is ambiguous", at: location)
+        }
         if let qualifier, !columns.contains(where: { $0.table == qualifier }) {
             throw Failure(
-                "42P01", "missing FROM-clause entry for table \"\(qualifier)\"", at: location,
+                .undefinedTable, "missing FROM-clause entry for table \"\(qualifier)\"", at: location,
                 hint: Suggestion.hint(for: qualifier, among: tables))
         }
         let candidates = columns.filter { qualifier == nil || $0.table == qualifier }
         let nearest = Suggestion.nearest(to: name, among: candidates.map(\.name))
         let owner = nearest.flatMap { found in candidates.first { $0.name == found }?.table }
         throw Failure(
-            "42703", qualifier == nil ? "column \"\(name)\" does not exist" : "column \(shown) does not exist",
+            .undefinedColumn, qualifier == nil ? "column \"\(name)\" does not exist" : "column \(shown) does not exist",
             at: location,
             hint: nearest.map { name in
                 "Perhaps you meant to reference the column \"\(owner.map { "\($0).\(name)" } ?? name)\"."
@@ -67,11 +69,11 @@ struct Scope {
     func star(_ qualifier: String?, at location: Int) throws(Failure) -> [Int] {
         if let qualifier, !columns.contains(where: { $0.table == qualifier }) {
             throw Failure(
-                "42P01", "missing FROM-clause entry for table \"\(qualifier)\"", at: location,
+                .undefinedTable, "missing FROM-clause entry for table \"\(qualifier)\"", at: location,
                 hint: Suggestion.hint(for: qualifier, among: tables))
         }
         if qualifier == nil, columns.isEmpty {
-            throw Failure("42601", "SELECT * with no tables specified is not valid", at: location)
+            throw Failure(.syntaxError, "SELECT * with no tables specified is not valid", at: location)
         }
         return columns.indices.filter { index in
             let column = columns[index]

@@ -43,13 +43,13 @@ enum TypeNames {
                     hint: instead.map { "Use \($0)." })
             }
             throw Failure(
-                "42704", "type \"\(syntax.name)\" does not exist", at: syntax.location,
+                .undefinedObject, "type \"\(syntax.name)\" does not exist", at: syntax.location,
                 hint: Suggestion.hint(for: syntax.name, among: DataType.scalars.map(\.name)))
         }
         var numbers: [Int32] = []
         for modifier in syntax.modifiers {
             guard case .integer(let number) = modifier.kind else {
-                throw Failure("42601", "type modifiers must be simple constants", at: syntax.location)
+                throw Failure(.syntaxError, "type modifiers must be simple constants", at: syntax.location)
             }
             numbers.append(number)
         }
@@ -63,7 +63,7 @@ enum TypeNames {
         case .time where !numbers.isEmpty, .timestamp where !numbers.isEmpty, .timestamptz where !numbers.isEmpty:
             result.modifier = fraction(Int(numbers[0]))
         case _ where !numbers.isEmpty:
-            throw Failure("42601", "type modifier is not allowed for type \"\(syntax.name)\"", at: syntax.location)
+            throw Failure(.syntaxError, "type modifier is not allowed for type \"\(syntax.name)\"", at: syntax.location)
         default: break
         }
         return result
@@ -74,12 +74,12 @@ enum TypeNames {
 
     private static func length(_ numbers: [Int32], _ type: DataType, _ location: Int) throws(Failure) -> Int {
         let name = type == .text ? "varchar" : "char"
-        guard numbers.count == 1 else { throw Failure("22023", "invalid type modifier", at: location) }
+        guard numbers.count == 1 else { throw Failure(.invalidParameterValue, "invalid type modifier", at: location) }
         guard numbers[0] >= 1 else {
-            throw Failure("22023", "length for type \(name) must be at least 1", at: location)
+            throw Failure(.invalidParameterValue, "length for type \(name) must be at least 1", at: location)
         }
         guard numbers[0] <= lengthMax else {
-            throw Failure("22023", "length for type \(name) cannot exceed \(lengthMax)", at: location)
+            throw Failure(.invalidParameterValue, "length for type \(name) cannot exceed \(lengthMax)", at: location)
         }
         return Int(numbers[0])
     }
@@ -99,12 +99,15 @@ enum TypeNames {
     private static func numericModifier(_ numbers: [Int32], _ location: Int) throws(Failure) -> NumericModifier {
         let precision = Int(numbers[0])
         let scale = numbers.count > 1 ? Int(numbers[1]) : 0
-        guard numbers.count <= 2 else { throw Failure("22023", "invalid NUMERIC type modifier", at: location) }
+        guard numbers.count <= 2 else {
+            throw Failure(.invalidParameterValue, "invalid NUMERIC type modifier", at: location)
+        }
         guard precision >= 1, precision <= 1000 else {
-            throw Failure("22023", "NUMERIC precision \(precision) must be between 1 and 1000", at: location)
+            throw Failure(
+                .invalidParameterValue, "NUMERIC precision \(precision) must be between 1 and 1000", at: location)
         }
         guard scale >= -1000, scale <= 1000 else {
-            throw Failure("22023", "NUMERIC scale \(scale) must be between -1000 and 1000", at: location)
+            throw Failure(.invalidParameterValue, "NUMERIC scale \(scale) must be between -1000 and 1000", at: location)
         }
         return NumericModifier(precision: precision, scale: scale)
     }

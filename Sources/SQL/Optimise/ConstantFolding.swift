@@ -57,10 +57,14 @@ enum ConstantFolding {
         if let datum = expression.literalValue { return .success(datum) }
         guard expression.isConstant else {
             return .failure(
-                RowError(row: 0, code: "0A000", message: "an expression that is not a constant is not supported"))
+                RowError(
+                    row: 0, code: .featureNotSupported, message: "an expression that is not a constant is not supported"
+                ))
         }
         guard !expression.readsClock else {
-            return .failure(RowError(row: 0, code: "0A000", message: "now() where a constant must be is not supported"))
+            return .failure(
+                RowError(row: 0, code: .featureNotSupported, message: "now() where a constant must be is not supported")
+            )
         }
         do throws(GraphError) {
             var errors: [RowError] = []
@@ -68,7 +72,7 @@ enum ConstantFolding {
             if let error = errors.first { return .failure(error) }
             return .success(column.datum(at: 0))
         } catch {
-            return .failure(RowError(row: 0, code: "XX000", message: error.message))
+            return .failure(RowError(row: 0, code: .internalError, message: error.message))
         }
     }
 

@@ -39,7 +39,9 @@ enum DeepStack {
             guard pool.run({ job.run() }) else { return nil }
             return job.outcome
         }
-        guard let outcome else { throw Failure("53000", "no thread could be started to compile the statement") }
+        guard let outcome else {
+            throw Failure(.insufficientResources, "no thread could be started to compile the statement")
+        }
         return try outcome.get()
     }
 
@@ -62,7 +64,7 @@ enum DeepStack {
     static func checkWanted() throws(Failure) {
         guard let job = pthread_getspecific(current) else { return }
         guard Unmanaged<Wanted>.fromOpaque(job).takeUnretainedValue().isOver else { return }
-        throw Failure("57014", "canceling statement due to user request or time limit")
+        throw Failure(.queryCanceled, "canceling statement due to user request or time limit")
     }
 
     /// The ``Wanted`` that a thread works for.

@@ -1,3 +1,5 @@
+internal import Dataflow
+
 /// The limits that keep a statement from crashing the process. All are far above what people write.
 enum Limits {
     /// The most bytes of one statement. Its tree takes up to 100 times as much.
@@ -34,7 +36,9 @@ enum Limits {
     /// Checks one statement's tokens.
     static func check(_ tokens: [Token], text: [UInt8]) throws(Failure) {
         guard text.count <= statementBytesMax else {
-            throw Failure("54000", "the statement has \(text.count) bytes; the limit is \(statementBytesMax)", at: 0)
+            throw Failure(
+                .programLimitExceeded, "the statement has \(text.count) bytes; the limit is \(statementBytesMax)", at: 0
+            )
         }
         // For each open bracket, the tokens since the last comma, and those of them that AND and OR do not end.
         var chains = [0]
@@ -83,7 +87,7 @@ enum Limits {
 
     static func tooDeep(at location: Int?) -> Failure {
         Failure(
-            "54001", "stack depth limit exceeded", at: location,
+            .statementTooComplex, "stack depth limit exceeded", at: location,
             hint:
                 "The statement is nested too deeply: at most \(nestingMax) brackets and \(depthMax) levels of an expression."
         )
@@ -94,7 +98,7 @@ enum Limits {
             name.utf8.count > identifierBytesMax
         else { return }
         throw Failure(
-            "42622", "identifier \"\(name.prefix(100))\" is too long", at: token.range.lowerBound,
+            .nameTooLong, "identifier \"\(name.prefix(100))\" is too long", at: token.range.lowerBound,
             hint: "An identifier has at most \(identifierBytesMax) bytes.")
     }
 }

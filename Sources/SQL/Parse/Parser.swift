@@ -1,4 +1,5 @@
 internal import CPgQuery
+internal import Dataflow
 
 /// Parses text with libpg_query. This is PostgreSQL 15's own grammar. It also accepts sub-queries in FROM without an
 /// alias, as PostgreSQL 16 does.
@@ -34,7 +35,7 @@ enum Parser {
         try Limits.check(tokens, text: map.original)
         if let command = try preparation(tokens, map) { return .session(command) }
         if let zero = map.original.firstIndex(of: 0) {
-            throw Failure("22021", "invalid byte sequence for encoding \"UTF8\": 0x00", at: zero)
+            throw Failure(.characterNotInRepertoire, "invalid byte sequence for encoding \"UTF8\": 0x00", at: zero)
         }
         let rewrite = try Rewrite.make(tokens, &map)
         var result = parse(map)
@@ -60,10 +61,10 @@ enum Parser {
         let unpacked = tree.data.withMemoryRebound(to: UInt8.self, capacity: tree.len) {
             pg_query__parse_result__unpack(nil, tree.len, $0)
         }
-        guard let unpacked else { throw Failure("XX000", "the parse tree could not be read") }
+        guard let unpacked else { throw Failure(.internalError, "the parse tree could not be read") }
         defer { pg_query__parse_result__free_unpacked(unpacked, nil) }
         guard unpacked.pointee.n_stmts == 1, let raw = unpacked.pointee.stmts?[0], let node = raw.pointee.stmt else {
-            throw Failure("42601", "one statement was expected", at: 0)
+            throw Failure(.syntaxError, "one statement was expected", at: 0)
         }
         var reader = TreeReader(arguments: arguments)
         let statement = try reader.statement(node, rewrite)
@@ -91,7 +92,7 @@ enum Parser {
     /// Parses a statement that was accepted before.
     static func parseStored(_ statement: String) throws(Failure) -> StatementSyntax {
         let text = Array(statement.utf8)
-        guard let first = split(text).first else { throw Failure("XX000", "a stored statement is empty") }
+        guard let first = split(text).first else { throw Failure(.internalError, "a stored statement is empty") }
         var map = SourceMap(original: Array(text[first.range]), charactersBefore: 0)
         return try parse(first.tokens, &map)
     }

@@ -1,40 +1,42 @@
+internal import Dataflow
+
 /// Finds the SQLSTATE for an error of PostgreSQL's parser, because libpg_query does not return it.
 enum ParserError {
     /// Parts of messages. The first one that occurs decides.
-    static let codes: [(part: String, code: String)] = [
-        ("stack depth limit exceeded", "54001"),
-        ("memory exhausted", "54001"),
-        ("out of memory", "53200"),
-        ("syntax error", "42601"),
-        ("unterminated", "42601"),
-        ("trailing junk", "42601"),
-        ("zero-length delimited identifier", "42601"),
-        ("invalid Unicode surrogate pair", "42601"),
-        ("invalid Unicode escape", "22025"),
-        ("Unicode escape value", "22025"),
-        ("unsafe use of", "22P06"),
-        ("invalid byte sequence", "22021"),
-        ("operator too long", "42601"),
-        ("LIMIT #,# syntax", "42601"),
-        ("cannot be specified without ORDER BY", "42601"),
-        ("not yet implemented", "0A000"),
-        ("not implemented", "0A000"),
-        ("not supported", "0A000"),
-        ("are not permitted", "0A000"),
-        ("precision for type float", "22023"),
-        ("frame starting from", "42P20"),
-        ("frame end cannot", "42P20"),
-        ("frame start cannot", "42P20"),
-        ("invalid hexadecimal", "22P02"),
-        ("is not a valid hexadecimal", "22P02"),
-        ("is not a valid binary", "22P02"),
-        ("parameter number too large", "22003"),
-        ("invalid name syntax", "42602"),
+    static let codes: [(part: String, code: SQLState)] = [
+        ("stack depth limit exceeded", .statementTooComplex),
+        ("memory exhausted", .statementTooComplex),
+        ("out of memory", .outOfMemory),
+        ("syntax error", .syntaxError),
+        ("unterminated", .syntaxError),
+        ("trailing junk", .syntaxError),
+        ("zero-length delimited identifier", .syntaxError),
+        ("invalid Unicode surrogate pair", .syntaxError),
+        ("invalid Unicode escape", .invalidEscapeSequence),
+        ("Unicode escape value", .invalidEscapeSequence),
+        ("unsafe use of", .nonstandardUseOfEscapeCharacter),
+        ("invalid byte sequence", .characterNotInRepertoire),
+        ("operator too long", .syntaxError),
+        ("LIMIT #,# syntax", .syntaxError),
+        ("cannot be specified without ORDER BY", .syntaxError),
+        ("not yet implemented", .featureNotSupported),
+        ("not implemented", .featureNotSupported),
+        ("not supported", .featureNotSupported),
+        ("are not permitted", .featureNotSupported),
+        ("precision for type float", .invalidParameterValue),
+        ("frame starting from", .windowingError),
+        ("frame end cannot", .windowingError),
+        ("frame start cannot", .windowingError),
+        ("invalid hexadecimal", .invalidTextRepresentation),
+        ("is not a valid hexadecimal", .invalidTextRepresentation),
+        ("is not a valid binary", .invalidTextRepresentation),
+        ("parameter number too large", .numericValueOutOfRange),
+        ("invalid name syntax", .invalidName),
     ]
 
     /// `function` is the function that raised the error. Two functions raise the same message with different codes.
-    static func code(message: String, function: String) -> String {
-        if function == "str_udeescape" { return "42601" }
-        return codes.first { message.contains($0.part) }?.code ?? "42601"
+    static func code(message: String, function: String) -> SQLState {
+        if function == "str_udeescape" { return .syntaxError }
+        return codes.first { message.contains($0.part) }?.code ?? .syntaxError
     }
 }

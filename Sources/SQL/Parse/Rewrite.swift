@@ -1,3 +1,5 @@
+internal import Dataflow
+
 /// Rewrites our own statements in PostgreSQL's grammar.
 ///
 /// - `CREATE SOURCE s …` becomes `CREATE TABLE s …`. If there is no column list, an empty one is added.
@@ -116,11 +118,12 @@ struct Rewrite: Equatable {
         let edited = map
         func unexpected(_ token: Token?) -> Failure {
             guard let token else {
-                return Failure("42601", "syntax error at end of input", at: edited.rewrittenByte(of: text.count))
+                return Failure(.syntaxError, "syntax error at end of input", at: edited.rewrittenByte(of: text.count))
             }
             let shown = String(decoding: text[token.range], as: UTF8.self)
             return Failure(
-                "42601", "syntax error at or near \"\(shown)\"", at: edited.rewrittenByte(of: token.range.lowerBound),
+                .syntaxError, "syntax error at or near \"\(shown)\"",
+                at: edited.rewrittenByte(of: token.range.lowerBound),
                 hint: "CREATE SINK name FROM view WITH (connector = '…')")
         }
         guard let from = rest.first, from.isWord("from", in: text) else {

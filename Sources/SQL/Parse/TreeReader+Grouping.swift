@@ -1,4 +1,5 @@
 internal import CPgQuery
+internal import Dataflow
 
 /// GROUP BY: plain expressions, GROUPING SETS, CUBE and ROLLUP.
 extension TreeReader {
@@ -17,7 +18,7 @@ extension TreeReader {
             }
             guard sets.count * own.count <= Limits.groupingSetsMax else {
                 throw Failure(
-                    "54001", "too many grouping sets present (maximum \(Limits.groupingSetsMax))",
+                    .statementTooComplex, "too many grouping sets present (maximum \(Limits.groupingSetsMax))",
                     at: Self.location(node))
             }
             sets = sets.flatMap { set in own.map { set + $0.filter { !set.contains($0) } } }
@@ -52,7 +53,7 @@ extension TreeReader {
             return (0...units.count).reversed().map { Array(units[..<$0].joined()) }
         case PG_QUERY__GROUPING_SET_KIND__GROUPING_SET_CUBE:
             guard content.count <= 12 else {
-                throw Failure("54011", "CUBE is limited to 12 elements", at: Int(set.location))
+                throw Failure(.tooManyColumns, "CUBE is limited to 12 elements", at: Int(set.location))
             }
             var units: [[Int]] = []
             for item in content { units.append(try unit(item, &all)) }

@@ -1,4 +1,5 @@
 internal import CPgQuery
+internal import Dataflow
 
 extension TreeReader {
     mutating func query(_ node: Node) throws(Failure) -> QuerySyntax {
@@ -12,7 +13,7 @@ extension TreeReader {
     private mutating func query(select pointer: UnsafeMutablePointer<PgQuery__SelectStmt>?) throws(Failure)
         -> QuerySyntax
     {
-        guard let select = pointer?.pointee else { throw Failure("42601", "a query is missing") }
+        guard let select = pointer?.pointee else { throw Failure(.syntaxError, "a query is missing") }
         if select.n_locking_clause > 0 { throw .unsupported("FOR UPDATE or FOR SHARE", at: nil) }
         if select.into_clause != nil {
             throw .unsupported("SELECT INTO", at: nil, hint: "Use CREATE MATERIALIZED VIEW … AS.")

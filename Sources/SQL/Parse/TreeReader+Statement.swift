@@ -1,4 +1,5 @@
 internal import CPgQuery
+internal import Dataflow
 
 extension TreeReader {
     /// Reads one statement. `rewrite` says what the user originally wrote.
@@ -21,7 +22,7 @@ extension TreeReader {
     private mutating func createTable(_ create: PgQuery__CreateStmt, _ rewrite: Rewrite) throws(Failure)
         -> StatementSyntax
     {
-        guard let relation = create.relation?.pointee else { throw Failure("42601", "a table name is missing") }
+        guard let relation = create.relation?.pointee else { throw Failure(.syntaxError, "a table name is missing") }
         let name = try relationName(relation)
         if create.partspec != nil || create.partbound != nil {
             throw .unsupported("PARTITION BY of a table", at: nil, hint: "Use WITH (partitions = '4').")
@@ -62,7 +63,8 @@ extension TreeReader {
     ) throws(Failure) {
         guard table.primaryKey.isEmpty else {
             throw Failure(
-                "42P16", "multiple primary keys for table \"\(table.name.name)\" are not allowed", at: location)
+                .invalidTableDefinition, "multiple primary keys for table \"\(table.name.name)\" are not allowed",
+                at: location)
         }
         table.primaryKey = names.map { (name: $0.0, location: $0.1) }
         table.primaryKeyLocation = location
@@ -70,7 +72,9 @@ extension TreeReader {
 
     mutating func column(_ definition: PgQuery__ColumnDef) throws(Failure) -> ColumnSyntax {
         let location = Int(definition.location)
-        guard let type = definition.type_name else { throw Failure("42601", "a column without a type", at: location) }
+        guard let type = definition.type_name else {
+            throw Failure(.syntaxError, "a column without a type", at: location)
+        }
         if definition.coll_clause != nil {
             throw .unsupported("COLLATE", at: location, hint: "Text compares by its bytes (collation C).")
         }
@@ -128,11 +132,13 @@ extension TreeReader {
                     let type = value.type_name.pointee
                     text = Self.names(type.names, type.n_names).last ?? ""
                 default:
-                    throw Failure("22023", "the value of option \"\(name)\" must be a string or a number", at: location)
+                    throw Failure(
+                        .invalidParameterValue, "the value of option \"\(name)\" must be a string or a number",
+                        at: location)
                 }
             }
             if options.contains(where: { $0.name == name }) {
-                throw Failure("42601", "option \"\(name)\" is given twice", at: location)
+                throw Failure(.syntaxError, "option \"\(name)\" is given twice", at: location)
             }
             options.append(OptionSyntax(name: name, value: text, location: location))
         }
@@ -144,7 +150,7 @@ extension TreeReader {
             throw .unsupported("CREATE TABLE AS", at: 0, hint: "Use CREATE MATERIALIZED VIEW … AS.")
         }
         guard let into = create.into?.pointee, let relation = into.rel?.pointee, let query = create.query else {
-            throw Failure("42601", "a view needs a name and a query")
+            throw Failure(.syntaxError, "a view needs a name and a query")
         }
         if into.n_options > 0 { throw .unsupported("WITH (…) of a materialized view", at: nil) }
         if into.skip_data != 0 { throw .unsupported("WITH NO DATA", at: nil) }
@@ -157,7 +163,7 @@ extension TreeReader {
 
     private mutating func createView(_ create: PgQuery__ViewStmt) throws(Failure) -> StatementSyntax {
         guard let relation = create.view?.pointee, let query = create.query else {
-            throw Failure("42601", "a view needs a name and a query")
+            throw Failure(.syntaxError, "a view needs a name and a query")
         }
         if create.replace != 0 { throw .unsupported("CREATE OR REPLACE VIEW", at: 0, hint: "Drop the view first.") }
         if create.n_options > 0 { throw .unsupported("WITH (…) of a view", at: nil) }
@@ -210,7 +216,7 @@ extension TreeReader {
     }
 
     private mutating func insert(_ insert: PgQuery__InsertStmt) throws(Failure) -> StatementSyntax {
-        guard let relation = insert.relation?.pointee else { throw Failure("42601", "a table name is missing") }
+        guard let relation = insert.relation?.pointee else { throw Failure(.syntaxError, "a table name is missing") }
         if insert.on_conflict_clause != nil {
             throw .unsupported(
                 "ON CONFLICT", at: nil, hint: "In a table with a primary key a new row replaces the old one.")

@@ -1,4 +1,5 @@
 internal import CPgQuery
+internal import Dataflow
 
 extension TreeReader {
     /// The bits of PostgreSQL's frame options (see its parsenodes.h).
@@ -48,7 +49,7 @@ extension TreeReader {
                 syntax.isWritten = true
             }
             if result.contains(where: { $0.name == name }) {
-                throw Failure("42P20", "window \"\(name)\" is already defined", at: syntax.location)
+                throw Failure(.windowingError, "window \"\(name)\" is already defined", at: syntax.location)
             }
             result.append((name, syntax))
         }
@@ -67,7 +68,7 @@ extension TreeReader {
         } else if has(FrameOption.startCurrentRow) {
             start = .currentRow
         } else {
-            guard let offset = window.start_offset else { throw Failure("42601", "a frame's offset is missing") }
+            guard let offset = window.start_offset else { throw Failure(.syntaxError, "a frame's offset is missing") }
             start =
                 has(FrameOption.startPreceding)
                 ? .preceding(try expression(offset)) : .following(try expression(offset))
@@ -80,7 +81,7 @@ extension TreeReader {
         } else if has(FrameOption.endCurrentRow) {
             end = .currentRow
         } else {
-            guard let offset = window.end_offset else { throw Failure("42601", "a frame's offset is missing") }
+            guard let offset = window.end_offset else { throw Failure(.syntaxError, "a frame's offset is missing") }
             end =
                 has(FrameOption.endPreceding) ? .preceding(try expression(offset)) : .following(try expression(offset))
         }

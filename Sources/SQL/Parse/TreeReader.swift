@@ -1,4 +1,5 @@
 internal import CPgQuery
+internal import Dataflow
 
 /// Converts libpg_query's parse tree to the compiler's own syntax. It refuses unsupported parts by name.
 struct TreeReader {
@@ -74,7 +75,7 @@ struct TreeReader {
         let catalog = Self.string(range.catalogname)
         if !catalog.isEmpty {
             throw Failure(
-                "0A000",
+                .featureNotSupported,
                 "cross-database references are not implemented: \"\(catalog).\(Self.string(range.schemaname)).\(Self.string(range.relname))\"",
                 at: location)
         }
@@ -204,7 +205,7 @@ struct TreeReader {
         case PG_QUERY__NODE__NODE_PARAM_REF:
             let number = Int(value.param_ref.pointee.number)
             guard (1...max(arguments.count, 1)).contains(number), !arguments.isEmpty else {
-                throw Failure("42P02", "there is no parameter $\(number)", at: location)
+                throw Failure(.undefinedParameter, "there is no parameter $\(number)", at: location)
             }
             return arguments[number - 1].map { .string($0) } ?? .null
         case PG_QUERY__NODE__NODE_SQLVALUE_FUNCTION:
@@ -273,7 +274,7 @@ struct TreeReader {
         let qualifier = names.isEmpty ? nil : names.joined(separator: ".")
         if names.count > 2 {
             throw Failure(
-                "42601", "improper qualified name (too many dotted names): \(names.joined(separator: "."))",
+                .syntaxError, "improper qualified name (too many dotted names): \(names.joined(separator: "."))",
                 at: Int(reference.location))
         }
         if let name { return .column(qualifier: qualifier, name: name) }
@@ -381,7 +382,7 @@ struct TreeReader {
         case PG_QUERY__SUB_LINK_TYPE__EXISTS_SUBLINK: return .exists(try query(link.subselect))
         case PG_QUERY__SUB_LINK_TYPE__ANY_SUBLINK, PG_QUERY__SUB_LINK_TYPE__ALL_SUBLINK:
             let symbol = Self.names(link.oper_name, link.n_oper_name).last ?? "="
-            guard let test = link.testexpr else { throw Failure("42601", "an operand is missing", at: location) }
+            guard let test = link.testexpr else { throw Failure(.syntaxError, "an operand is missing", at: location) }
             return .quantified(
                 try expression(test), symbol: symbol, isAll: link.sub_link_type == PG_QUERY__SUB_LINK_TYPE__ALL_SUBLINK,
                 try query(link.subselect))

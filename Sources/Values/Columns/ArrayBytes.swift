@@ -235,7 +235,7 @@ package struct ArrayBytes {
 extension RowFailure {
     package static func tooManyDimensions(_ count: Int) -> RowFailure {
         RowFailure(
-            "54000",
+            .programLimitExceeded,
             "number of array dimensions (\(count)) exceeds the maximum allowed (\(ArrayBytes.dimensionsMax))")
     }
 }
@@ -244,7 +244,7 @@ extension ArrayBytes {
     /// The indices of a dimension. They must be integers, and so must the one behind the last.
     package static func indices(from start: Int, count: Int) throws(RowFailure) -> Range<Int> {
         guard Int32(exactly: start) != nil, start + count <= Int32.max else {
-            throw RowFailure("54000", "array lower bound is too large: \(start)")
+            throw RowFailure(.programLimitExceeded, "array lower bound is too large: \(start)")
         }
         return start..<start + count
     }

@@ -92,7 +92,8 @@ package struct RangeBytes {
             if let low = lower.value, let high = upper.value {
                 let order = ValueBytes.compare(type, low, high)
                 if order > 0 {
-                    throw RowFailure("22000", "range lower bound must be less than or equal to range upper bound")
+                    throw RowFailure(
+                        .dataException, "range lower bound must be less than or equal to range upper bound")
                 }
                 if order == 0, !lower.isInclusive || !upper.isInclusive { return setEmpty() }
             }
@@ -139,7 +140,7 @@ package struct RangeBytes {
             switch type {
             case .date:
                 if !DateValue.isFinite(Int32(truncatingIfNeeded: whole)) { return nil }
-                if whole >= Int64(DateValue.latest) { throw RowFailure("22008", "date out of range") }
+                if whole >= Int64(DateValue.latest) { throw RowFailure(.datetimeFieldOverflow, "date out of range") }
             case .integer: if whole == Int64(Int32.max) { throw .outOfRange(type) }
             default: if whole == .max { throw .outOfRange(type) }
             }

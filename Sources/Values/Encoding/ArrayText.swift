@@ -65,11 +65,11 @@ package enum ArrayText {
 
         private var malformed: RowError {
             let shown = String(decoding: text.prefix(200), as: UTF8.self)
-            return RowError(row: 0, code: "22P02", message: "malformed array literal: \"\(shown)\"")
+            return RowError(row: 0, code: .invalidTextRepresentation, message: "malformed array literal: \"\(shown)\"")
         }
 
         private func refused(_ what: String) -> RowError {
-            RowError(row: 0, code: "0A000", message: "\(what) not supported")
+            RowError(row: 0, code: .featureNotSupported, message: "\(what) not supported")
         }
 
         private var peek: UInt8? { position < text.count ? text[position] : nil }
@@ -117,7 +117,7 @@ package enum ArrayText {
                 if hasParts, Self.shape(values[0]) != Self.shape(values[values.count - 1]) { throw malformed }
                 guard values.count <= ArrayBytes.countMax else {
                     throw RowError(
-                        row: 0, code: "54000",
+                        row: 0, code: .programLimitExceeded,
                         message: "array size exceeds the maximum allowed (\(ArrayBytes.countMax))")
                 }
                 skipBlanks()
@@ -153,7 +153,9 @@ package enum ArrayText {
             do throws(RowFailure) {
                 if bounds.count > ArrayBytes.dimensionsMax { throw .tooManyDimensions(bounds.count) }
                 return try bounds.map { (lower, upper) throws(RowFailure) in
-                    if upper < lower { throw RowFailure("2202E", "upper bound cannot be less than lower bound") }
+                    if upper < lower {
+                        throw RowFailure(.arraySubscriptError, "upper bound cannot be less than lower bound")
+                    }
                     let count = Int(Int32(clamping: upper)) - Int(Int32(clamping: lower)) + 1
                     return try ArrayBytes.indices(from: lower, count: count)
                 }

@@ -46,7 +46,7 @@ package enum ByteaText {
                 bytes.append((high - 0x30) << 6 | (middle - 0x30) << 3 | (low - 0x30))
                 position += 4
             } else {
-                throw RowFailure("22P02", "invalid input syntax for type bytea")
+                throw RowFailure(.invalidTextRepresentation, "invalid input syntax for type bytea")
             }
         }
         return bytes
@@ -61,7 +61,7 @@ package enum ByteaText {
             guard let value = hexadecimal(text[position]) else {
                 let rest = UnsafeBufferPointer(rebasing: text[position...].prefix(4))
                 let shown = String(decoding: rest, as: UTF8.self).prefix(1)
-                throw RowFailure("22023", "invalid hexadecimal digit: \"\(shown)\"")
+                throw RowFailure(.invalidParameterValue, "invalid hexadecimal digit: \"\(shown)\"")
             }
             return value
         }
@@ -73,7 +73,7 @@ package enum ByteaText {
             let high = try digit()
             position += 1
             guard position < text.count else {
-                throw RowFailure("22023", "invalid hexadecimal data: odd number of digits")
+                throw RowFailure(.invalidParameterValue, "invalid hexadecimal data: odd number of digits")
             }
             bytes.append(high << 4 | (try digit()))
             position += 1

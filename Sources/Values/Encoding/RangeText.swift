@@ -63,7 +63,7 @@ enum RangeText {
 
         private var malformed: RowError {
             let shown = String(decoding: text.prefix(200), as: UTF8.self)
-            return RowError(row: 0, code: "22P02", message: "malformed range literal: \"\(shown)\"")
+            return RowError(row: 0, code: .invalidTextRepresentation, message: "malformed range literal: \"\(shown)\"")
         }
 
         private var peek: UInt8? { position < text.count ? text[position] : nil }

@@ -67,7 +67,7 @@ package enum TextFormat {
     package static func parse(
         _ text: UnsafeBufferPointer<UInt8>, as type: DataType, modifier: TypeModifier? = nil, isRecord: Bool = false
     ) throws(RowError) -> Datum {
-        func invalid(_ code: String = "22P02") -> RowError {
+        func invalid(_ code: SQLState = .invalidTextRepresentation) -> RowError {
             let shown = String(decoding: text.prefix(200), as: UTF8.self)
             return RowError(row: 0, code: code, message: "invalid input syntax for type \(type.name): \"\(shown)\"")
         }
@@ -82,7 +82,9 @@ package enum TextFormat {
             if type == .integer, let small = value.flatMap({ Int32(exactly: $0) }) { return .integer(small) }
             if type == .smallint, let small = value.flatMap({ Int16(exactly: $0) }) { return .smallint(small) }
             let shown = String(decoding: trimmed, as: UTF8.self)
-            throw RowError(row: 0, code: "22003", message: "value \"\(shown)\" is out of range for type \(type.name)")
+            throw RowError(
+                row: 0, code: .numericValueOutOfRange,
+                message: "value \"\(shown)\" is out of range for type \(type.name)")
         case .numeric:
             let value = DecimalScratch.scoped {
                 DecimalText.parse(trimmed).map { value -> Datum in
@@ -91,7 +93,7 @@ package enum TextFormat {
             }
             if let value { return value }
             if looksNumeric(trimmed) {
-                throw RowError(row: 0, code: "22003", message: RowFailure.numericOverflow.message)
+                throw RowError(row: 0, code: .numericValueOutOfRange, message: RowFailure.numericOverflow.message)
             }
             throw invalid()
         case .double:
@@ -99,7 +101,9 @@ package enum TextFormat {
             let isWord = trimmed.contains { $0 | 0x20 == UInt8(ascii: "n") }
             if value.isInfinite && !isWord || value == 0 && hasNonzeroDigit(trimmed) {
                 let shown = String(decoding: trimmed, as: UTF8.self)
-                throw RowError(row: 0, code: "22003", message: "\"\(shown)\" is out of range for type double precision")
+                throw RowError(
+                    row: 0, code: .numericValueOutOfRange,
+                    message: "\"\(shown)\" is out of range for type double precision")
             }
             return .double(value)
         case .real:
@@ -107,7 +111,8 @@ package enum TextFormat {
             let isWord = trimmed.contains { $0 | 0x20 == UInt8(ascii: "n") }
             if value.isInfinite && !isWord || value == 0 && hasNonzeroDigit(trimmed) {
                 let shown = String(decoding: trimmed, as: UTF8.self)
-                throw RowError(row: 0, code: "22003", message: "\"\(shown)\" is out of range for type real")
+                throw RowError(
+                    row: 0, code: .numericValueOutOfRange, message: "\"\(shown)\" is out of range for type real")
             }
             return .real(value)
         case .text: return .text(String(decoding: text, as: UTF8.self))

@@ -7,13 +7,13 @@ enum TimeTextError: Error {
     func failure(_ text: UnsafeBufferPointer<UInt8>, type: String) -> RowFailure {
         let shown = String(decoding: text.prefix(200), as: UTF8.self)
         return switch self {
-        case .syntax: RowFailure("22007", "invalid input syntax for type \(type): \"\(shown)\"")
-        case .fieldRange: RowFailure("22008", "date/time field value out of range: \"\(shown)\"")
-        case .timestampRange: RowFailure("22008", "timestamp out of range: \"\(shown)\"")
-        case .dateRange: RowFailure("22008", "date out of range: \"\(shown)\"")
-        case .unknownZone(let name): RowFailure("22023", "time zone \"\(name)\" not recognized")
-        case .zone: RowFailure("22009", "time zone displacement out of range: \"\(shown)\"")
-        case .intervalFieldRange: RowFailure("22015", "interval field value out of range: \"\(shown)\"")
+        case .syntax: RowFailure(.invalidDatetimeFormat, "invalid input syntax for type \(type): \"\(shown)\"")
+        case .fieldRange: RowFailure(.datetimeFieldOverflow, "date/time field value out of range: \"\(shown)\"")
+        case .timestampRange: RowFailure(.datetimeFieldOverflow, "timestamp out of range: \"\(shown)\"")
+        case .dateRange: RowFailure(.datetimeFieldOverflow, "date out of range: \"\(shown)\"")
+        case .unknownZone(let name): RowFailure(.invalidParameterValue, "time zone \"\(name)\" not recognized")
+        case .zone: RowFailure(.invalidTimeZoneDisplacementValue, "time zone displacement out of range: \"\(shown)\"")
+        case .intervalFieldRange: RowFailure(.intervalFieldOverflow, "interval field value out of range: \"\(shown)\"")
         case .intervalRange: RowFailure.intervalRange
         }
     }

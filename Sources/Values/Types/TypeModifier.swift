@@ -63,7 +63,9 @@ package enum TypeModifier: Hashable, Sendable, Codable {
     private static func fit(_ value: Decimal, _ modifier: NumericModifier) throws(RowFailure) -> Datum {
         let scratch = DecimalScratch.count
         defer { DecimalScratch.release(to: scratch) }
-        guard let fitted = value.fitting(modifier) else { throw RowFailure("22003", "numeric field overflow") }
+        guard let fitted = value.fitting(modifier) else {
+            throw RowFailure(.numericValueOutOfRange, "numeric field overflow")
+        }
         return fitted.isWide ? .wideNumeric(Array(fitted.block)) : .numeric(fitted)
     }
 
@@ -75,7 +77,7 @@ package enum TypeModifier: Hashable, Sendable, Codable {
             end != scalars.endIndex
         else { return text }
         if !isExplicit, scalars[end...].contains(where: { $0 != " " }) {
-            throw RowFailure("22001", "value too long for type \(describe(type, .length(length)))")
+            throw RowFailure(.stringDataRightTruncation, "value too long for type \(describe(type, .length(length)))")
         }
         return String(scalars[..<end])
     }

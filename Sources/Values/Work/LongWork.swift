@@ -41,7 +41,7 @@ package enum LongWork {
     /// - Throws: 57014 if the work is over.
     package static func check() throws(RowFailure) { if isOver { throw over } }
 
-    package static let over = RowFailure("57014", "canceling statement due to user request or time limit")
+    package static let over = RowFailure(.queryCanceled, "canceling statement due to user request or time limit")
 
     /// Counts the work done, and checks the flag only after every 64 KiB of text or so. So a cheap step costs only a
     /// subtraction.

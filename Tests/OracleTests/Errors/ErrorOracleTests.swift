@@ -42,9 +42,9 @@ struct ErrorOracleTests {
             #expect(error.message.first.map { !$0.isWhitespace } == true)
             // Where PostgreSQL names no place (utility statements, errors of running), ours may.
             let isAlike =
-                error.code == wanted.sqlState && (wanted.position == nil || error.position == wanted.position)
+                error.code.text == wanted.sqlState && (wanted.position == nil || error.position == wanted.position)
             if !isAlike, let unlike = item.unlike {
-                #expect(error.code == unlike.code, "\(item.sql): \(error), PostgreSQL: \(wanted)")
+                #expect(error.code.text == unlike.code, "\(item.sql): \(error), PostgreSQL: \(wanted)")
                 continue
             }
             #expect(isAlike, "\(item.sql)\nours:       \(error)\nPostgreSQL: \(wanted)")

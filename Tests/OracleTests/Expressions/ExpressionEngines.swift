@@ -197,7 +197,7 @@ final class ExpressionEngines {
             }
             return cells
         } catch let error as SQLError {
-            return Self.everyRow(.error(code: error.code, message: error.message))
+            return Self.everyRow(.error(code: error.code.text, message: error.message))
         } catch {
             return Self.everyRow(.error(code: "", message: "\(error)"))
         }

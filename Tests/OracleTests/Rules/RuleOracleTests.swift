@@ -122,9 +122,9 @@ struct RuleOracleTests {
         do {
             return RowTexts.rows(try harness.query("SELECT \(sql)").batches)[0]
         } catch let error as SQLError {
-            return error.code
+            return error.code.text
         } catch let error as QueryError {
-            return error.code
+            return error.code.text
         } catch {
             return "\(error)"
         }

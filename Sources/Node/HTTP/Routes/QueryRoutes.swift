@@ -26,7 +26,7 @@ struct QueryRoutes {
         try parameters.check(single: ["timeout", "query_timeout"], repeated: ["after", "arg"])
         let body = try await bodies.read(request, context, max: SQLSession.textBytesMax)
         guard let text = String(validating: body, as: UTF8.self) else {
-            throw Failure(.badRequest("22021"), "the body is not valid UTF-8")
+            throw Failure(.badRequest(SQLState.characterNotInRepertoire.text), "the body is not valid UTF-8")
         }
         if let lookUp = LookUpText.read(Array(text.utf8), arguments: parameters.getAll("arg")),
             let response = try await answer(lookUp, parameters, context)
@@ -35,11 +35,14 @@ struct QueryRoutes {
         }
         return try await answer(parameters, context) { session, answer in
             var results = try await session.statements(text, parameters.getAll("arg"))
-            guard !results.isEmpty else { throw Failure(.statement("42601", 400), "the text has no statement") }
+            guard !results.isEmpty else {
+                throw Failure(.statement(SQLState.syntaxError.text, 400), "the text has no statement")
+            }
             while let result = try await results.next() { answer.add(result) }
             guard await !session.isInTransaction else {
                 throw Failure(
-                    .statement("25000", 400), "the text ended inside a transaction, so the transaction was rolled back",
+                    .statement(SQLState.invalidTransactionState.text, 400),
+                    "the text ended inside a transaction, so the transaction was rolled back",
                     hint: "Each request is its own session. Send BEGIN, the statements and COMMIT as one text.")
             }
         }

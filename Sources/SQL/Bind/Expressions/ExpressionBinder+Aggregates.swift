@@ -95,13 +95,13 @@ extension ExpressionBinder {
         if let outer, try isAround(use, location) { return try outer.aggregate(use, location, since: marks) }
         let inner = use.expressions.slots(.aggregate).min().map { aggregatePlaces[$0] }
         if isNested ?? isInAggregate || inner != nil {
-            throw Failure("42803", "aggregate function calls cannot be nested", at: inner ?? location)
+            throw Failure(.groupingError, "aggregate function calls cannot be nested", at: inner ?? location)
         }
         guard allowsAggregates else {
-            throw Failure("42803", "aggregate functions are not allowed in \(clause)", at: location)
+            throw Failure(.groupingError, "aggregate functions are not allowed in \(clause)", at: location)
         }
         if !use.expressions.slots(.window).isEmpty {
-            throw Failure("42803", "aggregate function calls cannot contain window function calls", at: location)
+            throw Failure(.groupingError, "aggregate function calls cannot contain window function calls", at: location)
         }
         return Self.shown(add(use, at: location), use)
     }
@@ -153,7 +153,7 @@ extension ExpressionBinder {
                 throw missing(call, try bindAll(call.arguments + call.orderBy.map(\.expression)), location)
             }
             throw Failure(
-                "42809",
+                .wrongObjectType,
                 isOrderedSet
                     ? "WITHIN GROUP is required for ordered-set aggregate \(call.name)"
                     : "\(call.name) is not an ordered-set aggregate, so it cannot have WITHIN GROUP", at: location)
@@ -163,7 +163,8 @@ extension ExpressionBinder {
         for index in arguments.indices { arguments[index].location = call.arguments[index].location }
         if function == .count, arguments.isEmpty {
             throw Failure(
-                "42809", "\(call.name)(*) must be used to call a parameterless aggregate function", at: location)
+                .wrongObjectType, "\(call.name)(*) must be used to call a parameterless aggregate function",
+                at: location)
         }
         let (values, type) = try typed(function, call, arguments, location)
         var use = AggregateUse(function: function, arguments: values, filter: filter, type: type)
@@ -179,7 +180,8 @@ extension ExpressionBinder {
         let order = try sortUses(call.orderBy)
         if use.isDistinct, let other = order.firstIndex(where: { !values.contains($0.expression) }) {
             throw Failure(
-                "42P10", "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
+                .invalidColumnReference,
+                "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
                 at: call.orderBy[other].expression.location)
         }
         if function.isOrdered { use.orderBy = order }
@@ -190,7 +192,7 @@ extension ExpressionBinder {
 
     private func missing(_ call: CallSyntax, _ arguments: [Bound], _ location: Int) -> Failure {
         Failure(
-            "42883", "function \(callSignature(call.name, arguments)) does not exist", at: location,
+            .undefinedFunction, "function \(callSignature(call.name, arguments)) does not exist", at: location,
             hint: "No function matches the given name and argument types. You might need to add explicit type casts.")
     }
 
@@ -209,7 +211,7 @@ extension ExpressionBinder {
             case .found(let found): return (try self.arguments(arguments, found), found.result)
             case .ambiguous:
                 throw Failure(
-                    "42725", "function \(callSignature(call.name, arguments)) is not unique", at: location,
+                    .ambiguousFunction, "function \(callSignature(call.name, arguments)) is not unique", at: location,
                     hint: "Could not choose a best candidate function. You might need to add explicit type casts.")
             case .none: throw missing(call, arguments, location)
             }
@@ -233,18 +235,19 @@ extension ExpressionBinder {
 
     func grouping(_ operands: [ExpressionSyntax], _ location: Int) throws(Failure) -> Expression {
         guard allowsAggregates else {
-            throw Failure("42803", "grouping operations are not allowed in \(clause)", at: location)
+            throw Failure(.groupingError, "grouping operations are not allowed in \(clause)", at: location)
         }
         if isInAggregate {
             throw Failure(
-                "42803",
+                .groupingError,
                 clause == "FILTER"
                     ? "grouping operations are not allowed in FILTER" : "aggregate function calls cannot be nested",
                 at: location)
         }
         guard operands.count <= Self.groupingArgumentsMax else {
             throw Failure(
-                "54023", "GROUPING must have fewer than \(Self.groupingArgumentsMax + 1) arguments", at: location)
+                .tooManyArguments, "GROUPING must have fewer than \(Self.groupingArgumentsMax + 1) arguments",
+                at: location)
         }
         var keys: [Expression] = []
         for operand in operands {
@@ -258,7 +261,7 @@ extension ExpressionBinder {
     func notGrouped(_ arguments: [Expression], _ keys: [Expression]) -> Failure {
         let place = groupingArguments.first { arguments.contains($0.expression) && !keys.contains($0.expression) }
         return Failure(
-            "42803", "arguments to GROUPING must be grouping expressions of the associated query level",
+            .groupingError, "arguments to GROUPING must be grouping expressions of the associated query level",
             at: place?.location)
     }
 
@@ -305,7 +308,7 @@ extension ExpressionBinder {
         if let type = bound.type, AggregateTypes.isArray(type) { return (try arrayFractions(bound), true) }
         guard let value = try Coercion.coerce(bound, to: .double) else {
             throw Failure(
-                "42883", "function percentile with a fraction of type \(bound.typeName) does not exist",
+                .undefinedFunction, "function percentile with a fraction of type \(bound.typeName) does not exist",
                 at: syntax.location)
         }
         return ([try fraction(try constant(value, at: syntax.location), at: syntax.location)], false)
@@ -325,7 +328,8 @@ extension ExpressionBinder {
         guard case .double(let fraction) = datum else { return nil }
         guard fraction >= 0, fraction <= 1 else {
             throw Failure(
-                "22003", "percentile value \(TextFormat.string(datum)) is not between 0 and 1", at: location)
+                .numericValueOutOfRange, "percentile value \(TextFormat.string(datum)) is not between 0 and 1",
+                at: location)
         }
         return fraction
     }

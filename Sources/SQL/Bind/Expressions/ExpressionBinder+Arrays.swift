@@ -9,7 +9,7 @@ extension ExpressionBinder {
         if elements.isEmpty {
             guard let wanted else {
                 throw Failure(
-                    "42P18", "cannot determine type of empty array", at: location,
+                    .indeterminateDatatype, "cannot determine type of empty array", at: location,
                     hint: "Explicitly cast to the desired type, for example ARRAY[]::integer[].")
             }
             return .literal(.array([], wanted), type: .array(of: wanted))
@@ -30,7 +30,7 @@ extension ExpressionBinder {
             for operand in operands {
                 guard let value = try Coercion.coerce(operand, to: wanted, .explicit) else {
                     throw Failure(
-                        "42846", "cannot cast type \(operand.typeName) to \(wanted.name)", at: operand.location)
+                        .cannotCoerce, "cannot cast type \(operand.typeName) to \(wanted.name)", at: operand.location)
                 }
                 values.append(value)
             }
@@ -52,12 +52,12 @@ extension ExpressionBinder {
         if value.type.element != nil { return ConstantFolding.fold(try part(of: value, subscripts, location)) }
         guard value.type == .jsonb else {
             throw Failure(
-                "42804", "cannot subscript type \(value.type.name) because it does not support subscripting",
+                .datatypeMismatch, "cannot subscript type \(value.type.name) because it does not support subscripting",
                 at: location)
         }
         for item in subscripts {
             guard case .index(let syntax) = item else {
-                throw Failure("0A000", "jsonb subscript does not support slices", at: location)
+                throw Failure(.featureNotSupported, "jsonb subscript does not support slices", at: location)
             }
             value = ConstantFolding.fold(try member(of: value, try bind(syntax), location))
         }
@@ -101,7 +101,7 @@ extension ExpressionBinder {
 
     private func integer(_ bound: Bound) throws(Failure) -> Expression {
         guard let value = try Coercion.coerce(bound, to: .integer, .assignment) else {
-            throw Failure("42804", "array subscript must have type integer", at: bound.location)
+            throw Failure(.datatypeMismatch, "array subscript must have type integer", at: bound.location)
         }
         return value
     }
@@ -124,16 +124,16 @@ extension ExpressionBinder {
             list = Bound(expression: try Coercion.literal(list, as: type), location: list.location)
         }
         guard let element = list.expression.type.element else {
-            throw Failure("42809", "op ANY/ALL (array) requires array on right side", at: location)
+            throw Failure(.wrongObjectType, "op ANY/ALL (array) requires array on right side", at: location)
         }
         let sample = Bound(expression: .literal(.null, type: element), location: list.location)
         let plain = try operation(symbol, [operand, sample], location)
         guard case .call(_, let operands, let type) = plain, type == .boolean else {
-            throw Failure("42809", "op ANY/ALL (array) requires operator to yield boolean", at: location)
+            throw Failure(.wrongObjectType, "op ANY/ALL (array) requires operator to yield boolean", at: location)
         }
         let arrayType = DataType.array(of: operands[1].type)
         guard let value = try Coercion.coerce(list, to: arrayType) else {
-            throw Failure("42846", "cannot cast type \(list.typeName) to \(arrayType.name)", at: list.location)
+            throw Failure(.cannotCoerce, "cannot cast type \(list.typeName) to \(arrayType.name)", at: list.location)
         }
         let name = "\(symbol) \(isAll ? "all" : "any")"
         guard

@@ -32,7 +32,7 @@ extension ExpressionBinder {
                     "\(call.name)(…) WITHIN GROUP", at: location,
                     hint: "Count the rows before the value: count(*) FILTER (WHERE x < 10).")
             }
-            throw Failure("42809", "window function \(call.name) requires an OVER clause", at: location)
+            throw Failure(.wrongObjectType, "window function \(call.name) requires an OVER clause", at: location)
         }
         if !TableFunctionRegistry.candidates(named: call.name).isEmpty, !call.name.hasPrefix("hop_") {
             return Bound(expression: try set(call, location), location: location)
@@ -55,7 +55,7 @@ extension ExpressionBinder {
         }
         if call.isStar {
             throw Failure(
-                "42883", "function \(call.name)() does not exist", at: location,
+                .undefinedFunction, "function \(call.name)() does not exist", at: location,
                 hint: "\(call.name)(*) is not an aggregate, so write its arguments out.")
         }
         if call.isDistinct || call.filter != nil || call.isWithinGroup || !call.orderBy.isEmpty {
@@ -65,7 +65,7 @@ extension ExpressionBinder {
                 : call.isWithinGroup
                     ? "WITHIN GROUP specified"
                     : call.filter == nil ? "ORDER BY specified" : "FILTER specified"
-            throw Failure("42809", "\(what), but \(call.name) is not an aggregate function", at: location)
+            throw Failure(.wrongObjectType, "\(what), but \(call.name) is not an aggregate function", at: location)
         }
         return Bound(expression: ConstantFolding.fold(try function(call, location)), location: location)
     }
@@ -141,7 +141,7 @@ extension ExpressionBinder {
             return expression
         case .ambiguous:
             throw Failure(
-                "42725", "function \(callSignature(name, operands)) is not unique", at: location,
+                .ambiguousFunction, "function \(callSignature(name, operands)) is not unique", at: location,
                 hint: "Could not choose a best candidate function. You might need to add explicit type casts.")
         case .none:
             if let cast = try castCall(name, operands, location) { return cast }
@@ -150,7 +150,7 @@ extension ExpressionBinder {
                 ? Suggestion.hint(for: name, among: FunctionRegistry.functionNames + AggregateNames.all)
                 : nil
             throw Failure(
-                "42883", "function \(callSignature(name, operands)) does not exist", at: location,
+                .undefinedFunction, "function \(callSignature(name, operands)) does not exist", at: location,
                 hint: hint
                     ?? "No function matches the given name and argument types. You might need to add explicit type casts."
             )
@@ -176,7 +176,8 @@ extension ExpressionBinder {
             else { throw missing(call, operands, location, hint: nil) }
             guard given.insert(index).inserted else {
                 throw Failure(
-                    "42601", "argument name \"\(name ?? "")\" used more than once", at: call.arguments[number].location)
+                    .syntaxError, "argument name \"\(name ?? "")\" used more than once",
+                    at: call.arguments[number].location)
             }
             places[index] = operand
         }
@@ -200,7 +201,7 @@ extension ExpressionBinder {
             return (name.map { "\($0) => " } ?? "") + operand.typeName
         }
         return Failure(
-            "42883", "function \(call.name)(\(shown.joined(separator: ", "))) does not exist", at: location,
+            .undefinedFunction, "function \(call.name)(\(shown.joined(separator: ", "))) does not exist", at: location,
             hint: hint
                 ?? "No function matches the given name and argument types. You might need to add explicit type casts.")
     }
@@ -223,7 +224,9 @@ extension ExpressionBinder {
                 }
             })
         guard sample.isConstant, case .failure(let error) = ConstantFolding.value(of: sample) else { return }
-        if error.code == "22023" || error.code == "0A000" { throw Failure(error.code, error.message, at: location) }
+        if error.code == .invalidParameterValue || error.code == .featureNotSupported {
+            throw Failure(error.code, error.message, at: location)
+        }
     }
 
     /// An invalid path would fail for every row. If it is constant, it is refused here, with its place.
@@ -236,7 +239,9 @@ extension ExpressionBinder {
         let sample = Expression.call(
             function.key, [.literal(empty, type: .jsonb), operands[1].expression], type: function.result)
         // Without variables, the path may lack one that it uses.
-        guard case .failure(let error) = ConstantFolding.value(of: sample), error.code != "42704" else { return }
+        guard case .failure(let error) = ConstantFolding.value(of: sample), error.code != .undefinedObject else {
+            return
+        }
         throw Failure(error.code, error.message, at: operands[1].location)
     }
 
@@ -249,7 +254,8 @@ extension ExpressionBinder {
             case .literal(.interval(let size), _) = operands[1].expression
         else { return }
         guard size.months == 0, size.days > 0 || size.days == 0 && size.microseconds > 0 else {
-            throw Failure("22023", "a window's size must be positive and without months", at: operands[1].location)
+            throw Failure(
+                .invalidParameterValue, "a window's size must be positive and without months", at: operands[1].location)
         }
     }
 }

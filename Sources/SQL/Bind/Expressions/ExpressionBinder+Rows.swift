@@ -36,7 +36,7 @@ extension ExpressionBinder {
                 _ = try named(nil, name, syntax.location)
                 return nil
             } catch {
-                guard error.code == "42703" else { throw error }
+                guard error.code == .undefinedColumn else { throw error }
                 return found
             }
         default: return nil
@@ -93,14 +93,14 @@ extension ExpressionBinder {
         guard rows.0 != nil || rows.1 != nil else { return nil }
         guard let lefts = Self.fields(left, rows.0), let rights = Self.fields(right, rows.1) else { return nil }
         guard lefts.count == rights.count else {
-            throw Failure("42804", "cannot compare record types with different numbers of columns", at: nil)
+            throw Failure(.datatypeMismatch, "cannot compare record types with different numbers of columns", at: nil)
         }
         var tests: [ExpressionSyntax] = []
         for (index, pair) in zip(lefts, rights).enumerated() {
             let types = (try bind(pair.0).typeName, try bind(pair.1).typeName)
             guard types.0 == types.1 else {
                 throw Failure(
-                    "42804",
+                    .datatypeMismatch,
                     "cannot compare dissimilar column types \(types.0) and \(types.1) at record column \(index + 1)",
                     at: nil)
             }
@@ -181,7 +181,8 @@ extension ExpressionBinder {
         } else if call.name == "row_to_json", !call.isOfRows {
             guard let first = call.arguments.first, let object = try json(first, isText: true) else {
                 throw Failure(
-                    "42883", "function \(callSignature(call.name, try bindAll(call.arguments))) does not exist",
+                    .undefinedFunction,
+                    "function \(callSignature(call.name, try bindAll(call.arguments))) does not exist",
                     at: location,
                     hint: "It takes a row: row_to_json(t) of a table or sub-query t, or row_to_json(ROW(a, b)).")
             }

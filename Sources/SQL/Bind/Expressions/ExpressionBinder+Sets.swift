@@ -6,7 +6,7 @@ extension ExpressionBinder {
     func set(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression {
         guard allowsSets, !isInAggregate, setRefusal == nil else {
             throw Failure(
-                "0A000",
+                .featureNotSupported,
                 isInAggregate
                     ? "aggregate function calls cannot contain set-returning function calls"
                     : setRefusal ?? "set-returning functions are not allowed in \(clause)", at: location,
@@ -14,7 +14,7 @@ extension ExpressionBinder {
         }
         if QueryBinder.recordFunctions.contains(call.name) {
             throw Failure(
-                "0A000", "could not determine row type for result of \(call.name)", at: location,
+                .featureNotSupported, "could not determine row type for result of \(call.name)", at: location,
                 hint: "Call the function in FROM, with the columns that it is to give: AS t(id bigint, name text).")
         }
         let (function, arguments) = try tableFunction(call, location)
@@ -62,7 +62,7 @@ extension ExpressionBinder {
     ) {
         if call.isVariadic { throw .unsupported("VARIADIC in \(call.name)()", at: location) }
         if call.isStar || call.isDistinct || call.filter != nil || call.isWithinGroup || !call.orderBy.isEmpty {
-            throw Failure("42809", "\(call.name) is not an aggregate function", at: location)
+            throw Failure(.wrongObjectType, "\(call.name) is not an aggregate function", at: location)
         }
         let operands = try placed(call, try bindAll(call.arguments), location)
         let candidates = TableFunctionRegistry.candidates(named: call.name)
@@ -80,11 +80,11 @@ extension ExpressionBinder {
             return (found, try arguments(operands, signature))
         case .ambiguous:
             throw Failure(
-                "42725", "function \(callSignature(call.name, operands)) is not unique", at: location,
+                .ambiguousFunction, "function \(callSignature(call.name, operands)) is not unique", at: location,
                 hint: "Could not choose a best candidate function. You might need to add explicit type casts.")
         case .none:
             throw Failure(
-                "42883", "function \(callSignature(call.name, operands)) does not exist", at: location,
+                .undefinedFunction, "function \(callSignature(call.name, operands)) does not exist", at: location,
                 hint:
                     "No function matches the given name and argument types. You might need to add explicit type casts."
             )

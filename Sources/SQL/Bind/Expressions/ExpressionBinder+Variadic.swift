@@ -10,7 +10,7 @@ extension ExpressionBinder {
         let template = FunctionRegistry.templates.first { $0.name == call.name && $0.isVariadic }
         guard let template, operands.count == template.parameters.count, var list = operands.last else {
             throw Failure(
-                "42883", "function \(callSignature(call.name, operands)) does not exist", at: location,
+                .undefinedFunction, "function \(callSignature(call.name, operands)) does not exist", at: location,
                 hint:
                     "No function matches the given name and argument types. You might need to add explicit type casts."
             )
@@ -18,13 +18,13 @@ extension ExpressionBinder {
         if case .type(let element)? = template.parameters.last {
             guard let array = try Coercion.coerce(list, to: .array(of: element)) else {
                 throw Failure(
-                    "42883", "function \(callSignature(call.name, operands)) does not exist", at: location)
+                    .undefinedFunction, "function \(callSignature(call.name, operands)) does not exist", at: location)
             }
             list.expression = array
             list.isUnknown = false
         }
         guard list.type?.element != nil else {
-            throw Failure("42804", "VARIADIC argument must be an array", at: list.location)
+            throw Failure(.datatypeMismatch, "VARIADIC argument must be an array", at: list.location)
         }
         return try spread(call.name, Array(operands.dropLast()), list, location)
     }

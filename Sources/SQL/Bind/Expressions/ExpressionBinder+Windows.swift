@@ -87,13 +87,13 @@ extension ExpressionBinder {
 
     func window(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression {
         guard allowsWindows, let syntax = call.over else {
-            throw Failure("42P20", "window functions are not allowed in \(clause)", at: location)
+            throw Failure(.windowingError, "window functions are not allowed in \(clause)", at: location)
         }
         if isInAggregate, clause == "FILTER" {
-            throw Failure("42P20", "window functions are not allowed in FILTER", at: location)
+            throw Failure(.windowingError, "window functions are not allowed in FILTER", at: location)
         }
         if isInAggregate {
-            throw Failure("42803", "aggregate function calls cannot contain window function calls", at: location)
+            throw Failure(.groupingError, "aggregate function calls cannot contain window function calls", at: location)
         }
         allowsWindows = false
         defer { allowsWindows = true }
@@ -121,11 +121,11 @@ extension ExpressionBinder {
             try bindFunction(call, location, &use)
         } else if AggregateNames.isKnown(call.name) {
             if call.isDistinct {
-                throw Failure("0A000", "DISTINCT is not implemented for window functions", at: location)
+                throw Failure(.featureNotSupported, "DISTINCT is not implemented for window functions", at: location)
             }
             if !call.orderBy.isEmpty || call.isWithinGroup {
                 throw Failure(
-                    "0A000",
+                    .featureNotSupported,
                     call.isWithinGroup
                         ? "OVER is not supported for ordered-set aggregate \(call.name)"
                         : "aggregate ORDER BY is not implemented for window functions", at: location)
@@ -136,7 +136,7 @@ extension ExpressionBinder {
             return Self.shown(add(use), aggregate)
         } else {
             throw Failure(
-                "42809", "OVER specified, but \(call.name) is not a window function nor an aggregate function",
+                .wrongObjectType, "OVER specified, but \(call.name) is not a window function nor an aggregate function",
                 at: location)
         }
         return add(use)
@@ -146,15 +146,16 @@ extension ExpressionBinder {
 
     private func bindFunction(_ call: CallSyntax, _ location: Int, _ use: inout WindowUse) throws(Failure) {
         if call.filter != nil {
-            throw Failure("0A000", "FILTER is not implemented for non-aggregate window functions", at: location)
+            throw Failure(
+                .featureNotSupported, "FILTER is not implemented for non-aggregate window functions", at: location)
         }
         if call.isDistinct {
-            throw Failure("0A000", "DISTINCT is not implemented for window functions", at: location)
+            throw Failure(.featureNotSupported, "DISTINCT is not implemented for window functions", at: location)
         }
         let arguments = try bindAll(call.arguments)
         func missing() -> Failure {
             Failure(
-                "42883", "function \(callSignature(call.name, arguments)) does not exist", at: location,
+                .undefinedFunction, "function \(callSignature(call.name, arguments)) does not exist", at: location,
                 hint:
                     "No function matches the given name and argument types. You might need to add explicit type casts."
             )
@@ -215,20 +216,21 @@ extension ExpressionBinder {
         guard let name = syntax.base else { return syntax }
         guard let named = namedWindows.first(where: { $0.name == name })?.window else {
             throw Failure(
-                "42704", "window \"\(name)\" does not exist", at: syntax.location,
+                .undefinedObject, "window \"\(name)\" does not exist", at: syntax.location,
                 hint: Suggestion.hint(for: name, among: namedWindows.map(\.name)))
         }
         var base = try resolved(named)
         guard syntax.isWritten else { return base }
         if !syntax.partitionBy.isEmpty {
-            throw Failure("42P20", "cannot override PARTITION BY clause of window \"\(name)\"", at: syntax.location)
+            throw Failure(
+                .windowingError, "cannot override PARTITION BY clause of window \"\(name)\"", at: syntax.location)
         }
         if !base.orderBy.isEmpty, !syntax.orderBy.isEmpty {
-            throw Failure("42P20", "cannot override ORDER BY clause of window \"\(name)\"", at: syntax.location)
+            throw Failure(.windowingError, "cannot override ORDER BY clause of window \"\(name)\"", at: syntax.location)
         }
         if base.frame != nil {
             throw Failure(
-                "42P20", "cannot copy window \"\(name)\" because it has a frame clause", at: syntax.location)
+                .windowingError, "cannot copy window \"\(name)\" because it has a frame clause", at: syntax.location)
         }
         if !syntax.orderBy.isEmpty { base.orderBy = syntax.orderBy }
         base.frame = syntax.frame
@@ -244,7 +246,7 @@ extension ExpressionBinder {
             case .groups: .groups
             }
         if unit == .groups, orderBy.isEmpty {
-            throw Failure("42P20", "GROUPS mode requires an ORDER BY clause", at: location)
+            throw Failure(.windowingError, "GROUPS mode requires an ORDER BY clause", at: location)
         }
         let exclusion: WindowFrame.Exclusion =
             switch syntax.exclusion {
@@ -281,12 +283,13 @@ extension ExpressionBinder {
         if unit == .range {
             guard orderBy.count == 1 else {
                 throw Failure(
-                    "42P20", "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column", at: location)
+                    .windowingError, "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column",
+                    at: location)
             }
             let key = orderBy[0].expression.type
             guard let type = FrameTypes.offset(of: key, given: bound.type) else {
                 throw Failure(
-                    "0A000",
+                    .featureNotSupported,
                     "RANGE with offset PRECEDING/FOLLOWING is not supported for column type \(key.name) and offset type \(bound.typeName)",
                     at: syntax.location)
             }
@@ -294,14 +297,15 @@ extension ExpressionBinder {
         }
         guard let value = try Coercion.coerce(bound, to: wanted) else {
             throw Failure(
-                "42804",
+                .datatypeMismatch,
                 "argument of \(unit.rawValue.uppercased()) must be type \(wanted.name), not type \(bound.typeName)",
                 at: syntax.location)
         }
         let used = value.columnsUsed
         if let variable = references[named...].first(where: { used.contains($0.column) }) {
             throw Failure(
-                "42P10", "argument of \(unit.rawValue.uppercased()) must not contain variables", at: variable.location)
+                .invalidColumnReference, "argument of \(unit.rawValue.uppercased()) must not contain variables",
+                at: variable.location)
         }
         guard value.isConstant else {
             throw .unsupported("a frame offset that is not a constant", at: syntax.location)
@@ -312,12 +316,15 @@ extension ExpressionBinder {
         case .failure(let error): throw Failure(error.code, error.message, at: syntax.location)
         }
         if datum.isNull {
-            throw Failure("22004", "frame \(word) offset must not be null", at: syntax.location)
+            throw Failure(.nullValueNotAllowed, "frame \(word) offset must not be null", at: syntax.location)
         }
         if FrameTypes.isNegative(datum) {
             throw unit == .range
-                ? Failure("22013", "invalid preceding or following size in window function", at: syntax.location)
-                : Failure("22013", "frame \(word) offset must not be negative", at: syntax.location)
+                ? Failure(
+                    .invalidPrecedingOrFollowingSize, "invalid preceding or following size in window function",
+                    at: syntax.location)
+                : Failure(
+                    .invalidPrecedingOrFollowingSize, "frame \(word) offset must not be negative", at: syntax.location)
         }
         return datum
     }

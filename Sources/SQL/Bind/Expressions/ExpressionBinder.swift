@@ -60,7 +60,8 @@ final class ExpressionBinder {
     func boolean(_ bound: Bound, _ construct: String) throws(Failure) -> Expression {
         guard let value = try Coercion.coerce(bound, to: .boolean) else {
             throw Failure(
-                "42804", "argument of \(construct) must be type boolean, not type \(bound.typeName)", at: bound.location
+                .datatypeMismatch, "argument of \(construct) must be type boolean, not type \(bound.typeName)",
+                at: bound.location
             )
         }
         return value
@@ -92,7 +93,7 @@ final class ExpressionBinder {
 
     func column(_ qualifier: String?, _ name: String, _ location: Int) throws(Failure) -> Bound {
         do throws(Failure) { return try named(qualifier, name, location) } catch {
-            guard qualifier == nil, error.code == "42703" else { throw error }
+            guard qualifier == nil, error.code == .undefinedColumn else { throw error }
             if let whole = whole(name, location) { return whole }
             throw table(name) == nil ? error : Self.refusal(ofWholeRow: name, at: location)
         }
@@ -103,7 +104,7 @@ final class ExpressionBinder {
         if let row = try wholeRow(base) { return try named(row.table, name, location) }
         if let part = Self.member(name, of: base) { return try bind(part) }
         throw Failure(
-            "42809",
+            .wrongObjectType,
             "column notation .\(name) applied to type \(try bind(base).typeName), which is not a composite type",
             at: location)
     }
@@ -121,10 +122,10 @@ final class ExpressionBinder {
         do throws(Failure) {
             index = try scope.find(qualifier: qualifier, name: name, at: location)
         } catch {
-            let isMine = error.code == "42702" || qualifier.map { scope.tables.contains($0) } ?? false
+            let isMine = error.code == .ambiguousColumn || qualifier.map { scope.tables.contains($0) } ?? false
             guard let outer, !isMine else { throw error }
             do throws(Failure) { return try outer.column(qualifier, name, location) } catch let further {
-                throw further.code == "42702" ? further : error
+                throw further.code == .ambiguousColumn ? further : error
             }
         }
         return Bound(expression: reference(index, at: location), location: location)
@@ -190,7 +191,7 @@ final class ExpressionBinder {
             if isRow[0] != isRow[1] {
                 let other = try bind(isRow[0] ? right : left).typeName
                 throw Failure(
-                    "42883",
+                    .undefinedFunction,
                     "operator does not exist: \(isRow[0] ? "record" : other) \(symbol) \(isRow[0] ? other : "record")",
                     at: location,
                     hint:
@@ -234,7 +235,7 @@ final class ExpressionBinder {
         case .collated(let operand):
             let bound = try bind(operand)
             guard bound.isUnknown || bound.type == .text || bound.type == .character else {
-                throw Failure("42804", "collations are not supported by type \(bound.typeName)", at: location)
+                throw Failure(.datatypeMismatch, "collations are not supported by type \(bound.typeName)", at: location)
             }
             return bound.expression
         case .exists(let query): return try existsSubquery(query, location)
@@ -246,9 +247,9 @@ final class ExpressionBinder {
                 hint: "Rows can be compared with rows: (a, b) = (1, 2), (a, b) < (1, 2), (a, b) IN ((1, 2), (3, 4)).")
         case .grouping(let operands):
             return try grouping(operands, location)
-        case .defaultValue: throw Failure("42601", "DEFAULT is not allowed in this context", at: location)
+        case .defaultValue: throw Failure(.syntaxError, "DEFAULT is not allowed in this context", at: location)
         case .star(let qualifier?): throw Self.refusal(ofWholeRow: qualifier, at: location)
-        case .star: throw Failure("42601", "\"*\" is not allowed here", at: location)
+        case .star: throw Failure(.syntaxError, "\"*\" is not allowed here", at: location)
         case .null, .string, .call, .column, .cast, .nullIf, .field: preconditionFailure("bound by bind(_:)")
         }
     }
@@ -396,7 +397,7 @@ final class ExpressionBinder {
             bound = try bind(operand, for: target.type)
         }
         guard let value = try Coercion.coerce(bound, to: target.type, .explicit, modifier: target.modifier) else {
-            throw Failure("42846", "cannot cast type \(bound.typeName) to \(target.type.name)", at: location)
+            throw Failure(.cannotCoerce, "cannot cast type \(bound.typeName) to \(target.type.name)", at: location)
         }
         return Bound(
             expression: Coercion.applying(target.modifier, to: value, isExplicit: true), location: location)
@@ -422,11 +423,11 @@ final class ExpressionBinder {
             return .call(function.key, try arguments(operands, function), type: function.result)
         case .ambiguous:
             throw Failure(
-                "42725", "operator is not unique: \(signature(symbol, operands))", at: location,
+                .ambiguousFunction, "operator is not unique: \(signature(symbol, operands))", at: location,
                 hint: "Could not choose a best candidate operator. You might need to add explicit type casts.")
         case .none:
             throw Failure(
-                "42883", "operator does not exist: \(signature(symbol, operands))", at: location,
+                .undefinedFunction, "operator does not exist: \(signature(symbol, operands))", at: location,
                 hint:
                     "No operator matches the given name and argument types. You might need to add explicit type casts.")
         }
@@ -463,7 +464,8 @@ final class ExpressionBinder {
         var result: [Expression] = []
         for (operand, type) in zip(operands, function.arguments) {
             guard let value = try Coercion.coerce(operand, to: type) else {
-                throw Failure("42804", "\(operand.typeName) cannot be used as \(type.name)", at: operand.location)
+                throw Failure(
+                    .datatypeMismatch, "\(operand.typeName) cannot be used as \(type.name)", at: operand.location)
             }
             result.append(value)
         }

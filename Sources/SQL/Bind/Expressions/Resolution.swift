@@ -85,14 +85,14 @@ enum Resolution {
     static func checkEquality(of type: DataType?, at location: Int?) throws(Failure) {
         guard let type, (type.element ?? type) == .json else { return }
         throw Failure(
-            "42883", "could not identify an equality operator for type json", at: location,
+            .undefinedFunction, "could not identify an equality operator for type json", at: location,
             hint: "Cast it to jsonb, or to text.")
     }
 
     static func checkOrder(of type: DataType?, at location: Int?) throws(Failure) {
         guard let type, (type.element ?? type) == .json else { return }
         throw Failure(
-            "42883", "could not identify an ordering operator for type json", at: location,
+            .undefinedFunction, "could not identify an ordering operator for type json", at: location,
             hint: "Cast it to jsonb, or to text.")
     }
 

@@ -55,7 +55,7 @@ enum RowValues {
     ) throws(Failure) -> (left: [ExpressionSyntax], right: [ExpressionSyntax])? {
         guard case .row(let lefts) = left.kind, case .row(let rights) = right.kind else { return nil }
         guard lefts.count == rights.count else {
-            throw Failure("42601", "unequal number of entries in row expressions", at: location)
+            throw Failure(.syntaxError, "unequal number of entries in row expressions", at: location)
         }
         guard !lefts.isEmpty else { throw .unsupported("a comparison of rows of zero length", at: location) }
         return (lefts, rights)
@@ -83,7 +83,8 @@ enum RowValues {
             return result
         default:
             throw Failure(
-                "0A000", "could not determine interpretation of row comparison operator \(symbol)", at: location)
+                .featureNotSupported, "could not determine interpretation of row comparison operator \(symbol)",
+                at: location)
         }
     }
 

@@ -82,7 +82,8 @@ extension QueryBinder {
         guard !frame.correlations.isEmpty else { return try join(left, right, kind, condition, at: location) }
         guard kind == .inner || kind == .left else {
             throw Failure(
-                "42P10", "invalid reference to FROM-clause entry: LATERAL with a RIGHT or FULL join", at: location,
+                .invalidColumnReference, "invalid reference to FROM-clause entry: LATERAL with a RIGHT or FULL join",
+                at: location,
                 hint: "The combining JOIN type must be INNER or LEFT for a LATERAL reference.")
         }
         var scope = try Self.combine(left.scope, right.scope)
@@ -157,7 +158,7 @@ extension QueryBinder {
             let visible = columns.indices.filter { !columns[$0].isHidden }
             guard names.count <= visible.count else {
                 throw Failure(
-                    "42P10",
+                    .invalidColumnReference,
                     "table \"\(table ?? "")\" has \(visible.count) columns available but \(names.count) columns specified",
                     at: location)
             }
@@ -168,7 +169,7 @@ extension QueryBinder {
 
     static func combine(_ left: Scope, _ right: Scope) throws(Failure) -> Scope {
         if let twice = right.tables.first(where: { left.tables.contains($0) }) {
-            throw Failure("42712", "table name \"\(twice)\" specified more than once")
+            throw Failure(.duplicateAlias, "table name \"\(twice)\" specified more than once")
         }
         return Scope(columns: left.columns + right.columns)
     }

@@ -85,7 +85,7 @@ extension QueryBinder {
                         at: location, hint: "Put it into a sub-query: (SELECT \(call.name)(…)).")
                 }
                 throw Failure(
-                    "42883", "function \(call.name) in FROM does not exist", at: location,
+                    .undefinedFunction, "function \(call.name) in FROM does not exist", at: location,
                     hint: Suggestion.hint(for: call.name, among: TableFunctionRegistry.names + Self.windowNames))
             }
             let (function, arguments) = try binder.tableFunction(call, location)

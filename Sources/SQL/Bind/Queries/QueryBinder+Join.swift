@@ -186,9 +186,10 @@ extension QueryBinder {
         let found = side.columns.indices.filter { side.columns[$0].name == name && !side.columns[$0].isMerged }
         if found.count == 1 { return found[0] }
         if found.isEmpty {
-            throw Failure("42703", "column \"\(name)\" specified in USING clause does not exist in \(word) table")
+            throw Failure(
+                .undefinedColumn, "column \"\(name)\" specified in USING clause does not exist in \(word) table")
         }
-        throw Failure("42702", "common column name \"\(name)\" appears more than once in \(word) table")
+        throw Failure(.ambiguousColumn, "common column name \"\(name)\" appears more than once in \(word) table")
     }
 
     /// Puts the common columns first, with their common type. In an outer join, they come from the side that is kept

@@ -28,7 +28,7 @@ extension QueryBinder {
         )
         let isPresented = isTop && mode == .adHoc && viewDepth == 0
         if syntax.hasTies, query.orderBy.isEmpty {
-            throw Failure("42601", "WITH TIES cannot be specified without ORDER BY clause", at: nil)
+            throw Failure(.syntaxError, "WITH TIES cannot be specified without ORDER BY clause", at: nil)
         }
         guard case .constant(let limit) = counts.limit, case .constant(let skipped) = counts.offset else {
             var result = query
@@ -38,7 +38,9 @@ extension QueryBinder {
             return isPresented || keepsOrder ? result : Self.unordered(result)
         }
         let offset = skipped ?? 0
-        if syntax.hasTies, limit == nil { throw Failure("2201W", Self.nullTies, at: syntax.limit?.location) }
+        if syntax.hasTies, limit == nil {
+            throw Failure(.invalidRowCountInLimitClause, Self.nullTies, at: syntax.limit?.location)
+        }
         let ties = syntax.hasTies ? limit : nil
         var result = query
         if keepsOrder {
@@ -123,10 +125,13 @@ extension QueryBinder {
         let (plan, counts) = try SubqueryPlacement(uses: uses) { (expression) throws(Failure) in expression }.place(
             ranked, [limit, offset])
         let skipped = Expression.coalesce(
-            [Self.checked(counts[1], "2201X", "OFFSET must not be negative"), .literal(.bigint(0), type: .bigint)],
+            [
+                Self.checked(counts[1], .invalidRowCountInResultOffsetClause, "OFFSET must not be negative"),
+                .literal(.bigint(0), type: .bigint),
+            ],
             type: .bigint)
-        var most = Self.checked(counts[0], "2201W", "LIMIT must not be negative")
-        if hasTies { most = Self.checked(most, .not(.isNull(counts[0])), "2201W", Self.nullTies) }
+        var most = Self.checked(counts[0], .invalidRowCountInLimitClause, "LIMIT must not be negative")
+        if hasTies { most = Self.checked(most, .not(.isNull(counts[0])), .invalidRowCountInLimitClause, Self.nullTies) }
         let (number, rank) = (
             Expression.column(width, type: .bigint), Expression.column(hasTies ? width + 1 : width, type: .bigint)
         )
@@ -142,15 +147,15 @@ extension QueryBinder {
     }
 
     /// A count that is an error if it is negative. NULL is allowed.
-    private static func checked(_ count: Expression, _ code: String, _ message: String) -> Expression {
+    private static func checked(_ count: Expression, _ code: SQLState, _ message: String) -> Expression {
         checked(count, compare(">=", count, .literal(.bigint(0), type: .bigint)), code, message)
     }
 
-    private static func checked(_ value: Expression, _ test: Expression, _ code: String, _ message: String)
+    private static func checked(_ value: Expression, _ test: Expression, _ code: SQLState, _ message: String)
         -> Expression
     {
         if value.literalValue != nil { return value }
-        let texts = [code, message].map { Expression.literal(.text($0), type: .text) }
+        let texts = [code.text, message].map { Expression.literal(.text($0), type: .text) }
         let check = Expression.call("row_check(boolean,text,text)", [test] + texts, type: .boolean)
         return .branches(
             [Expression.Branch(condition: check, value: value)], otherwise: .literal(.null, type: value.type),
@@ -167,18 +172,21 @@ extension QueryBinder {
         let bound = try binder.bind(syntax)
         if binder.references.count > known {
             throw Failure(
-                "42P10", "argument of \(clause) must not contain variables", at: binder.references[known].location)
+                .invalidColumnReference, "argument of \(clause) must not contain variables",
+                at: binder.references[known].location)
         }
         guard let value = try Coercion.coerce(bound, to: .bigint, .assignment) else {
             throw Failure(
-                "42804", "argument of \(clause) must be type bigint, not type \(bound.typeName)", at: syntax.location)
+                .datatypeMismatch, "argument of \(clause) must be type bigint, not type \(bound.typeName)",
+                at: syntax.location)
         }
         guard value.isConstant else { return .computed(value) }
         switch ConstantFolding.value(of: value) {
         case .success(.bigint(let number)):
             guard number >= 0 else {
                 throw Failure(
-                    clause == "LIMIT" ? "2201W" : "2201X", "\(clause) must not be negative", at: syntax.location)
+                    clause == "LIMIT" ? .invalidRowCountInLimitClause : .invalidRowCountInResultOffsetClause,
+                    "\(clause) must not be negative", at: syntax.location)
             }
             return .constant(Int(number))
         case .success: return .constant(nil)

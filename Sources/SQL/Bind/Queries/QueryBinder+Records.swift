@@ -18,17 +18,17 @@ extension QueryBinder {
         guard let first = syntax.definition.first else {
             guard syntax.calls.contains(where: { recordFunctions.contains($0.name) }) else { return }
             throw Failure(
-                "42601", "a column definition list is required for functions returning \"record\"", at: location,
+                .syntaxError, "a column definition list is required for functions returning \"record\"", at: location,
                 hint: "Name the columns and their types: AS t(id bigint, name text).")
         }
         guard syntax.calls.count == 1, recordFunctions.contains(syntax.calls[0].name) else {
             throw Failure(
-                "42601", "a column definition list is only allowed for functions returning \"record\"",
+                .syntaxError, "a column definition list is only allowed for functions returning \"record\"",
                 at: first.location)
         }
         if syntax.hasOrdinality {
             throw Failure(
-                "42601", "WITH ORDINALITY cannot be used with a column definition list", at: first.location)
+                .syntaxError, "WITH ORDINALITY cannot be used with a column definition list", at: first.location)
         }
     }
 
@@ -37,7 +37,8 @@ extension QueryBinder {
         var fields: [RecordField] = []
         for column in definition {
             if fields.contains(where: { $0.column.name == column.name }) {
-                throw Failure("42701", "column name \"\(column.name)\" specified more than once", at: column.location)
+                throw Failure(
+                    .duplicateColumn, "column name \"\(column.name)\" specified more than once", at: column.location)
             }
             let target = try TypeNames.resolve(column.type)
             fields.append(
@@ -71,7 +72,7 @@ extension QueryBinder {
         }
         let bound = Bound(expression: text, location: column.location)
         guard let value = try Coercion.coerce(bound, to: target.type, .explicit) else {
-            throw Failure("42846", "cannot cast type text to \(target.type.name)", at: column.type.location)
+            throw Failure(.cannotCoerce, "cannot cast type text to \(target.type.name)", at: column.type.location)
         }
         return Coercion.applying(target.modifier, to: value, isExplicit: false)
     }

@@ -20,7 +20,7 @@ extension QueryBinder {
         do throws(Failure) {
             return try recursive(table, query, isAll, parts.dropLast(), last, at: location)
         } catch {
-            guard !outer.isEmpty, error.code == "42703" || error.code == "42P01" else { throw error }
+            guard !outer.isEmpty, error.code == .undefinedColumn || error.code == .undefinedTable else { throw error }
             throw .unsupported(
                 "WITH RECURSIVE over columns of the query around it", at: location,
                 hint: "Take them into the table's own columns, and compare these outside.")
@@ -61,7 +61,7 @@ extension QueryBinder {
         }
         if uses.count > 1 {
             throw Failure(
-                "42P19", "recursive reference to query \"\(table.name)\" must not appear more than once",
+                .invalidRecursion, "recursive reference to query \"\(table.name)\" must not appear more than once",
                 at: uses[1])
         }
         if !query.orderBy.isEmpty {
@@ -75,7 +75,7 @@ extension QueryBinder {
         var (first, second) = try sameTypes(.union, isAll: isAll, base, step)
         for (index, column) in shown.enumerated() where column.type != first.columns[index].type {
             throw Failure(
-                "42804",
+                .datatypeMismatch,
                 "recursive query \"\(table.name)\" column \(index + 1) has type \(column.type.name) in non-recursive term but type \(first.columns[index].type.name) overall",
                 at: column.location, hint: "Cast the output of the non-recursive term to the correct type.")
         }

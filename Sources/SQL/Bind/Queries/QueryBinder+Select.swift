@@ -200,7 +200,7 @@ extension QueryBinder {
             {
                 let matches = columns.indices.filter { columns[$0].name == name }
                 if Set(matches.map { items[$0] }).count > 1 {
-                    throw Failure("42702", "GROUP BY \"\(name)\" is ambiguous", at: syntax.location)
+                    throw Failure(.ambiguousColumn, "GROUP BY \"\(name)\" is ambiguous", at: syntax.location)
                 }
                 key = matches.first.map { items[$0] }
             }
@@ -211,7 +211,8 @@ extension QueryBinder {
             if isWindow || !found.slots(.aggregate).isEmpty {
                 let what = isWindow ? "window" : "aggregate"
                 throw Failure(
-                    what == "window" ? "42P20" : "42803", "\(what) functions are not allowed in GROUP BY",
+                    what == "window" ? .windowingError : .groupingError,
+                    "\(what) functions are not allowed in GROUP BY",
                     at: syntax.location)
             }
             places.append(keys.firstIndex(of: found) ?? keys.count)
@@ -305,17 +306,18 @@ extension QueryBinder {
         if let unknown { throw binder.notGrouped(unknown, keys) }
         guard let ungrouped else { return result }
         guard binder.scope.columns.indices.contains(ungrouped) else {
-            throw Failure("42803", "a set-returning function must appear in the GROUP BY clause as it is in the list")
+            throw Failure(
+                .groupingError, "a set-returning function must appear in the GROUP BY clause as it is in the list")
         }
         let column = binder.scope.columns[ungrouped]
         let name = column.table.map { "\($0).\(column.name)" } ?? column.name
         if isInSubquery {
             throw Failure(
-                "42803", "subquery uses ungrouped column \"\(name)\" from outer query",
+                .groupingError, "subquery uses ungrouped column \"\(name)\" from outer query",
                 at: binder.references.first { $0.column == ungrouped }?.location)
         }
         throw Failure(
-            "42803", "column \"\(name)\" must appear in the GROUP BY clause or be used in an aggregate function",
+            .groupingError, "column \"\(name)\" must appear in the GROUP BY clause or be used in an aggregate function",
             at: binder.references.first { $0.column == ungrouped }?.location)
     }
 
@@ -486,7 +488,7 @@ extension QueryBinder {
         let on = Set(keys.map(\.column))
         guard Set(sort.prefix(on.count).map(\.column)).isSubset(of: on) else {
             throw Failure(
-                "42P10", "SELECT DISTINCT ON expressions must match initial ORDER BY expressions",
+                .invalidColumnReference, "SELECT DISTINCT ON expressions must match initial ORDER BY expressions",
                 at: syntaxes.first?.location)
         }
         return on.sorted()
@@ -511,7 +513,7 @@ extension QueryBinder {
                 let index = columns.firstIndex(where: { $0.name == name })
             {
                 if Set(columns.indices.filter { columns[$0].name == name }.map { items[$0] }).count > 1 {
-                    throw Failure("42702", "\(clause) \"\(name)\" is ambiguous", at: location)
+                    throw Failure(.ambiguousColumn, "\(clause) \"\(name)\" is ambiguous", at: location)
                 }
                 column = index
             } else {
@@ -521,7 +523,8 @@ extension QueryBinder {
                 } else {
                     if isDistinct {
                         throw Failure(
-                            "42P10", "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
+                            .invalidColumnReference,
+                            "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
                             at: location)
                     }
                     column = items.count

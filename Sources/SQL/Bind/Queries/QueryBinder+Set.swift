@@ -39,7 +39,8 @@ extension QueryBinder {
         let word = operation.rawValue
         guard first.columns.count == second.columns.count else {
             throw Failure(
-                "42601", "each \(word) query must have the same number of columns", at: second.columns.first?.location)
+                .syntaxError, "each \(word) query must have the same number of columns",
+                at: second.columns.first?.location)
         }
         var plans = [first.plan.columns, second.plan.columns]
         for index in first.columns.indices {

@@ -32,7 +32,7 @@ extension QueryBinder {
             }
         guard counts.contains(call.arguments.count) else {
             throw Failure(
-                "42883", "\(call.name) does not take \(call.arguments.count) arguments", at: location,
+                .undefinedFunction, "\(call.name) does not take \(call.arguments.count) arguments", at: location,
                 hint: Self.usage[call.name])
         }
         let (input, columns, name) = try windowInput(call.arguments[0])
@@ -41,7 +41,7 @@ extension QueryBinder {
         let time = try binder.bind(call.arguments[timeIndex])
         guard let type = time.type, ClockTypes.all.contains(type) else {
             throw Failure(
-                "42804",
+                .datatypeMismatch,
                 "the time of a window must be type \(DataType.timestamp.name) or \(DataType.timestamptz.name), not type \(time.typeName)",
                 at: call.arguments[timeIndex].location)
         }
@@ -77,7 +77,8 @@ extension QueryBinder {
         let size = try length(call.arguments[3], "size", binder)
         guard size.span / slide.span < Int128(WindowLimits.hopsMax) else {
             throw Failure(
-                "22023", "a row would be in more than \(WindowLimits.hopsMax) windows", at: call.arguments[3].location,
+                .invalidParameterValue, "a row would be in more than \(WindowLimits.hopsMax) windows",
+                at: call.arguments[3].location,
                 hint: "hop takes the slide first, then the size.")
         }
         let offset = try self.offset(call.arguments.count > 4 ? call.arguments[4] : nil, binder)
@@ -132,7 +133,8 @@ extension QueryBinder {
             return (plan, columns, nil)
         default:
             throw Failure(
-                "42601", "the first argument of a window must be a table, a view or a sub-query", at: syntax.location)
+                .syntaxError, "the first argument of a window must be a table, a view or a sub-query",
+                at: syntax.location)
         }
     }
 
@@ -142,7 +144,8 @@ extension QueryBinder {
     {
         let value = try interval(syntax, what, binder)
         guard value.months == 0, value.span > 0, value.span < 1 << 60 else {
-            throw Failure("22023", "a window's \(what) must be positive and without months", at: syntax.location)
+            throw Failure(
+                .invalidParameterValue, "a window's \(what) must be positive and without months", at: syntax.location)
         }
         return value
     }
@@ -153,11 +156,11 @@ extension QueryBinder {
         let bound = try binder.bind(syntax)
         guard let size = try Coercion.coerce(bound, to: .interval) else {
             throw Failure(
-                "42804", "the \(what) of a window must be type interval, not type \(bound.typeName)",
+                .datatypeMismatch, "the \(what) of a window must be type interval, not type \(bound.typeName)",
                 at: syntax.location)
         }
         guard case .literal(.interval(let value), _) = size else {
-            throw Failure("42601", "the \(what) of a window must be a constant", at: syntax.location)
+            throw Failure(.syntaxError, "the \(what) of a window must be a constant", at: syntax.location)
         }
         return value
     }
@@ -185,7 +188,7 @@ extension QueryBinder {
         guard let syntax else { return Offset(value: Interval()) }
         let value = try interval(syntax, "offset", binder)
         guard value.months == 0, abs(value.span) < 1 << 60 else {
-            throw Failure("22023", "a window's offset must be without months", at: syntax.location)
+            throw Failure(.invalidParameterValue, "a window's offset must be without months", at: syntax.location)
         }
         return Offset(value: value)
     }

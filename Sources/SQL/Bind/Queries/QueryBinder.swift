@@ -72,7 +72,8 @@ final class QueryBinder {
         defer { commonTables.removeLast() }
         for table in query.with {
             guard commonTables[commonTables.count - 1][table.name] == nil else {
-                throw Failure("42712", "WITH query name \"\(table.name)\" specified more than once", at: table.location)
+                throw Failure(
+                    .duplicateAlias, "WITH query name \"\(table.name)\" specified more than once", at: table.location)
             }
             let before = relationCount
             var recursive: BoundQuery?
@@ -99,7 +100,7 @@ final class QueryBinder {
             result.scope = Scope()
         }
         if result.columns.count > Limits.columnsMax {
-            throw Failure("54011", "target lists can have at most \(Limits.columnsMax) entries")
+            throw Failure(.tooManyColumns, "target lists can have at most \(Limits.columnsMax) entries")
         }
         return try limited(result, query, isTop: isTop, keepsOrder: keepsOrder)
     }
@@ -116,7 +117,7 @@ final class QueryBinder {
         var bound: [[Bound]] = []
         for row in rows {
             guard row.count == rows[0].count else {
-                throw Failure("42601", "VALUES lists must all be the same length", at: row.first?.location)
+                throw Failure(.syntaxError, "VALUES lists must all be the same length", at: row.first?.location)
             }
             bound.append(try binder.bindAll(row))
         }
@@ -181,11 +182,11 @@ final class QueryBinder {
                 column = index
             } else if case .column(nil, let name) = item.expression.kind {
                 throw Failure(
-                    "42703", "column \"\(name)\" does not exist", at: item.expression.location,
+                    .undefinedColumn, "column \"\(name)\" does not exist", at: item.expression.location,
                     hint: "Only result column names can be used, not expressions or functions.")
             } else if case .column(let table?, _) = item.expression.kind {
                 throw Failure(
-                    "42P01", "missing FROM-clause entry for table \"\(table)\"", at: item.expression.location,
+                    .undefinedTable, "missing FROM-clause entry for table \"\(table)\"", at: item.expression.location,
                     hint: "Only result column names can be used, not those of tables.")
             } else {
                 throw .unsupported(
@@ -209,12 +210,13 @@ final class QueryBinder {
         guard case .integer(let number) = syntax.kind else {
             switch syntax.kind {
             case .string, .number, .null:
-                throw Failure("42601", "non-integer constant in \(clause)", at: syntax.location)
+                throw Failure(.syntaxError, "non-integer constant in \(clause)", at: syntax.location)
             default: return nil
             }
         }
         guard number >= 1, number <= count else {
-            throw Failure("42P10", "\(clause) position \(number) is not in select list", at: syntax.location)
+            throw Failure(
+                .invalidColumnReference, "\(clause) position \(number) is not in select list", at: syntax.location)
         }
         return Int(number) - 1
     }
@@ -225,7 +227,7 @@ final class QueryBinder {
     {
         guard names.count <= columns.count else {
             throw Failure(
-                "42P10",
+                .invalidColumnReference,
                 "table \"\(table)\" has \(columns.count) columns available but \(names.count) columns specified",
                 at: location)
         }
@@ -266,7 +268,7 @@ final class QueryBinder {
             return (leaf(dead.name, dead.columns), dead.columns.map(Self.scopeColumn))
         }
         throw Failure(
-            "42P01", "relation \"\(name.text)\" does not exist", at: name.location,
+            .undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location,
             hint: Suggestion.hint(for: name.text, among: knownNames))
     }
 
@@ -274,7 +276,7 @@ final class QueryBinder {
         relationCount += relations
         guard relationCount <= Limits.relationsMax else {
             throw Failure(
-                "54001", "the query reads more than \(Limits.relationsMax) relations", at: location,
+                .statementTooComplex, "the query reads more than \(Limits.relationsMax) relations", at: location,
                 hint: "Relations under views and WITH count each time that they are named; make a view materialized.")
         }
     }
@@ -305,7 +307,7 @@ final class QueryBinder {
     {
         switch relation.kind {
         case .sink:
-            throw Failure("42809", "\"\(relation.name)\" is a sink: it has no rows to read", at: location)
+            throw Failure(.wrongObjectType, "\"\(relation.name)\" is a sink: it has no rows to read", at: location)
         case .view: return try inlined(relation, at: location)
         case .materializedView:
             scans.insert(relation.name)
@@ -338,7 +340,7 @@ final class QueryBinder {
         guard viewDepth <= Limits.nestingMax / 5 else { throw Limits.tooDeep(at: nil) }
         do throws(Failure) {
             guard case .createView(let view) = try Parser.parseStored(relation.statement) else {
-                throw Failure("XX000", "the stored statement of view \"\(relation.name)\" is not one")
+                throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
             }
             let query = try bind(view.query, isTop: true)
             return (

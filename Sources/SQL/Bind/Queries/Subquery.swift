@@ -137,7 +137,7 @@ extension ExpressionBinder {
         guard bound.columns.count == count else {
             let few = bound.columns.count < count
             throw Failure(
-                "42601",
+                .syntaxError,
                 count == 1
                     ? "subquery must return only one column" : "subquery has too \(few ? "few" : "many") columns",
                 at: location)
@@ -158,7 +158,7 @@ extension ExpressionBinder {
             try queries.bind(query, isTop: false, keepsOrder: true)
         }
         guard bound.columns.count == 1 else {
-            throw Failure("42601", "subquery must return only one column", at: location)
+            throw Failure(.syntaxError, "subquery must return only one column", at: location)
         }
         let type = AggregateTypes.collection(.arrayAgg, of: bound.columns[0].type)
         let call = AggregateCall(
@@ -197,7 +197,7 @@ extension ExpressionBinder {
         let (bound, frame) = try nested(query, at: location)
         if bound.columns.count != operands.count {
             let few = bound.columns.count < operands.count
-            throw Failure("42601", "subquery has too \(few ? "few" : "many") columns", at: location)
+            throw Failure(.syntaxError, "subquery has too \(few ? "few" : "many") columns", at: location)
         }
         let used = isAll ? opposite : symbol
         if operands.count > 1, used != "=" {
@@ -209,14 +209,14 @@ extension ExpressionBinder {
             let column = bound.columns[index]
             let other = Bound(expression: .column(index, type: column.type), location: location)
             guard case .call(let name, let pair, _) = try operation(used, [own, other], location) else {
-                throw Failure("XX000", "a comparison is not a call", at: location)
+                throw Failure(.internalError, "a comparison is not a call", at: location)
             }
             key = name
             lefts.append(pair[0])
             rights.append(pair[1])
         }
         if !lefts.slots(.set).isEmpty {
-            throw Failure("42804", "row comparison operator must not return a set", at: location)
+            throw Failure(.datatypeMismatch, "row comparison operator must not return a set", at: location)
         }
         let plan = Plan.project(bound.visiblePlan, rights)
         let isNullable = rights.indices.contains { index in

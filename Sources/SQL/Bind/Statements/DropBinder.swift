@@ -8,7 +8,7 @@ enum DropBinder {
             guard let relation = catalog[name.text] else {
                 if drop.ifExists { continue }
                 throw Failure(
-                    "42P01", "\(drop.kind.rawValue) \"\(name.text)\" does not exist", at: nil,
+                    .undefinedTable, "\(drop.kind.rawValue) \"\(name.text)\" does not exist", at: nil,
                     hint: Suggestion.hint(for: name.text, among: Array(catalog.relations.keys)))
             }
             try checkKind(relation, drop.kind)
@@ -27,7 +27,8 @@ enum DropBinder {
         if !drop.cascade, let extra = order.last(where: { !names.contains($0) }), let dependent = catalog[extra] {
             let target = named.first { dependent.dependencies.contains($0.name) } ?? named[0]
             throw Failure(
-                "2BP01", "cannot drop \(word(target)) \(target.name) because other objects depend on it", at: nil,
+                .dependentObjectsStillExist,
+                "cannot drop \(word(target)) \(target.name) because other objects depend on it", at: nil,
                 hint: "Use DROP ... CASCADE to drop the dependent objects too.", detail: details(order, names, catalog))
         }
         return order
@@ -62,7 +63,7 @@ enum DropBinder {
         guard !isRight else { return }
         let actual = word(relation)
         throw Failure(
-            "42809", "\"\(relation.name)\" is not a \(kind.rawValue)", at: nil,
+            .wrongObjectType, "\"\(relation.name)\" is not a \(kind.rawValue)", at: nil,
             hint: "Use DROP \(actual.uppercased()) to remove a \(actual).")
     }
 }

@@ -30,15 +30,16 @@ enum InsertBinder {
         rows.reserveCapacity(insert.rows.count)
         for row in insert.rows {
             guard row.count == insert.rows[0].count else {
-                throw Failure("42601", "VALUES lists must all be the same length", at: row.first?.location)
+                throw Failure(.syntaxError, "VALUES lists must all be the same length", at: row.first?.location)
             }
             guard row.count <= named.count else {
                 throw Failure(
-                    "42601", "INSERT has more expressions than target columns", at: row[named.count].location)
+                    .syntaxError, "INSERT has more expressions than target columns", at: row[named.count].location)
             }
             guard insert.columns.isEmpty || row.count == named.count else {
                 throw Failure(
-                    "42601", "INSERT has more target columns than expressions", at: insert.columns[row.count].location)
+                    .syntaxError, "INSERT has more target columns than expressions",
+                    at: insert.columns[row.count].location)
             }
             var values: [Datum] = []
             for (syntax, index) in zip(row, named) {
@@ -68,7 +69,7 @@ enum InsertBinder {
     ) throws(Failure) -> TableSchema {
         guard let relation = catalog[name.text] else {
             throw Failure(
-                "42P01", "relation \"\(name.text)\" does not exist", at: name.location,
+                .undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location,
                 hint: Suggestion.hint(for: name.text, among: Array(catalog.relations.keys)))
         }
         switch relation.kind {
@@ -82,9 +83,10 @@ enum InsertBinder {
             }
             return schema
         case .materializedView:
-            throw Failure("42809", "cannot change materialized view \"\(name.text)\"", at: name.location)
-        case .view: throw Failure("55000", "cannot insert into view \"\(name.text)\"", at: name.location)
-        case .sink: throw Failure("42809", "cannot insert into sink \"\(name.text)\"", at: name.location)
+            throw Failure(.wrongObjectType, "cannot change materialized view \"\(name.text)\"", at: name.location)
+        case .view:
+            throw Failure(.objectNotInPrerequisiteState, "cannot insert into view \"\(name.text)\"", at: name.location)
+        case .sink: throw Failure(.wrongObjectType, "cannot insert into sink \"\(name.text)\"", at: name.location)
         }
     }
 
@@ -94,11 +96,11 @@ enum InsertBinder {
         for (name, location) in insert.columns {
             guard let index = schema.columns.firstIndex(where: { $0.name == name }) else {
                 throw Failure(
-                    "42703", "column \"\(name)\" of relation \"\(schema.name)\" does not exist", at: location,
+                    .undefinedColumn, "column \"\(name)\" of relation \"\(schema.name)\" does not exist", at: location,
                     hint: Suggestion.hint(for: name, among: schema.columns.map(\.name)))
             }
             guard !columns.contains(index) else {
-                throw Failure("42701", "column \"\(name)\" specified more than once", at: location)
+                throw Failure(.duplicateColumn, "column \"\(name)\" specified more than once", at: location)
             }
             columns.append(index)
         }
@@ -119,7 +121,7 @@ enum InsertBinder {
         let bound = try binder.bind(syntax, for: column.type)
         guard let assigned = try Coercion.coerce(bound, to: column.type, .assignment, modifier: column.modifier) else {
             throw Failure(
-                "42804",
+                .datatypeMismatch,
                 "column \"\(column.name)\" is of type \(column.type.name) but expression is of type \(bound.typeName)",
                 at: start(of: syntax), hint: "You will need to rewrite or cast the expression.")
         }
@@ -151,6 +153,7 @@ enum InsertBinder {
     private static func refuseNull(_ datum: Datum, _ column: ColumnSchema, _ table: String) throws(Failure) {
         guard datum.isNull, !column.isNullable else { return }
         throw Failure(
-            "23502", "null value in column \"\(column.name)\" of relation \"\(table)\" violates not-null constraint")
+            .notNullViolation,
+            "null value in column \"\(column.name)\" of relation \"\(table)\" violates not-null constraint")
     }
 }

@@ -41,7 +41,7 @@ enum ShowBinder {
         }
         guard let relation = catalog[name] else {
             throw Failure(
-                "42704", "unrecognized configuration parameter \"\(name)\"", at: nil,
+                .undefinedObject, "unrecognized configuration parameter \"\(name)\"", at: nil,
                 hint: Suggestion.hint(
                     for: name, among: ["tables", "sources", "views", "sinks"] + catalog.relations.keys)
                     ?? "SHOW TABLES, SHOW SOURCES, SHOW VIEWS, SHOW SINKS, or SHOW and the name of one.")

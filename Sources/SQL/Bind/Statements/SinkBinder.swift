@@ -33,13 +33,14 @@ enum SinkBinder {
         let given = Dictionary(create.options.map { ($0.name, $0) }) { first, _ in first }
         guard let connector = given["connector"] else {
             throw Failure(
-                "22023", "sink \"\(create.name.text)\" needs option \"connector\"", at: create.name.location,
+                .invalidParameterValue, "sink \"\(create.name.text)\" needs option \"connector\"",
+                at: create.name.location,
                 hint: "WITH (connector = 'blackhole')")
         }
         guard let sink = connectors.first(where: { $0.name == connector.value })?.sink else {
             let names = connectors.filter { $0.sink != nil }.map(\.name)
             throw Failure(
-                "22023", "unknown connector \"\(connector.value)\" of sink \"\(create.name.text)\"",
+                .invalidParameterValue, "unknown connector \"\(connector.value)\" of sink \"\(create.name.text)\"",
                 at: connector.location,
                 hint: Suggestion.hint(for: connector.value, among: names)
                     ?? "The connectors of sinks are \(names.joined(separator: ", ")).")
@@ -54,7 +55,8 @@ enum SinkBinder {
                 if let key = option.key { options[key] = value }
             } else if let example = option.example {
                 throw Failure(
-                    "22023", "sink \"\(create.name.text)\" needs option \"\(option.name)\"", at: connector.location,
+                    .invalidParameterValue, "sink \"\(create.name.text)\" needs option \"\(option.name)\"",
+                    at: connector.location,
                     hint: example)
             }
         }

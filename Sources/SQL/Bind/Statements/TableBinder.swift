@@ -10,7 +10,7 @@ enum TableBinder {
         var columns = try self.columns(create)
         if let fixed = options.source.columns?(options.options) { columns = try check(columns, fixed, create) }
         guard !columns.isEmpty else {
-            throw Failure("42P16", "table \"\(name)\" has no columns", at: create.name.location)
+            throw Failure(.invalidTableDefinition, "table \"\(name)\" has no columns", at: create.name.location)
         }
         let primaryKey = try self.primaryKey(create, &columns)
         let time = try eventTime(options, columns, create)
@@ -44,16 +44,18 @@ enum TableBinder {
 
     private static func columns(_ create: CreateTableSyntax) throws(Failure) -> [ColumnSchema] {
         guard create.columns.count <= Limits.columnsMax else {
-            throw Failure("54011", "tables can have at most \(Limits.columnsMax) columns", at: create.name.location)
+            throw Failure(
+                .tooManyColumns, "tables can have at most \(Limits.columnsMax) columns", at: create.name.location)
         }
         var columns: [ColumnSchema] = []
         for column in create.columns {
             if columns.contains(where: { $0.name == column.name }) {
-                throw Failure("42701", "column \"\(column.name)\" specified more than once", at: column.location)
+                throw Failure(
+                    .duplicateColumn, "column \"\(column.name)\" specified more than once", at: column.location)
             }
             if TableSchema.metadataColumns.contains(where: { $0.name == column.name }) {
                 throw Failure(
-                    "42701", "column name \"\(column.name)\" conflicts with a column that every source has",
+                    .duplicateColumn, "column name \"\(column.name)\" conflicts with a column that every source has",
                     at: column.location)
             }
             let type = try TypeNames.resolve(column.type)
@@ -74,7 +76,7 @@ enum TableBinder {
         let bound = try ExpressionBinder(scope: Scope(), clause: "DEFAULT expressions").bind(syntax, for: type.type)
         guard let assigned = try Coercion.coerce(bound, to: type.type, .assignment, modifier: type.modifier) else {
             throw Failure(
-                "42804",
+                .datatypeMismatch,
                 "column \"\(column)\" is of type \(type.type.name) but default expression is of type \(bound.typeName)",
                 at: syntax.location, hint: "You will need to rewrite or cast the expression.")
         }
@@ -101,7 +103,7 @@ enum TableBinder {
         guard isSame else {
             let list = made.map { "\($0.name) \($0.type.name)" }.joined(separator: ", ")
             throw Failure(
-                "42P16", "the columns of table \"\(create.name.text)\" are not those of \(fixed.owner)",
+                .invalidTableDefinition, "the columns of table \"\(create.name.text)\" are not those of \(fixed.owner)",
                 at: create.columns.first?.location, hint: "Leave them out, or declare: \(list).")
         }
         return columns
@@ -113,10 +115,11 @@ enum TableBinder {
         var key: [Int] = []
         for (name, location) in create.primaryKey {
             guard let index = columns.firstIndex(where: { $0.name == name }) else {
-                throw Failure("42703", "column \"\(name)\" named in key does not exist", at: location)
+                throw Failure(.undefinedColumn, "column \"\(name)\" named in key does not exist", at: location)
             }
             if key.contains(index) {
-                throw Failure("42701", "column \"\(name)\" appears twice in primary key constraint", at: location)
+                throw Failure(
+                    .duplicateColumn, "column \"\(name)\" appears twice in primary key constraint", at: location)
             }
             key.append(index)
             columns[index].isNullable = false
@@ -130,13 +133,13 @@ enum TableBinder {
         guard let (name, location) = options.eventTime else { return nil }
         guard let index = columns.firstIndex(where: { $0.name == name }) else {
             throw Failure(
-                "42703", "the event-time column \"\(name)\" does not exist", at: location,
+                .undefinedColumn, "the event-time column \"\(name)\" does not exist", at: location,
                 hint: Suggestion.hint(for: name, among: columns.filter { ClockTypes.all.contains($0.type) }.map(\.name))
             )
         }
         guard ClockTypes.all.contains(columns[index].type) else {
             throw Failure(
-                "42804",
+                .datatypeMismatch,
                 "the event-time column \"\(name)\" must be type \(DataType.timestamp.name) or \(DataType.timestamptz.name), not type \(columns[index].type.name)",
                 at: location)
         }
@@ -152,7 +155,7 @@ enum TableBinder {
             guard case .table(let other) = relation.kind, other.topic == schema.topic else { continue }
             guard other.connector == schema.connector else {
                 throw Failure(
-                    "42P16",
+                    .invalidTableDefinition,
                     "topic \"\(schema.topic)\" belongs to connector \"\(other.connector)\" of table \"\(other.name)\"",
                     at: location)
             }
@@ -163,7 +166,7 @@ enum TableBinder {
             }
             for name in Set(mine.keys).union(theirs.keys).sorted() where mine[name] != theirs[name] {
                 throw Failure(
-                    "42P16",
+                    .invalidTableDefinition,
                     "option \"\(name)\" of table \"\(schema.name)\" differs from that of table \"\(other.name)\", which reads the same topic",
                     at: create.options.first { $0.name == name }?.location ?? location,
                     hint:

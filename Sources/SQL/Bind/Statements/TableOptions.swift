@@ -21,7 +21,8 @@ struct TableOptions {
         guard let source = connectors.first(where: { [connector] in $0.name == connector })?.source else {
             let names = connectors.filter { $0.source != nil }.map(\.name)
             throw Failure(
-                "22023", "unknown connector \"\(connector)\" of table \"\(table)\"", at: given["connector"]?.location,
+                .invalidParameterValue, "unknown connector \"\(connector)\" of table \"\(table)\"",
+                at: given["connector"]?.location,
                 hint: Suggestion.hint(for: connector, among: names)
                     ?? "The connectors of tables are \(names.joined(separator: ", ")).")
         }
@@ -35,7 +36,8 @@ struct TableOptions {
         topic = given["topic"]?.value
         if topic == "" || topic?.hasPrefix("_dataprism") == true {
             throw Failure(
-                "22023", "topic \"\(topic ?? "")\" cannot be used: the name is reserved", at: given["topic"]?.location)
+                .invalidParameterValue, "topic \"\(topic ?? "")\" cannot be used: the name is reserved",
+                at: given["topic"]?.location)
         }
         try readTime(given)
         try readFormat(given)
@@ -49,7 +51,7 @@ struct TableOptions {
             guard let option = given[name] else { continue }
             guard eventTime != nil else {
                 throw Failure(
-                    "22023", "option \"\(name)\" needs option \"event_time\"", at: option.location,
+                    .invalidParameterValue, "option \"\(name)\" needs option \"event_time\"", at: option.location,
                     hint: "Name the timestamp column: event_time = 'ts'.")
             }
             let value = OptionType.microseconds(option.value)
@@ -68,7 +70,8 @@ struct TableOptions {
         for name in ["delimiter", "quote", "null"] where format != .csv {
             guard let option = given[name] else { continue }
             throw Failure(
-                "22023", "option \"\(name)\" is for CSV", at: option.location, hint: "Add format = 'csv'.")
+                .invalidParameterValue, "option \"\(name)\" is for CSV", at: option.location,
+                hint: "Add format = 'csv'.")
         }
     }
 
@@ -76,12 +79,13 @@ struct TableOptions {
         let storage = options["storage"].flatMap { ConnectorDescription.Storage(rawValue: $0) } ?? source.storages[0]
         guard source.storages.contains(storage) else {
             throw Failure(
-                "22023", "connector \"\(connector)\" has no \(storage.rawValue) topics", at: given["storage"]?.location,
+                .invalidParameterValue, "connector \"\(connector)\" has no \(storage.rawValue) topics",
+                at: given["storage"]?.location,
                 hint: "Leave the option out.")
         }
         if storage == .virtual, let option = given["retention"] {
             throw Failure(
-                "22023", "option \"retention\" is for records in the log", at: option.location,
+                .invalidParameterValue, "option \"retention\" is for records in the log", at: option.location,
                 hint: "Add storage = 'stored'.")
         }
         options["storage"] = storage.rawValue
@@ -94,7 +98,8 @@ struct TableOptions {
         for option in known where given[option.name] == nil {
             guard let example = option.example else { continue }
             throw Failure(
-                "22023", "table \"\(table)\" needs option \"\(option.name)\"", at: given["connector"]?.location,
+                .invalidParameterValue, "table \"\(table)\" needs option \"\(option.name)\"",
+                at: given["connector"]?.location,
                 hint: example)
         }
         do throws(OptionProblem) {
@@ -123,11 +128,12 @@ enum OptionCheck {
         guard let description = known.first(where: { $0.name == option.name }) else {
             if let owner = owners[option.name] {
                 throw Failure(
-                    "22023", "connector \"\(connector)\" has no option \"\(option.name)\"", at: option.location,
+                    .invalidParameterValue, "connector \"\(connector)\" has no option \"\(option.name)\"",
+                    at: option.location,
                     hint: "It belongs to connector = '\(owner)'.")
             }
             throw Failure(
-                "22023", "unknown option \"\(option.name)\"", at: option.location,
+                .invalidParameterValue, "unknown option \"\(option.name)\"", at: option.location,
                 hint: Suggestion.hint(for: option.name, among: names)
                     ?? "The options are \(names.joined(separator: ", ")).")
         }
@@ -135,7 +141,7 @@ enum OptionCheck {
             // It may be the secret itself.
             let given = if case .secret = description.type { "" } else { " is \"\(option.value)\", but" }
             throw Failure(
-                "22023", "option \"\(option.name)\"\(given) must be \(allowed)",
+                .invalidParameterValue, "option \"\(option.name)\"\(given) must be \(allowed)",
                 at: option.location, hint: Suggestion.hint(for: option.value, among: description.type.choices))
         }
     }
@@ -143,7 +149,8 @@ enum OptionCheck {
     /// The error at the place of the wrong option, or else of the connector.
     static func failure(_ problem: OptionProblem, _ given: [String: OptionSyntax]) -> Failure {
         Failure(
-            "22023", problem.message, at: (problem.option.flatMap { given[$0] } ?? given["connector"])?.location,
+            .invalidParameterValue, problem.message,
+            at: (problem.option.flatMap { given[$0] } ?? given["connector"])?.location,
             hint: problem.hint)
     }
 }

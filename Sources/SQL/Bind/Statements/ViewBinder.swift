@@ -11,7 +11,8 @@ enum ViewBinder {
         let binder = QueryBinder(catalog: catalog, mode: .maintained)
         var query = try binder.bind(create.query, isTop: true)
         guard create.columns.count <= query.columns.count else {
-            throw Failure("42601", "CREATE VIEW specifies more column names than columns", at: create.name.location)
+            throw Failure(
+                .syntaxError, "CREATE VIEW specifies more column names than columns", at: create.name.location)
         }
         try QueryBinder.rename(&query.columns, create.columns, of: name, at: create.name.location)
         try checkColumns(query.columns)
@@ -48,11 +49,11 @@ enum ViewBinder {
     }
 
     private static func checkColumns(_ columns: [BoundQuery.Column]) throws(Failure) {
-        if columns.isEmpty { throw Failure("42P16", "view must have at least one column") }
+        if columns.isEmpty { throw Failure(.invalidTableDefinition, "view must have at least one column") }
         for (index, column) in columns.enumerated() where columns[..<index].contains(where: { $0.name == column.name })
         {
             throw Failure(
-                "42701", "column \"\(column.name)\" specified more than once", at: column.location,
+                .duplicateColumn, "column \"\(column.name)\" specified more than once", at: column.location,
                 hint: "Give it another name with AS.")
         }
     }

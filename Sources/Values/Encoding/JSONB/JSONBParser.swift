@@ -23,7 +23,7 @@ package struct JSONBParser {
         return parser.writer.bytes
     }
 
-    private static let invalid = RowFailure("22P02", "invalid input syntax for type json")
+    private static let invalid = RowFailure(.invalidTextRepresentation, "invalid input syntax for type json")
 
     private mutating func skipBlanks() {
         while position < text.count, [0x20, 0x0A, 0x0D, 0x09].contains(text[position]) { position += 1 }
@@ -50,7 +50,8 @@ package struct JSONBParser {
 
     private func checkDepth(_ depth: Int) throws(RowFailure) {
         guard depth <= Self.depthMax else {
-            throw RowFailure("54001", "stack depth limit exceeded: JSON is nested deeper than \(Self.depthMax)")
+            throw RowFailure(
+                .statementTooComplex, "stack depth limit exceeded: JSON is nested deeper than \(Self.depthMax)")
         }
     }
 
@@ -174,7 +175,7 @@ package struct JSONBParser {
 
     private mutating func codePoint() throws(RowFailure) {
         var unit = try codeUnit()
-        if unit == 0 { throw RowFailure("22P05", "unsupported Unicode escape sequence") }
+        if unit == 0 { throw RowFailure(.untranslatableCharacter, "unsupported Unicode escape sequence") }
         if unit >= 0xD800, unit < 0xDC00 {
             guard take(UInt8(ascii: "\\")), take(UInt8(ascii: "u")) else { throw Self.invalid }
             let low = try codeUnit()
@@ -194,7 +195,7 @@ package enum JSONBNumber {
 
     /// Appends the digits of a number in JSON's grammar. Exponents are written out, and trailing zeros stay.
     package static func append(_ token: UnsafeBufferPointer<UInt8>, to text: inout [UInt8]) throws(RowFailure) {
-        let invalid = RowFailure("22P02", "invalid input syntax for type json")
+        let invalid = RowFailure(.invalidTextRepresentation, "invalid input syntax for type json")
         var position = 0
         func isDigit(_ at: Int) -> Bool { at < token.count && token[at] >= 0x30 && token[at] <= 0x39 }
         let negative = !token.isEmpty && token[0] == UInt8(ascii: "-")
@@ -230,7 +231,7 @@ package enum JSONBNumber {
         // The value is digits × 10^(exponent − fraction.count).
         let scale = max(fraction.count - exponent, 0)
         var point = whole.count + exponent
-        let overflow = RowFailure("22003", "value overflows numeric format")
+        let overflow = RowFailure(.numericValueOutOfRange, "value overflows numeric format")
         guard scale <= fractionDigitsMax else { throw overflow }
         if isZero {
             digits = [0x30]
