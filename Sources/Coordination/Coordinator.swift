@@ -7,25 +7,26 @@ package import Logging
 /// A node: it folds the control log, takes part in generations, and answers appends, reads and operators.
 ///
 /// This is the interface of the module. Values without I/O decide (``ControlState``, ``ClusterNode``, ``EpochDriver``).
-/// The parts below carry out their decisions, and each has its own state.
+/// The parts below carry out their decisions. Each has its own state, and knows only parts that were made before it.
 @NodeActor package final class Coordinator {
     let context: NodeContext
-    /// The decisions so far.
-    private(set) lazy var control = ControlLog(self)
-    private(set) lazy var ticks = Ticks(self)
-    /// This node's place in the cluster.
-    private(set) lazy var seat = NodeSeat(self)
-    private(set) lazy var generations = Generations(self)
-    private(set) lazy var changes = CatalogChanges(self)
-    /// What queries see.
-    private(set) lazy var served = Served(self)
-    private(set) lazy var reads = Reads(self)
-    private(set) lazy var appends = Appends(self)
-    private(set) lazy var connectors = Connectors(self)
-    private(set) lazy var sinks = Sinks(self)
-    private(set) lazy var snapshots = Snapshots(self)
-    private(set) lazy var reports = Reports(self)
-    private var stage = PipelineStatus.Phase.idle
+    let control: ControlLog
+    let seat: NodeSeat
+    let generation: CurrentGeneration
+    let served: Served
+    let ticks: Ticks
+    let appends: Appends
+    let snapshots: Snapshots
+    let sources: Sources
+    let connectors: Connectors
+    let reads: Reads
+    let sinks: Sinks
+    let changes: CatalogChanges
+    let checks: SnapshotChecks
+    let retention: Retention
+    let move: MovePreparation
+    let generations: Generations
+    let reports: Reports
 
     /// What this node may keep in memory.
     package nonisolated var memory: MemoryBudget { context.configuration.memory }
@@ -36,22 +37,45 @@ package import Logging
     package nonisolated init(
         log: any EventLog, configuration: CoordinatorConfiguration, logger: Logger, cluster: ClusterSeat? = nil
     ) {
-        context = NodeContext(log: log, configuration: configuration, logger: logger, cluster: cluster)
+        let context = NodeContext(log: log, configuration: configuration, logger: logger, cluster: cluster)
+        self.context = context
+        control = ControlLog(context)
+        seat = NodeSeat(context, control: control)
+        generation = CurrentGeneration(context, control: control, seat: seat)
+        served = Served(context, control: control, seat: seat, generation: generation)
+        ticks = Ticks(context, control: control, generation: generation, served: served)
+        appends = Appends(context, control: control, served: served, epochBell: generation.bell)
+        snapshots = Snapshots(context, control: control, seat: seat, generation: generation, served: served)
+        let tableReads = TableReads(context, control: control, snapshots: snapshots)
+        sources = Sources(context, control: control, generation: generation, ticks: ticks)
+        connectors = Connectors(context, control: control, seat: seat, generation: generation, served: served)
+        reads = Reads(
+            context, control: control, seat: seat, generation: generation, served: served, ticks: ticks,
+            connectors: connectors, tableReads: tableReads)
+        sinks = Sinks(context, control: control, seat: seat, generation: generation, served: served)
+        changes = CatalogChanges(
+            context, control: control, seat: seat, generation: generation, served: served, snapshots: snapshots)
+        checks = SnapshotChecks(context, control: control, snapshots: snapshots, changes: changes)
+        retention = Retention(
+            context: context, control: control, seat: seat, generation: generation, served: served,
+            snapshots: snapshots, tableReads: tableReads)
+        move = MovePreparation(
+            context, control: control, seat: seat, generation: generation, snapshots: snapshots, checks: checks)
+        generations = Generations(
+            context, control: control, seat: seat, current: generation, served: served, ticks: ticks, appends: appends,
+            snapshots: snapshots, sources: sources, sinks: sinks, changes: changes, retention: retention)
+        reports = Reports(
+            context, control: control, seat: seat, generation: generation, served: served, appends: appends,
+            snapshots: snapshots, sources: sources, connectors: connectors, sinks: sinks, move: move,
+            generations: generations)
     }
-
-    var phase: PipelineStatus.Phase { stage == .replaying && served.serving != nil ? .ready : stage }
-
-    /// The suffix of this node's writer names. It is the data directory's id, because only one process can have that. A
-    /// process can claim a node's name and be refused later, so it must not shut out the real node's writers.
-    var writerSuffix: String { context.cluster.map { ".\($0.directory)" } ?? "" }
 
     // MARK: Running
 
     /// Folds the control log, replays, and then drives epochs until the task is cancelled or something fails for good.
     /// Call it once.
     package func run() async throws(CoordinationError) {
-        precondition(stage == .idle, "the coordinator runs once")
-        stage = .replaying
+        served.open()
         reports.busyMeter = BusyMeter(began: MonotonicClock.nanoseconds)
         var failure: CoordinationError?
         await withTaskGroup(of: Void.self) { group in
@@ -62,7 +86,8 @@ package import Logging
                 try await open()
                 if context.cluster != nil {
                     try await seat.take()
-                    group.addTask { await self.seat.run() }
+                    let loop = SeatLoop(control: control, seat: seat, served: served, move: move)
+                    group.addTask { await loop.run() }
                     group.addTask(priority: .high) { await self.seat.runClock() }
                 }
                 try await generations.run()
@@ -72,8 +97,7 @@ package import Logging
             }
             group.cancelAll()
         }
-        stage = .stopped
-        served.gate.close()
+        served.close()
         changes.end(CoordinationError(.stopped, "the node is stopping"))
         snapshots.end(CoordinationError(.stopped, "the node is stopping"))
         // A requested stop is no failure, whatever error the last call of the cancelled loop met.
@@ -87,7 +111,7 @@ package import Logging
 
     private func watchLog() async {
         for await _ in context.log.changes() {
-            generations.bell.ring()
+            generation.bell.ring()
             control.bell.ring()
         }
     }
@@ -111,31 +135,20 @@ package import Logging
     ///
     /// - Throws: `sourceFailed` if one of them has stopped or is not there.
     package func waitUntilDrained() async throws(CoordinationError) -> Bool {
-        guard try await connectors.waitUntilDrained() else { return false }
+        let bounded = BoundedSources(
+            context: context, control: control, generation: generation, served: served, files: sources.files,
+            connectors: connectors)
+        guard try await bounded.waitUntilDrained() else { return false }
         return try await sinks.waitUntilWritten()
     }
 
     // MARK: Appends and reads
 
-    /// A client's key for one append. A retry with the same key gets the first answer.
-    package struct AppendKey: Sendable, Equatable {
-        /// At most 128 bytes.
-        package var key: String
-        /// A hash of the request's body. The same key with another hash is an `idempotencyConflict`.
-        package var bodyHash: UInt64
-
-        package init(key: String, bodyHash: UInt64) {
-            self.key = key
-            self.bodyHash = bodyHash
-        }
-    }
-
     /// Appends records to a table's topic, all or none. Returns when they are durable. See ``Appends``.
     package nonisolated func append(
         topic: String, records: RecordSet, requests: [Int] = [], idempotency: AppendKey? = nil
     ) async throws(CoordinationError) -> AppendReceipt {
-        let appends = await appends
-        return try await appends.append(topic: topic, records: records, requests: requests, idempotency: idempotency)
+        try await appends.append(topic: topic, records: records, requests: requests, idempotency: idempotency)
     }
 
     /// The connectors that tables and sinks can use.
@@ -157,7 +170,7 @@ package import Logging
 
     /// Deletes a topic's records below `offset`, unless a view needs them for a replay.
     package func trim(topic: String, partition: Int, below offset: Int64) async throws(CoordinationError) {
-        try await Retention(self).trim(topic, below: [TopicPartition(topic, partition): offset])
+        try await retention.trim(topic, below: [TopicPartition(topic, partition): offset])
     }
 
     // MARK: The catalog
@@ -225,11 +238,21 @@ package import Logging
     package func verifySnapshot(
         _ epoch: Int64, replays: Bool = false
     ) async throws(CoordinationError) -> SnapshotCheck {
-        try await snapshots.verify(epoch, replays: replays)
+        try await checks.verify(epoch, replays: replays)
     }
 
     /// No longer keeps an epoch's snapshot. The last one stays if records that only it knows were deleted.
     package func deleteSnapshot(_ epoch: Int64) async throws(CoordinationError) { try await snapshots.delete(epoch) }
+
+    /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged.
+    package func exportSnapshot(_ epoch: Int64) async throws(CoordinationError) -> SnapshotExport {
+        try await snapshots.export(epoch)
+    }
+
+    /// Begins to take an exported snapshot.
+    package nonisolated func importSnapshot() -> SnapshotImport {
+        SnapshotImport(context, control: control, served: served, snapshots: snapshots)
+    }
 
     // MARK: Operators
 
@@ -272,6 +295,12 @@ package import Logging
 
     /// Calls other nodes. nil for a node without a cluster.
     package nonisolated var actors: ClusterActorSystem? { context.cluster?.actors }
+
+    /// Makes the actor that answers the calls of other nodes.
+    package nonisolated func memberPort(in system: ClusterActorSystem) -> MemberPort {
+        MemberPort(
+            current: generation, generations: generations, changes: changes, reports: reports, actorSystem: system)
+    }
 
     /// The cluster's id. The first node creates it together with the log. Call this before ``run()``.
     package func clusterID() async throws(CoordinationError) -> String {

@@ -43,7 +43,7 @@ final class Drive {
 
     func handle(_ event: EpochDriver.Event, fold: ControlState, now: Instant) -> [EpochDriver.Effect] {
         switch (mutant, event) {
-        case (.goOnWithoutMember, .failed(let lane, let error)) where error.code == .superseded:
+        case (.ignoreLostMember, .failed(let lane, let error)) where error.code == .superseded:
             return driver.handle(.done(lane, []), fold: fold, now: now)
         case (.commitBeforeDurable, .done(.main, _)) where record != nil:
             record = nil

@@ -27,7 +27,7 @@ package enum Mutant: String, Sendable, CaseIterable {
     /// The driver commits an epoch when all workers are done, whether its record is durable or not.
     case commitBeforeDurable
     /// The driver goes on after a member is gone, as if it had done what it was told to.
-    case goOnWithoutMember
+    case ignoreLostMember
     /// The driver shows a view when its operators are installed: one epoch before it has rows.
     case activateEarly
     /// The coordinator counts a node as done that it has only told to begin.

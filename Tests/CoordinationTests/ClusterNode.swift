@@ -33,7 +33,7 @@ struct ClusterNode: Sendable {
         var configuration = CoordinatorConfiguration(workers: 2)
         configure(&configuration)
         let coordinator = Coordinator(log: log, configuration: configuration, logger: Self.logger, cluster: seat)
-        let port = actors.named(MemberPort.name) { MemberPort(coordinator, actorSystem: $0) }
+        let port = actors.named(MemberPort.name) { coordinator.memberPort(in: $0) }
         return ClusterNode(coordinator: coordinator, actors: actors, port: port)
     }
 

@@ -208,14 +208,14 @@ import Testing
         let view = Fixture.view("v", id: 2, of: table)
         try await Pipeline.with(MemoryLog()) { coordinator in
             try await Pipeline.deploy([table, view], to: coordinator)
-            let key = Coordinator.AppendKey(key: "k1", bodyHash: 7)
+            let key = AppendKey(key: "k1", bodyHash: 7)
             let first = try await Pipeline.append(lines(0..<3), to: "t", of: coordinator, key: key)
             let second = try await Pipeline.append(lines(0..<3), to: "t", of: coordinator, key: key)
             #expect(!first.isRepeated && second.isRepeated)
             #expect(first.locations == second.locations)
             await #expect(throws: CoordinationError.self) {
                 _ = try await Pipeline.append(
-                    lines(0..<1), to: "t", of: coordinator, key: Coordinator.AppendKey(key: "k1", bodyHash: 8))
+                    lines(0..<1), to: "t", of: coordinator, key: AppendKey(key: "k1", bodyHash: 8))
             }
             let read = try await coordinator.read(["v"], after: second.frontier)
             #expect(Pipeline.rows("v", in: read) == texts(0..<3))

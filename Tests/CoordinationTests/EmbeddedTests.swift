@@ -83,7 +83,7 @@ import Testing
                         group.addTask {
                             try await Pipeline.append(
                                 lines(0..<5), to: "t", of: coordinator,
-                                key: Coordinator.AppendKey(key: "once", bodyHash: 1))
+                                key: AppendKey(key: "once", bodyHash: 1))
                         }
                     }
                     return try await group.reduce(into: []) { $0.append($1) }

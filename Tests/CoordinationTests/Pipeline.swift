@@ -40,7 +40,7 @@ enum Pipeline {
 
     /// Appends JSON lines to a topic.
     static func append(
-        _ lines: [String], to topic: String, of coordinator: Coordinator, key: Coordinator.AppendKey? = nil
+        _ lines: [String], to topic: String, of coordinator: Coordinator, key: AppendKey? = nil
     ) async throws -> AppendReceipt {
         var records = RecordSet()
         for line in lines { records.append(value: Array(line.utf8)) }

@@ -5,7 +5,6 @@ internal import Logging
 
 /// The control log as far as this node has read it. It holds the folded state and appends new records.
 @NodeActor final class ControlLog {
-    private unowned let node: Coordinator
     private let context: NodeContext
     private(set) var state = ControlState()
     private var writer: (any LogWriter)?
@@ -13,10 +12,17 @@ internal import Logging
     private(set) var isFollowing = false
     /// Rings when there may be more to read.
     nonisolated let bell = Doorbell()
+    /// Each record that counts, as it is folded. ``state`` is the state after it.
+    nonisolated let accepted = Events<Accepted>()
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    struct Accepted {
+        let record: ControlRecord
+        let offset: Int64
+        let before: ControlState
+    }
+
+    nonisolated init(_ context: NodeContext) {
+        self.context = context
     }
 
     /// Creates Dataprism's own topics, opens this node's writer and folds the log. Call it once.
@@ -25,7 +31,7 @@ internal import Logging
         for partition in [PlatformTopic.control, PlatformTopic.epochs] {
             try await context.createTopic(partition.topic)
         }
-        let id = PlatformTopic.prefix + name + node.writerSuffix
+        let id = PlatformTopic.prefix + name + context.writerSuffix
         writer = try await context.retrying { () async throws(LogError) in try await context.log.openAppender(id) }
         try await readOn()
         isFollowing = true
@@ -74,6 +80,19 @@ internal import Logging
             context.logger.debug("a control record was not appended", metadata: ["error": "\(error)"])
         }
         bell.ring()
+    }
+
+    /// Checks whether the record would be accepted now. Returns the state that it would make.
+    @discardableResult
+    func trial(_ record: ControlRecord) throws(CoordinationError) -> ControlState {
+        var trial = state.forTrial
+        switch trial.apply(.record(record), offset: max(state.nextOffset, 0), appendTime: 0) {
+        case .accepted: return trial
+        case .stale(let expected):
+            throw CoordinationError(.conflict, "the catalog version is \(state.catalogVersion), not \(expected)")
+        case .rejected(let reason):
+            throw CoordinationError(.refused, reason)
+        }
     }
 
     /// Appends a record, reads it back and returns its offset.
@@ -209,36 +228,12 @@ internal import Logging
             return tellRefusal(of: entry, at: offset)
         }
         guard let record = entry.record else { return }
-        noteEnd(of: record, before)
-        if case .cluster(let record) = record {
-            node.seat.feed(.accepted(record))
-            if isFollowing { tell(record, before: before.cluster) }
+        if isFollowing, case .cluster(let record) = record { tell(record, before: before.cluster) }
+        if isFollowing, case .suspend(let suspend) = record {
+            let names = suspend.views.keys.sorted().joined(separator: ", ")
+            context.logger.error("a view is suspended", metadata: ["view": "\(names)", "reason": "\(suspend.reason)"])
         }
-        // Only the driver changes the graph. A later driver installs the graph of its time.
-        if node.generations.leads,
-            let activation = Activation(version: offset, record: record, before: before, after: state)
-        {
-            node.generations.tellDriver(.accepted(activation))
-        }
-    }
-
-    /// Stops work for relations that are no longer wanted, even within a step.
-    private func noteEnd(of record: ControlRecord, _ before: ControlState) {
-        let names: Set<String>
-        switch record {
-        case .drop(let drop): names = Set(drop.names)
-        case .suspend(let suspend):
-            names = Set(suspend.views.keys)
-            if isFollowing {
-                context.logger.error(
-                    "a view is suspended",
-                    metadata: ["view": "\(names.sorted().joined(separator: ", "))", "reason": "\(suspend.reason)"])
-            }
-        case .deploy, .resume, .snapshot, .trim, .trap, .cluster, .state: return
-        }
-        guard let pool = node.generations.part?.member.pool else { return }
-        // Operators that others share stay, even if these others are still being built.
-        pool.giveUp(names, only: Set(before.nodes(onlyFor: before.dependents(of: names)).map(\.id)))
+        accepted.send(Accepted(record: record, offset: offset, before: before))
     }
 
     // MARK: News

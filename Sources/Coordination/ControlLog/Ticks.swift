@@ -10,8 +10,10 @@ internal import Logging
 /// then stand still until the correct clock catches up. So once the last ten ticks all show a much earlier time, their
 /// own clock readings count. The same ticks always give the same time.
 @NodeActor package final class Ticks {
-    private unowned let node: Coordinator
     private let context: NodeContext
+    private let control: ControlLog
+    private let generation: CurrentGeneration
+    private let served: Served
     /// Whether this run or an earlier one created the clock topic.
     private(set) var hasTopic = false
     private var last: (end: Int64, time: Int64)?
@@ -23,17 +25,16 @@ internal import Logging
     /// In microseconds. The clocks of two nodes may differ by this much.
     private nonisolated static let aheadMin: Int64 = 60_000_000
 
-    /// How many questions and signs stay in the log: more than can appear between two reads of a node.
-    private static let signsKept: Int64 = 64
-
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(_ context: NodeContext, control: ControlLog, generation: CurrentGeneration, served: Served) {
+        self.context = context
+        self.control = control
+        self.generation = generation
+        self.served = served
     }
 
     /// Whether any relation reads the clock. Time passes only then.
     private var isRead: Bool {
-        node.control.state.nodes.contains { node in
+        control.state.nodes.contains { node in
             if case .temporal = node.kind { return true }
             return false
         }
@@ -46,11 +47,11 @@ internal import Logging
         var quick = Self.witnesses
         while !Task.isCancelled {
             do {
-                let isReady = node.generations.driver.isCaughtUp
+                let isReady = generation.progress.isCaughtUp
                 if isReady { quick = max(quick - 1, 0) }
                 try await Task.sleep(for: isReady && (quick > 0 || isCorrecting) ? .milliseconds(100) : .seconds(1))
                 if context.health.trouble != nil { await probe() }
-                if isRead, node.generations.driver.isCaughtUp, node.generations.leads { _ = try await tick() }
+                if isRead, generation.progress.isCaughtUp, generation.leads { _ = try await tick() }
             } catch let error as CoordinationError {
                 // The next tick makes up for it.
                 context.logger.debug("the clock could not tick", metadata: ["error": "\(error)"])
@@ -68,23 +69,13 @@ internal import Logging
         }
         // Every generation begins from an epoch that covers at least what is committed here. Of the ticks below that,
         // it needs only the last one.
-        let committed = node.served.serving?.frontier[PlatformTopic.clock] ?? 0
+        let committed = served.serving?.frontier[PlatformTopic.clock] ?? 0
         let reading = Array(String(WallClock.microseconds).utf8)
         let end =
-            try await node.control.append(
+            try await control.append(
                 reading, to: PlatformTopic.clock, neededFrom: committed - Self.witnesses) + 1
-        node.generations.bell.ring()
+        generation.bell.ring()
         return end
-    }
-
-    /// Appends a question to the coordinator, or the coordinator's sign. If it is not read back in time, it is appended
-    /// again.
-    func sign(_ value: [UInt8], readUpTo: Int64) async {
-        do throws(CoordinationError) {
-            _ = try await node.control.append(value, to: PlatformTopic.signs, neededFrom: readUpTo - Self.signsKept)
-        } catch {
-            context.logger.debug("a sign or a question was not appended", metadata: ["error": "\(error)"])
-        }
     }
 
     /// Writes and reads a little, so that the end of trouble is noticed even if nobody appends.

@@ -137,11 +137,6 @@ extension EpochDriver {
         self.build(again: build.names.subtracting(idle), beside: idle, turn.fold)
     }
 
-    /// The progress of a relation's build. nil if none is running.
-    func progress(ofBuild name: String) -> Progress? {
-        builds.values.first { $0.names.contains(name) }?.progress(to: clock.frontier)
-    }
-
     mutating func adopted(_ lane: LaneID) {
         guard let build = builds.removeValue(forKey: lane) else { return }
         reports.merge(build.reports, tables: build.tables)

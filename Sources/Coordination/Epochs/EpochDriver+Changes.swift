@@ -46,7 +46,7 @@ extension EpochDriver {
     }
 
     /// Between two epochs, makes the next possible change, or else looks for input.
-    mutating func goOn(_ turn: inout Turn, wait: Wait = .none) {
+    mutating func changeOrLook(_ turn: inout Turn, wait: Wait = .none) {
         if let lane = builds.keys.sorted().first(where: { builds[$0]?.isEnding == true }) {
             return takeOver(lane, &turn)
         }
@@ -105,7 +105,7 @@ extension EpochDriver {
             adopted(lane)
         case .givingUp(let lane): builds[lane] = nil
         }
-        goOn(&turn)
+        changeOrLook(&turn)
     }
 
     /// The change has taken effect, or never will.

@@ -133,7 +133,7 @@ extension EpochDriver {
         }
         guard replay.isLast else {
             publish(&turn)
-            return goOn(replay, &turn)
+            return continueReplay(replay, &turn)
         }
         covered(replay.last, &turn)
     }
@@ -146,7 +146,7 @@ extension EpochDriver {
     }
 
     /// Between two steps of a replay, relations can be removed. Nothing else changes.
-    private mutating func goOn(_ replay: Replay, _ turn: inout Turn) {
+    private mutating func continueReplay(_ replay: Replay, _ turn: inout Turn) {
         for change in changes {
             guard case .drop(let drop) = change.change, case .begun = apply(drop, change, &turn) else { continue }
             interrupted = replay
@@ -166,18 +166,10 @@ extension EpochDriver {
         beginSnapshots(&turn)
         publish(&turn)
         for version in start.versions.sorted() where !isAwaited(version, turn.fold) { finish(version, nil, &turn) }
-        goOn(&turn)
+        changeOrLook(&turn)
     }
 
     /// How many of the records are covered that the log held when the generation began.
-    var replayProgress: [TopicPartition: Progress] {
-        var progress: [TopicPartition: Progress] = [:]
-        for (partition, end) in startEnds {
-            progress[partition] = Progress(done: min(end, reached[partition]), total: end)
-        }
-        return progress
-    }
-
     var replayTotal: Progress {
         var total = Progress(done: 0, total: 0)
         for (partition, end) in startEnds {

@@ -74,7 +74,7 @@ extension EpochDriver {
 
 extension LaneSetup.Source {
     /// Goes on behind what was read before. Tables of which nothing is known were not read.
-    mutating func goOn(after reports: SourceReports) {
+    mutating func start(behind reports: SourceReports) {
         tables = tables.compactMap { table in
             var table = table
             var known: [Int: SourceReport] = [:]

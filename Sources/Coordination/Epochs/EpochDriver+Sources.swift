@@ -59,7 +59,19 @@ extension EpochDriver {
             frontier.offsets.filter { $0.value != committed.frontier[$0.key] }.keys.map(\.topic))
         return Set(fold.orderedTopics.filter { moved.contains($0.frontierName) }.flatMap(\.tables).map(\.node))
     }
+}
 
+/// Which sources have stopped, and which relations could not be built.
+protocol SourceFaults {
+    /// By frontier name.
+    var stoppedSources: [String: StoppedSource] { get }
+    /// The reason, by relation.
+    var failedBuilds: [String: String] { get }
+}
+
+extension EpochDriver: SourceFaults {}
+
+extension SourceFaults {
     /// The stopped virtual tables that a relation reads, directly or indirectly, with the reason.
     func stoppedTables(under name: String, _ fold: ControlState) -> [(table: String, source: StoppedSource)] {
         guard !stoppedSources.isEmpty else { return [] }

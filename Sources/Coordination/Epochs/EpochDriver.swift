@@ -451,7 +451,7 @@ package struct EpochDriver: Sendable {
         for topic in turn.fold.orderedTopics where turn.fold.isRead(topic) {
             let tables = topic.tables.filter { !absent.contains($0.schema.name) }
             var source = LaneSetup.Source(topic, tables: tables)
-            if origin != nil { source.goOn(after: reports) }
+            if origin != nil { source.start(behind: reports) }
             guard !source.tables.isEmpty else { continue }
             sources.append(source)
             readTopics.insert(topic.frontierName)
@@ -484,8 +484,8 @@ package struct EpochDriver: Sendable {
         case .begin(_, let frontier, let limited):
             phase = .fixing
             turn.effects.append(.fix(frontier, limited: limited))
-        case .wake(let time): goOn(&turn, wait: .until(Instant(microseconds: time)))
-        case nil: goOn(&turn, wait: .news)
+        case .wake(let time): changeOrLook(&turn, wait: .until(Instant(microseconds: time)))
+        case nil: changeOrLook(&turn, wait: .news)
         }
     }
 
@@ -530,7 +530,7 @@ package struct EpochDriver: Sendable {
         if isCovered(startEnds) { catchUp(&turn) }
         publish(&turn)
         finishChanges(&turn)
-        goOn(&turn)
+        changeOrLook(&turn)
     }
 
     /// Versions below this are never read again.

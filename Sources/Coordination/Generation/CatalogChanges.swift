@@ -41,17 +41,29 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
 /// Changes of the catalog. The driver decides them, whichever node is asked. Each change is awaited until it has taken
 /// effect.
 @NodeActor final class CatalogChanges {
-    unowned let node: Coordinator
     let context: NodeContext
+    let control: ControlLog
+    let seat: NodeSeat
+    let generation: CurrentGeneration
+    let served: Served
+    let snapshots: Snapshots
     /// The callers that wait until a change has taken effect, by its version.
     private var waiters: [Int64: [CheckedContinuation<Result<Void, CoordinationError>, Never>]] = [:]
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        snapshots: Snapshots
+    ) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generation = generation
+        self.served = served
+        self.snapshots = snapshots
+        generation.finished.listen(self) { $0.finish($1.version, $1.error) }
     }
 
-    var state: ControlState { node.control.state }
+    var state: ControlState { control.state }
 
     /// Gives up changes that this node was to make. Another node makes them.
     func abandon() {
@@ -66,36 +78,36 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
     }
 
     func change(_ request: ChangeRequest) async throws(CoordinationError) -> ChangeAnswer {
-        guard node.generations.leads else { throw node.served.catchingUp }
+        guard generation.leads else { throw served.catchingUp }
         if request.isDamaged == true {
-            node.generations.tellDriver(.damaged)
+            generation.requestWholeSnapshot()
             // Without input, no snapshot would come by itself and replace the damaged one.
-            if node.generations.driver.isCaughtUp { node.generations.tellDriver(.wanted) }
+            if generation.progress.isCaughtUp { generation.requestSnapshot() }
         }
         let version =
             if request.isDamaged == true {
                 state.version
             } else if request.snapshot == true {
-                try await node.snapshots.make()
+                try await snapshots.make()
             } else if request.resumes != nil {
                 try await resume(request)
             } else {
                 request.drops.isEmpty ? try await deploy(request) : try await drop(request)
             }
-        return ChangeAnswer(version: version, notice: node.generations.driver.notice(state))
+        return ChangeAnswer(version: version, notice: generation.notice)
     }
 
     /// Lets the driver decide a change. nil if this node is the driver.
     private func forward(_ request: ChangeRequest) async throws(CoordinationError) -> Int64? {
         guard let cluster = context.cluster else { return nil }
-        guard let driver = node.seat.gate?.driver else { throw node.served.catchingUp }
-        guard !node.generations.leads else { return nil }
+        guard let driver = seat.gate?.driver else { throw served.catchingUp }
+        guard !generation.leads else { return nil }
         if !request.deployments.isEmpty { try await checkReads(driver, record(of: request)) }
         let answer = try await cluster.actors.callPort(
             of: driver, within: context.configuration.changeLimit, unanswered: .indefinite
         ) { try await $0.change(request) }
         do throws(CoordinationError) {
-            try await node.served.take(answer.notice)
+            try await served.take(answer.notice)
         } catch {
             // The change is decided. This node will see it with the next generation.
             guard error.code == .superseded else { throw error }
@@ -110,11 +122,11 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
         try checkCount(request.deployments.count)
         var deploy = record(of: request)
         try await resolveTopics(of: &deploy)
-        try node.generations.driver.checkReadable(request.deployments, state)
+        try generation.progress.checkReadable(request.deployments, state)
         for name in request.deployments.flatMap(\.relation.dependencies) {
             if let reason = state.suspension(of: name) { throw CoordinationError(.refused, reason) }
         }
-        try trial(.deploy(deploy))
+        try control.trial(.deploy(deploy))
         try tryInstalling(request.deployments)
         try await checkMembersRead(deploy)
         return try await decide(.deploy(deploy))
@@ -123,27 +135,27 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
     func drop(_ request: ChangeRequest) async throws(CoordinationError) -> Int64 {
         if let version = try await forward(request) { return version }
         // Drops are also accepted during a replay, because the dropped relation may be what makes it long.
-        guard node.generations.leads else { throw node.served.catchingUp }
+        guard generation.leads else { throw served.catchingUp }
         try checkVersion(request.after)
         let (author, askedOf) = authors(of: request)
         let record = ControlRecord.drop(
             .init(after: request.after, names: request.drops, author: author, askedOf: askedOf))
-        try trial(record)
+        try control.trial(record)
         return try await decide(record)
     }
 
     /// Makes a snapshot now. Returns its epoch.
     func makeSnapshot() async throws(CoordinationError) -> Int64 {
-        var request = ChangeRequest(after: -1, askedOf: node.seat.own?.incarnation)
+        var request = ChangeRequest(after: -1, askedOf: seat.own?.incarnation)
         request.snapshot = true
         if let epoch = try await forward(request) { return epoch }
-        return try await node.snapshots.make()
+        return try await snapshots.make()
     }
 
     /// Tells the driver, so that its next snapshot is whole.
     func reportDamagedSnapshot() async throws(CoordinationError) {
         guard state.readsPackedSnapshots else { throw CoordinationError(.refused, "a node runs an older build") }
-        var request = ChangeRequest(after: -1, askedOf: node.seat.own?.incarnation)
+        var request = ChangeRequest(after: -1, askedOf: seat.own?.incarnation)
         request.isDamaged = true
         if try await forward(request) == nil { _ = try await change(request) }
     }
@@ -151,10 +163,10 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
     /// Builds suspended views again.
     func resume(_ request: ChangeRequest) async throws(CoordinationError) -> Int64 {
         if let version = try await forward(request) { return version }
-        guard node.generations.leads else { throw node.served.catchingUp }
+        guard generation.leads else { throw served.catchingUp }
         let (author, askedOf) = authors(of: request)
         let record = ControlRecord.resume(.init(names: request.resumes ?? [], author: author, askedOf: askedOf))
-        let resumed = try trial(record)
+        let resumed = try control.trial(record)
         if let table = resumed.cutTable(neededFor: Set(request.resumes ?? [])) {
             throw CoordinationError(.refused, resumed.cutReason(table))
         }
@@ -173,14 +185,14 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
 
     /// Who appends the record, and which node was asked if that is another one.
     private func authors(of request: ChangeRequest) -> (author: Incarnation?, askedOf: Incarnation?) {
-        let author = node.seat.own?.incarnation
+        let author = seat.own?.incarnation
         return (author, request.askedOf == author ? nil : request.askedOf)
     }
 
     /// Checks that changes can be decided here.
     private func checkReady() throws(CoordinationError) {
-        try node.served.check()
-        guard node.generations.driver.isCaughtUp else { throw node.served.catchingUp }
+        try served.check()
+        guard generation.progress.isCaughtUp else { throw served.catchingUp }
     }
 
     private func checkVersion(_ version: Int64) throws(CoordinationError) {
@@ -197,19 +209,6 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
             .refused,
             "a pipeline has \(Catalog.relationsMax) relations at most, and this one has \(count): drop some, or run another node with its own log"
         )
-    }
-
-    /// Checks whether the record would be accepted now. Returns the state that it would make.
-    @discardableResult
-    func trial(_ record: ControlRecord) throws(CoordinationError) -> ControlState {
-        var trial = state.forTrial
-        switch trial.apply(.record(record), offset: max(state.nextOffset, 0), appendTime: 0) {
-        case .accepted: return trial
-        case .stale(let expected):
-            throw CoordinationError(.conflict, "the catalog version is \(state.catalogVersion), not \(expected)")
-        case .rejected(let reason):
-            throw CoordinationError(.refused, reason)
-        }
     }
 
     /// Finds the topics of new tables, and creates stored ones. Also fixes their partitions and where reading starts.
@@ -287,7 +286,7 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
         }
         if let count = existing?[name] { return count }
         // Epochs would take the new topic's first records for ones that they have covered.
-        guard !node.generations.driver.clock.frontier.offsets.keys.contains(where: { $0.topic == name }) else {
+        guard !generation.progress.begun.frontier.offsets.keys.contains(where: { $0.topic == name }) else {
             throw CoordinationError(
                 .refused, "topic \"\(name)\" was deleted after it was read; choose another name with topic = '…'")
         }
@@ -325,15 +324,15 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
 
     /// Appends the record, reads it back, and waits until it has taken effect.
     private func decide(_ record: ControlRecord) async throws(CoordinationError) -> Int64 {
-        let offset = try await node.control.decide(record)
+        let offset = try await control.decide(record)
         try await activation(of: offset)
         return offset
     }
 
     private func activation(of version: Int64) async throws(CoordinationError) {
-        guard node.generations.driver.pending.contains(version) else { return }
-        if node.phase == .stopped { throw CoordinationError(.stopped, "the node is stopping") }
-        node.generations.bell.ring()
+        guard generation.progress.pending.contains(version) else { return }
+        if served.phase == .stopped { throw CoordinationError(.stopped, "the node is stopping") }
+        generation.bell.ring()
         let result = await withCheckedContinuation { continuation in
             waiters[version, default: []].append(continuation)
         }
@@ -341,7 +340,7 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
     }
 
     /// The change has taken effect, or never will.
-    func finish(_ version: Int64, _ error: CoordinationError?) {
+    private func finish(_ version: Int64, _ error: CoordinationError?) {
         let result: Result<Void, CoordinationError> = error.map { .failure($0) } ?? .success(())
         for waiter in waiters.removeValue(forKey: version) ?? [] { waiter.resume(returning: result) }
     }

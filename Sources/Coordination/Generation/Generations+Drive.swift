@@ -6,14 +6,6 @@ internal import Logging
 
 /// Carries out the effects of the ``EpochDriver``.
 extension Generations {
-    /// Passes on an event that the driver did not ask for. Its effects are carried out at once.
-    func tellDriver(_ event: EpochDriver.Event) {
-        for effect in driver.handle(event, fold: state, now: context.now) {
-            let isDone = doAtOnce(effect)
-            precondition(isDone, "only what was asked for is followed by work")
-        }
-    }
-
     /// Carries out an effect that needs no answer. Returns false for other effects.
     func doAtOnce(_ effect: EpochDriver.Effect) -> Bool {
         switch effect {
@@ -21,15 +13,10 @@ extension Generations {
         case .committed(let before, let isLive): noteCommit(after: before, isLive: isLive)
         case .caughtUp:
             recovery = context.now - began
-            context.logger.info("ready", metadata: ["frontier": "\(driver.committed.frontier.token)"])
-            node.sinks.update()
+            context.logger.info("ready", metadata: ["frontier": "\(current.progress.committed.frontier.token)"])
+            sinks.update()
         case .publish(let notice): publish(notice)
-        case .finish(let version, let error): node.changes.finish(version, error)
-        case .hurry: bell.ring()
-        case .sourceStopped(let topic, let source):
-            context.logger.error(
-                "a source has stopped",
-                metadata: ["topic": "\(topic)", "error": "\(source.message)", "lost": "\(source.isLost)"])
+        case .finish, .hurry, .sourceStopped: current.announce(effect)
         case .buildFailed(let names, let error):
             context.logger.error(
                 "relations cannot be built",
@@ -39,7 +26,7 @@ extension Generations {
             context.logger.warning(
                 "views take too long over their new rows: \(time) they are built again beside the others, and show their last rows until then",
                 metadata: ["views": "\(names.joined(separator: ", "))"])
-        case .unreported(let other): node.seat.feed(.unreported(other))
+        case .unreported(let other): seat.feed(.unreported(other))
         case .end(let error):
             context.logger.debug("the generation's epochs have ended", metadata: ["reason": "\(error.message)"])
         }
@@ -53,10 +40,13 @@ extension Generations {
             switch effect {
             case .begin(let other, let delay): return await begin(other, after: delay, part)
             case .open: return .opened(try await open(part))
-            case .look(let wait): return .looked(try await look(wait))
+            case .look(let wait):
+                try await sources.wait(wait)
+                let (ends, paced) = try await sources.ends()
+                return .looked(EpochDriver.Look(ends: ends, paced: paced, pinned: served.pinned))
             case .fix(let frontier, let limited):
-                let fixed = try await aligned(frontier, limited: limited)
-                return .fixed(fixed, clock: try await node.ticks.time(at: fixed))
+                let fixed = try await sources.aligned(frontier, limited: limited)
+                return .fixed(fixed, clock: try await ticks.time(at: fixed))
             case .record(let record):
                 try await append(record)
                 return .recorded
@@ -68,7 +58,7 @@ extension Generations {
                 lane = target
                 return .done(lane, try await carryOut(command, lane, part.group))
             case .save(let manifest, let content):
-                return await node.snapshots.save(manifest, content, part)
+                return await snapshots.save(manifest, content, part, without: sinks.rebuilt)
             case .committed, .caughtUp, .publish, .finish, .hurry, .sourceStopped, .buildFailed, .heldUp,
                 .unreported, .end:
                 preconditionFailure("\(effect) is done at once")
@@ -80,11 +70,11 @@ extension Generations {
 
     private func suspend(_ record: ControlRecord.Suspend) async throws(CoordinationError) {
         var record = record
-        record.author = node.seat.own?.incarnation
+        record.author = seat.own?.incarnation
         var backoff = Backoff(first: .milliseconds(20), most: .seconds(2))
         while true {
             do throws(CoordinationError) {
-                _ = try await node.control.decide(.suspend(record))
+                _ = try await control.decide(.suspend(record))
                 return
             } catch {
                 // The views are gone, or suspended already.
@@ -108,17 +98,16 @@ extension Generations {
         case .install(var setup, let isNew):
             if !state.traps.isEmpty { setup.suspects = state.traps.values.joined().compactMap(\.records) }
             if isNew { try await group.perform(OpenLane(lane: lane)) }
-            try await files.open(setup, group)
-            try await kafka.open(setup)
+            try await sources.open(setup, group)
             try await group.perform(InstallNodes(setup: setup, lane: lane))
-            if let rows = setup.rows { try await group.perform(RestoreLane(source: node.snapshots.source(of: rows))) }
+            if let rows = setup.rows { try await group.perform(RestoreLane(source: snapshots.source(of: rows))) }
         case .restore(let source):
             do throws(CoordinationError) {
                 try await group.perform(RestoreLane(source: source))
             } catch {
                 guard error.code == .sourceFailed, !Task.isCancelled else { throw error }
                 // What the workers have taken is of no use. New ones begin with an older snapshot.
-                node.snapshots.giveUp(source.epoch, error)
+                snapshots.giveUp(source.epoch, error)
                 throw CoordinationError(
                     .superseded, "the snapshot of epoch \(source.epoch) cannot be read: \(error.message)")
             }
@@ -126,10 +115,7 @@ extension Generations {
             try await group.perform(AdoptLane(lane: from, nodes: nodes, tables: tables))
         case .remove(let names, let nodes, let topics):
             try await group.perform(RemoveNodes(names: names, nodes: nodes))
-            for topic in topics { kafka.close(topic) }
-            for topic in topics.sorted() where files.close(topic) {
-                try await group.perform(CloseFiles(topic: topic))
-            }
+            try await sources.close(topics, group)
         case .close(let from): try await group.perform(CloseLane(lane: from))
         }
         return []
@@ -155,16 +141,16 @@ extension Generations {
     private func open(_ part: Part) async throws(CoordinationError) -> EpochDriver.Opening {
         try await openEdges(of: part)
         for remote in part.remotes { try await remote.connect() }
-        try await node.appends.releaseOthers()
+        try await appends.releaseOthers()
         let writer = try await context.openWriter("coordinator")
-        epochWriter = writer
+        current.epochWriter = writer
         let last = try await lastEpoch()
-        try await node.ticks.find()
-        let clock: Int64? = if let last { try await node.ticks.time(at: last.frontier) } else { nil }
-        try await node.control.readOn()
+        try await ticks.find()
+        let clock: Int64? = if let last { try await ticks.time(at: last.frontier) } else { nil }
+        try await control.readOn()
         try await suspendTrapping()
-        let sinks = try await node.sinks.open()
-        let snapshot = try await node.snapshots.start(
+        let sinks = try await sinks.open()
+        let snapshot = try await snapshots.start(
             last, clock: clock, sinks: sinks, owners: part.placement.owners, term: writer.epoch)
         return EpochDriver.Opening(term: writer.epoch, last: last, clock: clock, sinks: sinks, snapshot: snapshot)
     }
@@ -179,70 +165,14 @@ extension Generations {
         }
     }
 
-    private func look(_ wait: EpochDriver.Wait) async throws(CoordinationError) -> EpochDriver.Look {
-        if epochWriter != nil { try await files.recordMarks() }
-        switch wait {
-        case .none: break
-        case .news:
-            if let wait = files.wait { await bell.wait(atMost: wait) } else { await bell.wait() }
-        case .until(let time):
-            let limit = Duration.microseconds(max(1, time - context.now))
-            await bell.wait(atMost: min(files.wait ?? limit, limit))
-        }
-        let (ends, paced) = try await ends()
-        return EpochDriver.Look(ends: ends, paced: paced, pinned: node.reads.pinned)
-    }
-
-    /// The ends of all partitions that epochs read, as one cut, and the partitions that grow by the clock alone.
-    private func ends() async throws(CoordinationError) -> ([TopicPartition: Int64], paced: Set<TopicPartition>) {
-        var ends: [TopicPartition: Int64] = [:]
-        var paced: Set<TopicPartition> = []
-        var stored: [TopicPartition] = node.ticks.hasTopic ? [PlatformTopic.clock] : []
-        let now = WallClock.microseconds
-        for topic in state.orderedTopics where driver.readTopics.contains(topic.frontierName) && state.isRead(topic) {
-            switch topic.plan.origin {
-            case .stored:
-                stored += topic.partitions
-            case .generator(let options):
-                let events = options.events(created: topic.createdTime, now: now)
-                for partition in topic.partitions {
-                    ends[partition] = options.end(partition: partition.partition, events: events)
-                    if options.rate > 0 { paced.insert(partition) }
-                }
-            case .files: ends.merge(await files.scan(topic)) { $1 }
-            case .kafka: ends.merge(kafka.ends(topic)) { $1 }
-            }
-        }
-        guard !stored.isEmpty else { return (ends, paced) }
-        ends.merge(try await kafka.ends(stored: stored)) { $1 }
-        return (ends, paced)
-    }
-
-    private func aligned(
-        _ frontier: Frontier, limited: Set<TopicPartition>
-    ) async throws(CoordinationError) -> Frontier {
-        let stored = Set(state.orderedTopics.filter { $0.plan.origin.isStored }.flatMap(\.partitions))
-        let limited = limited.intersection(stored)
-        guard !limited.isEmpty else { return frontier }
-        do throws(LogError) {
-            let ends = driver.ends.filter { stored.contains($0.key) }
-            let cut = try await context.log.cut(
-                frontier.offsets.filter { ends[$0.key] != nil }, after: driver.committed.frontier.offsets, ends: ends,
-                limited: limited)
-            return Frontier(frontier.offsets.merging(cut) { $1 })
-        } catch {
-            throw CoordinationError(.log, error.description)
-        }
-    }
-
     /// Counts the commit for rates and latencies. They cover what was appended or generated since the node started.
     private func noteCommit(after before: Frontier, isLive: Bool) {
-        let committed = driver.committed
-        files.isRead = true
+        let committed = current.progress.committed
+        sources.files.isRead = true
         context.configuration.logFields.set(epoch: committed.epoch)
-        if isLive { node.reports.throughput.emitted(state.orderedTopics, from: before, to: committed.frontier) }
-        node.reports.throughput.committed(committed.frontier, after: before, epochs: 1)
-        node.sinks.committed()
+        if isLive { served.throughput.emitted(state.orderedTopics, from: before, to: committed.frontier) }
+        served.throughput.committed(committed.frontier, after: before, epochs: 1)
+        sinks.committed()
     }
 
     // MARK: The epochs' topic
@@ -262,7 +192,9 @@ extension Generations {
     }
 
     private func append(_ record: EpochRecord) async throws(CoordinationError) {
-        guard let epochWriter else { preconditionFailure("epochs begin after the writer is open") }
+        guard let epochWriter = current.epochWriter else {
+            preconditionFailure("epochs begin after the writer is open")
+        }
         var records = RecordSet()
         records.append(value: try ControlCodec.encode(record))
         let append = PartitionAppend(
@@ -274,7 +206,7 @@ extension Generations {
                 // A caller that changes the catalog waits for an epoch. It must not wait until somebody makes room on
                 // the disk.
                 if error.code == .diskFull {
-                    node.changes.end(
+                    changes.end(
                         CoordinationError(
                             .diskFull,
                             "the change is recorded, and takes effect once the log's disk has room: \(error.message)"

@@ -8,7 +8,7 @@ extension Generations {
         let now = context.now
         closings = closings.filter { now - $0.value < Self.closingTime }
         closings[name] = now
-        partBell.ring()
+        current.partBell.ring()
     }
 
     /// If a connection ended no longer ago than this, it may be the reason for a present failure.
@@ -19,7 +19,7 @@ extension Generations {
     /// Logs why a generation ended before this node had read about its end, and returns the reason. It is no failure if
     /// another generation was assigned or a node left.
     func explainEnd(of part: Part, _ error: CoordinationError) async -> String {
-        await node.control.readNews()
+        await control.readNews()
         if let plan = plannedEnd(of: part) {
             context.logger.info(
                 "the generation has ended", metadata: ["generation": "\(part.generation)", "reason": "\(plan)"])
@@ -33,9 +33,9 @@ extension Generations {
     }
 
     private func plannedEnd(of part: Part) -> String? {
-        let newest = node.control.state.cluster.generation
+        let newest = control.state.cluster.generation
         if newest > part.generation { return "generation \(newest) was assigned" }
-        let gone = node.control.state.cluster.assignment?.nodes.first { !node.control.state.cluster.isCurrent($0) }
+        let gone = control.state.cluster.assignment?.nodes.first { !control.state.cluster.isCurrent($0) }
         return gone.map { "\($0) has ended" }
     }
 
@@ -48,15 +48,15 @@ extension Generations {
             let lost = part.placement.members.map(\.name).filter(recent.contains)
             let left = began + Self.closingLimit - now
             guard lost.isEmpty, left > 0, !Task.isCancelled else { return lost }
-            await partBell.wait(atMost: .microseconds(left))
+            await current.partBell.wait(atMost: .microseconds(left))
         }
     }
 
     /// Explains who stopped a single node, if it did not stop by itself.
     func explainTakeover(_ error: CoordinationError) async -> CoordinationError {
         guard error.code == .stopped, !Task.isCancelled else { return error }
-        await node.control.readNews()
-        guard let life = node.control.state.cluster.currentLead ?? node.control.state.cluster.lives.first else {
+        await control.readNews()
+        guard let life = control.state.cluster.currentLead ?? control.state.cluster.lives.first else {
             return CoordinationError(.stopped, "another process has taken over this log: \(error.message)")
         }
         return CoordinationError(

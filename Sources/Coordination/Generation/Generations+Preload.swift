@@ -9,16 +9,16 @@ extension Generations {
     /// Workers of their own do that, and leave the state to the next generation as former workers would. It is used
     /// only if that generation begins from the same snapshot.
     func preload(_ next: Assignment, for caller: NodeID?) async throws(CoordinationError) {
-        try await node.control.readOn()
+        try await control.readOn()
         // The gate knows only generations that began in this life.
         guard let caller, caller == state.cluster.driver, state.cluster.generation == next.generation - 1 else {
             throw CoordinationError(.superseded, "another generation has begun")
         }
         if let flaw = next.flaw { throw CoordinationError(.refused, flaw) }
         let placement = Placement(next)
-        let (start, store) = try await node.snapshots.newest(owners: placement.owners)
-        guard let own = node.seat.own, let index = next.nodes.firstIndex(of: own),
-            node.seat.adopted?.contains(own) != true
+        let (start, store) = try await snapshots.newest(owners: placement.owners)
+        guard let own = seat.own, let index = next.nodes.firstIndex(of: own),
+            seat.adopted?.contains(own) != true
         else { return }
         let pool = WorkerPool(
             placement, member: index, log: context.log, files: context.files,

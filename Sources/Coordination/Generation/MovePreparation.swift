@@ -8,7 +8,12 @@ internal import Logging
 /// The cluster makes a snapshot, and nodes that join read their share of it. If either takes too long or fails, the move
 /// goes on without it.
 @NodeActor final class MovePreparation {
-    private unowned let node: Coordinator
+    private let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private let generation: CurrentGeneration
+    private let snapshots: Snapshots
+    private let checks: SnapshotChecks
     private var current: Move?
     /// When a move last found no snapshot that can be read, and why.
     private var held: (at: Instant, reason: String)?
@@ -28,13 +33,23 @@ internal import Logging
     /// Microseconds for which a preparation counts.
     private static let life: Int64 = 5_000_000
 
-    init(_ node: Coordinator) { self.node = node }
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration,
+        snapshots: Snapshots, checks: SnapshotChecks
+    ) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generation = generation
+        self.snapshots = snapshots
+        self.checks = checks
+    }
 
-    private var state: ControlState { node.control.state }
+    private var state: ControlState { control.state }
 
     /// Why work cannot move. Empty if it can, or if nobody has asked lately.
     var warnings: [String] {
-        guard let held, node.context.now - held.at <= Self.life else { return [] }
+        guard let held, context.now - held.at <= Self.life else { return [] }
         return ["work moves only when a snapshot can be read: \(held.reason)"]
     }
 
@@ -48,10 +63,10 @@ internal import Logging
             move.next.owners == next.owners
         {
             guard let doneAt = move.doneAt else { return false }
-            if node.context.now - doneAt <= Self.life { return true }
+            if context.now - doneAt <= Self.life { return true }
         }
         cancel()
-        current = Move(next: next, task: Task { [node] in await node.generations.move.prepare(next) })
+        current = Move(next: next, task: Task { await prepare(next) })
         return false
     }
 
@@ -63,7 +78,7 @@ internal import Logging
     /// Nodes come or are drained, and none has failed.
     private func isPlanned(_ next: Assignment) -> Bool {
         let cluster = state.cluster
-        guard node.generations.part?.generation == next.generation - 1, state.readsSnapshots,
+        guard generation.part?.generation == next.generation - 1, state.readsSnapshots,
             let nodes = cluster.assignment?.nodes, nodes != next.nodes
         else { return false }
         return nodes.allSatisfy {
@@ -73,9 +88,8 @@ internal import Logging
 
     /// This node drives the epochs, and can make snapshots.
     private func isWorking(before next: Assignment) -> Bool {
-        let generations = node.generations
-        return generations.isAtWork && generations.leads && generations.part?.generation == next.generation - 1
-            && generations.driver.isCaughtUp && generations.driver.settings.snapshotInterval != nil
+        generation.isAtWork && generation.leads && generation.part?.generation == next.generation - 1
+            && generation.progress.isCaughtUp && context.configuration.snapshots?.interval != nil
             && !state.catalog.relations.isEmpty
     }
 
@@ -88,30 +102,30 @@ internal import Logging
         }
         let nodes = state.cluster.assignment?.nodes ?? []
         let isJoin = nodes.allSatisfy(next.contains)
-        let deadline = ContinuousClock.now + (isJoin && !node.snapshots.isFailing ? Self.joinLimit : Self.drainLimit)
-        if !Task.isCancelled, isWorking(before: next), node.snapshots.isBehind {
-            let last = max(state.snapshots.last?.epoch ?? .min, node.generations.driver.begunSnapshot)
-            node.generations.tellDriver(.moving)
+        let deadline = ContinuousClock.now + (isJoin && !snapshots.isFailing ? Self.joinLimit : Self.drainLimit)
+        if !Task.isCancelled, isWorking(before: next), snapshots.isBehind {
+            let last = max(state.snapshots.last?.epoch ?? .min, generation.progress.begunSnapshot)
+            generation.requestSnapshot(beforeMove: true)
             await wait(before: next, until: deadline) {
-                state.snapshots.last?.epoch ?? .min > last || node.snapshots.unwritten?.epoch ?? .min > last
+                state.snapshots.last?.epoch ?? .min > last || snapshots.unwritten?.epoch ?? .min > last
             }
         }
         if isJoin, state.derivesViews, !state.snapshots.isEmpty, !Task.isCancelled, isWorking(before: next) {
             await preload(next, on: next.nodes.filter { !nodes.contains($0) }, until: deadline)
         }
         guard !Task.isCancelled else { return }
-        current?.doneAt = node.context.now
-        node.seat.feed(.prepared)
+        current?.doneAt = context.now
+        seat.feed(.prepared)
         do { try await Task.sleep(for: .microseconds(Self.life)) } catch { return }
         // The move was called off. A snapshot frees the memory for it, and ends the wait of those that come by themselves.
-        if isWorking(before: next) { node.generations.tellDriver(.wanted) }
+        if isWorking(before: next) { generation.requestSnapshot() }
     }
 
     private func hasSoundSnapshot() async -> Bool {
         var reason = "there is none"
         for manifest in state.snapshots.reversed() where !Task.isCancelled {
             do throws(CoordinationError) {
-                _ = try await node.snapshots.verify(manifest.epoch, replays: false)
+                _ = try await checks.verify(manifest.epoch, replays: false)
                 held = nil
                 return true
             } catch {
@@ -119,16 +133,16 @@ internal import Logging
             }
         }
         guard !Task.isCancelled else { return false }
-        held = (node.context.now, reason)
-        node.context.logger.warning("work moves only when a snapshot can be read", metadata: ["reason": "\(reason)"])
+        held = (context.now, reason)
+        context.logger.warning("work moves only when a snapshot can be read", metadata: ["reason": "\(reason)"])
         return false
     }
 
     private func preload(_ next: Assignment, on joiners: [NodeID], until deadline: ContinuousClock.Instant) async {
-        guard let cluster = node.context.cluster else { return }
+        guard let cluster = context.cluster else { return }
         var left = joiners.count
         let calls = joiners.map { joiner in
-            Task { [logger = node.context.logger] in
+            Task { [logger = context.logger] in
                 do throws(CoordinationError) {
                     try await cluster.actors.callPort(of: joiner, within: Self.joinLimit, unanswered: .timeout) {
                         try await $0.preload(next)

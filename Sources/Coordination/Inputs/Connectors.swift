@@ -4,33 +4,45 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// The connectors that this node runs, and the status of all connectors.
+/// The connectors of tables that this node runs.
 @NodeActor final class Connectors {
-    unowned let node: Coordinator
     let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private let generation: CurrentGeneration
+    private let served: Served
     /// By the table that each feeds.
     private(set) var running: [String: Connector] = [:]
     /// Why a connector of this node cannot start, by table.
-    private var failures: [String: String] = [:]
+    private(set) var failures: [String: String] = [:]
     /// Tables whose connectors on this node have nothing more to read, with the reason.
     private(set) var idle: [String: String] = [:]
     /// Rings when other connectors must run.
     private nonisolated let bell = Doorbell()
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
+    ) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generation = generation
+        self.served = served
+        served.relationsChanged.listen(self) { connectors, _ in connectors.update() }
+        seat.events.listen(self) { connectors, event in
+            if event == .adopted || event == .read { connectors.update() }
+        }
     }
 
-    var state: ControlState { node.control.state }
+    var state: ControlState { control.state }
 
     /// Starts the connectors of active tables, and stops those of dropped tables.
-    func update() {
+    private func update() {
         var wanted: [String: (table: ControlState.Topic.Table, topic: ControlState.Topic)] = [:]
         for topic in state.orderedTopics {
             for table in topic.tables
-            where ConnectorRegistry.hasTask(table.schema) && node.served.serving?.activeSince[table.schema.name] != nil
-                && node.seat.runsTask(of: table.schema.name)
+            where ConnectorRegistry.hasTask(table.schema) && served.serving?.activeSince[table.schema.name] != nil
+                && seat.runsTask(of: table.schema.name)
             {
                 wanted[table.schema.name] = (table, topic)
             }
@@ -70,9 +82,9 @@ internal import Logging
 
     /// The tables under a relation that get no more records. They make the relation stale.
     func staleTables(under name: String) -> [String] {
-        let driver = node.generations.driver
-        guard !driver.stoppedSources.isEmpty || !idle.isEmpty else { return [] }
-        let stopped = driver.stoppedTables(under: name, state).map(\.table)
+        let epochs = generation.progress
+        guard !epochs.stoppedSources.isEmpty || !idle.isEmpty else { return [] }
+        let stopped = epochs.stoppedTables(under: name, state).map(\.table)
         return Set(stopped + state.tables(under: name).map(\.name).filter { idle[$0] != nil }).sorted()
     }
 
@@ -92,84 +104,5 @@ internal import Logging
                 await bell.wait()
             }
         }
-    }
-
-    // MARK: Status
-
-    /// The status of the tasks that this node runs, including those of sinks.
-    func own() async -> [String: ConnectorStatus] {
-        var found = await node.sinks.status()
-        for (name, connector) in running {
-            var status = await connector.status
-            status.node = node.seat.own?.name.text
-            found[name] = status
-        }
-        for topic in state.orderedTopics {
-            guard let failure = node.generations.kafka.failure(of: topic.frontierName) else { continue }
-            for table in topic.tables {
-                var status = ConnectorStatus(connector: table.schema.connector, state: .waiting)
-                status.node = node.seat.own?.name.text
-                status.lastError = failure
-                found[table.schema.name] = status
-            }
-        }
-        for (name, failure) in failures where node.seat.runsTask(of: name) {
-            guard case .table(let schema) = state.catalog[name]?.kind else { continue }
-            var status = ConnectorStatus(connector: schema.connector, state: .stopped)
-            status.node = node.seat.own?.name.text
-            status.lastError = failure
-            found[name] = status
-        }
-        return found
-    }
-
-    /// The status of connectors on other nodes, by table. If a node does not answer, the status says so.
-    func elsewhere() async -> [String: ConnectorStatus] {
-        guard let own = node.seat.own, let assignment = state.cluster.assignment else { return [:] }
-        var elsewhere = assignment.tasks.map { (node: $0.node, task: $0.task) }
-        if let driver = node.seat.gate?.driver { elsewhere += node.sinks.names.map { (driver, $0) } }
-        elsewhere.removeAll { $0.node == own }
-        guard !elsewhere.isEmpty else { return [:] }
-        let reports = await node.reports.ask(Set(elsewhere.map(\.node)))
-        var found: [String: ConnectorStatus] = [:]
-        for report in reports {
-            guard let member = report.node else { continue }
-            for task in elsewhere where task.node == member {
-                guard let connector = connector(of: task.task) else { continue }
-                var status = ConnectorStatus(connector: connector, state: .starting)
-                switch report.answer {
-                case .success(let answer): status = answer.connectors[task.task] ?? status
-                case .failure(let error):
-                    status.state = .waiting
-                    status.lastError = "its node does not answer: \(error.message)"
-                }
-                status.node = member.name.text
-                found[task.task] = status
-            }
-        }
-        return found
-    }
-
-    private func connector(of name: String) -> String? {
-        if case .table(let schema) = state.catalog[name]?.kind { return schema.connector }
-        return node.sinks.connector(of: name)
-    }
-
-    /// The status of every table and sink with a connector. `others` holds the answers of other nodes.
-    func status(_ others: [String: ConnectorStatus]) async -> [String: ConnectorStatus] {
-        let own = await self.own()
-        var found: [String: ConnectorStatus] = [:]
-        for name in node.sinks.names { found[name] = own[name] ?? others[name] }
-        for topic in state.orderedTopics {
-            for table in topic.tables where !table.schema.connector.isEmpty {
-                let name = table.schema.name
-                let state: ConnectorStatus.State = ConnectorRegistry.hasTask(table.schema) ? .starting : .passive
-                var status = ConnectorStatus(connector: table.schema.connector, state: state)
-                let notes = node.generations.files.notes(of: topic)
-                if !notes.isEmpty { status.notes = notes }
-                found[name] = own[name] ?? others[name] ?? status
-            }
-        }
-        return found
     }
 }

@@ -10,8 +10,9 @@ internal import Reading
 /// partition. Tables with the first reading rules have no layout there. After a restart, each file must begin with what
 /// was read before.
 @NodeActor final class FileTopics {
-    unowned let node: Coordinator
     let context: NodeContext
+    private let control: ControlLog
+    private let generation: CurrentGeneration
     /// How far the files are read, by frontier name.
     private var states: [String: FileTopicState] = [:]
     /// The recorded part of that.
@@ -21,12 +22,15 @@ internal import Reading
     /// Whether an epoch was committed since the last record.
     var isRead = false
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(_ context: NodeContext, control: ControlLog, generation: CurrentGeneration) {
+        self.context = context
+        self.control = control
+        self.generation = generation
     }
 
-    private var state: ControlState { node.control.state }
+    private var state: ControlState { control.state }
+
+    func reset() { (states, marks, layouts, isRead) = ([:], [:], [:], false) }
 
     /// How far the files of a topic are read. nil if they are not open.
     func read(_ name: String) -> FileTopicState? { states[name] }
@@ -64,8 +68,7 @@ internal import Reading
                 do throws(ConnectorError) {
                     opened.layouts = try await layouts(of: topic, schema, recorded)
                 } catch {
-                    node.generations.tellDriver(
-                        .stopped(topic: source.name, StoppedSource(message: error.message, isLost: !known.isEmpty)))
+                    generation.stop(topic: source.name, StoppedSource(message: error.message, isLost: !known.isEmpty))
                     continue
                 }
                 if recorded == nil { try await record(known, opened.layouts, of: topic) }
@@ -77,8 +80,7 @@ internal import Reading
                 try await group.perform(OpenFiles(topic: source.name, options: opened, expected: expected))
             } catch {
                 guard error.code == .sourceFailed else { throw error }
-                node.generations.tellDriver(
-                    .stopped(topic: source.name, StoppedSource(message: error.message, isLost: true)))
+                generation.stop(topic: source.name, StoppedSource(message: error.message, isLost: true))
                 continue
             }
             marks[source.name] = known
@@ -91,7 +93,7 @@ internal import Reading
                 scanned = await context.files.scan(source.name)
             }
             if let failure = scanned.failure {
-                node.generations.tellDriver(.stopped(topic: source.name, StoppedSource(message: failure, isLost: true)))
+                generation.stop(topic: source.name, StoppedSource(message: failure, isLost: true))
             }
             states[source.name] = scanned
         }
@@ -100,19 +102,19 @@ internal import Reading
     /// Finds the ends of the files. A stopped topic ends at its frontier.
     func scan(_ topic: ControlState.Topic) async -> [TopicPartition: Int64] {
         let name = topic.frontierName
-        if node.generations.driver.stoppedSources[name] == nil {
+        if generation.progress.stoppedSources[name] == nil {
             let scanned = await context.files.scan(name)
             states[name] = scanned
             if let failure = scanned.failure {
-                node.generations.tellDriver(.stopped(topic: name, StoppedSource(message: failure, isLost: false)))
+                generation.stop(topic: name, StoppedSource(message: failure, isLost: false))
             }
         }
-        let isStopped = node.generations.driver.stoppedSources[name] != nil
+        let isStopped = generation.progress.stoppedSources[name] != nil
         let counted = states[name]?.ends ?? []
         var ends: [TopicPartition: Int64] = [:]
         for partition in topic.partitions {
             let end = counted.indices.contains(partition.partition) ? counted[partition.partition] : nil
-            ends[partition] = isStopped ? node.generations.driver.clock.frontier[partition] : end
+            ends[partition] = isStopped ? generation.progress.begun.frontier[partition] : end
         }
         return ends
     }
@@ -153,7 +155,7 @@ internal import Reading
     private func record(
         _ marks: [FileMark], _ layouts: [InputLayout]?, of topic: ControlState.Topic
     ) async throws(CoordinationError) {
-        guard let writer = node.generations.epochWriter else { return }
+        guard let writer = generation.epochWriter else { return }
         let marks = marks.isEmpty ? topic.files.map { _ in FileMark() } : marks
         let name = marksTopic(topic)
         let lines = try marks.enumerated().map { number, mark throws(CoordinationError) -> String in

@@ -6,8 +6,8 @@ internal import Logging
 ///
 /// An epoch's record fixes how far the epoch reads. Kafka keeps the records, so nothing else needs to be recorded.
 @NodeActor final class KafkaTopics {
-    unowned let node: Coordinator
     let context: NodeContext
+    private let generation: CurrentGeneration
     /// By frontier name.
     private var topics: [String: Topic] = [:]
     /// Rings when there are other topics to follow.
@@ -26,12 +26,14 @@ internal import Logging
     /// How long a topic that must be read again may be out of reach.
     private static let patience = Duration.seconds(60)
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(_ context: NodeContext, generation: CurrentGeneration) {
+        self.context = context
+        self.generation = generation
     }
 
-    private var driver: EpochDriver { node.generations.driver }
+    private var epochs: EpochProgress { generation.progress }
+
+    func reset() { topics = [:] }
 
     /// Opens the topics that the setup reads, unless they are open. A topic stops if it cannot be read.
     func open(_ setup: LaneSetup) async throws(CoordinationError) {
@@ -40,7 +42,7 @@ internal import Logging
             let ends = KafkaTopicEnds(options, Secrets(folders: context.configuration.fileFolders))
             var backoff = Backoff(first: .milliseconds(20), most: .seconds(2))
             let deadline = ContinuousClock.now + Self.patience
-            while topics[source.name] == nil, driver.stoppedSources[source.name] == nil {
+            while topics[source.name] == nil, epochs.stoppedSources[source.name] == nil {
                 do throws(ConnectorError) {
                     topics[source.name] = Topic(ends: ends, counts: try await ends.counts())
                 } catch {
@@ -67,11 +69,11 @@ internal import Logging
 
     /// What epochs have covered, also those of earlier generations.
     private var covered: Frontier {
-        driver.start?.last.map { driver.clock.frontier.merging($0.frontier) } ?? driver.clock.frontier
+        epochs.inherited.map { epochs.begun.frontier.merging($0.frontier) } ?? epochs.begun.frontier
     }
 
     private func stop(_ name: String, _ message: String, isLost: Bool) {
-        node.generations.tellDriver(.stopped(topic: name, StoppedSource(message: message, isLost: isLost)))
+        generation.stop(topic: name, StoppedSource(message: message, isLost: isLost))
     }
 
     /// A topic that was deleted and made again has fewer records than before.
@@ -96,7 +98,7 @@ internal import Logging
 
     /// Where the partitions ended at the last look. A stopped topic ends at its frontier.
     func ends(_ topic: ControlState.Topic) -> [TopicPartition: Int64] {
-        let isStopped = driver.stoppedSources[topic.frontierName] != nil
+        let isStopped = epochs.stoppedSources[topic.frontierName] != nil
         let counts = isStopped ? [] : topics[topic.frontierName]?.counts ?? []
         let covered = covered
         var ends: [TopicPartition: Int64] = [:]
@@ -111,7 +113,7 @@ internal import Logging
     /// that source stops then, so that the other views go on and its tables can be dropped.
     func ends(stored partitions: [TopicPartition]) async throws(CoordinationError) -> [TopicPartition: Int64] {
         while true {
-            let read = partitions.filter { driver.stoppedSources[$0.topic] == nil }
+            let read = partitions.filter { epochs.stoppedSources[$0.topic] == nil }
             do throws(CoordinationError) {
                 let bounds = try await context.bounds(read)
                 return partitions.reduce(into: [:]) { $0[$1] = bounds[$1]?.end ?? covered[$1] }
@@ -130,7 +132,7 @@ internal import Logging
             } catch {
                 guard [.topicUnknown, .partitionUnknown, .offsetOutOfRange].contains(error.code) else { continue }
                 stop(name, "\(error.message). Drop its tables, and create them with another topic name", isLost: true)
-                hasStopped = hasStopped || driver.stoppedSources[name] != nil
+                hasStopped = hasStopped || epochs.stoppedSources[name] != nil
             }
         }
         return hasStopped
@@ -153,7 +155,7 @@ internal import Logging
     private func follow(_ name: String) async {
         guard let ends = topics[name]?.ends else { return }
         var backoff = Backoff(first: .milliseconds(100), most: .seconds(5))
-        while !Task.isCancelled, topics[name] != nil, driver.stoppedSources[name] == nil {
+        while !Task.isCancelled, topics[name] != nil, epochs.stoppedSources[name] == nil {
             var wait = Self.interval
             do throws(ConnectorError) {
                 let counts = try await ends.counts()
@@ -162,7 +164,7 @@ internal import Logging
                 if topics[name]?.counts != counts {
                     topics[name]?.counts = counts
                     check(name)
-                    node.generations.bell.ring()
+                    generation.bell.ring()
                 }
             } catch {
                 // What was read is right, and stays.

@@ -252,7 +252,7 @@ struct RestoreLane: MemberCommand {
                     source.epoch,
                     CoordinationError(.refused, "this node cannot read the cluster's snapshots: \(error). \(remedy)"))
             }
-            throw await Snapshots.postponed(error)
+            throw await CoordinationError.postponed(error)
         }
     }
 

@@ -12,11 +12,20 @@ package distributed actor MemberPort {
 
     package static let name = "member"
 
-    private let coordinator: Coordinator
+    private let current: CurrentGeneration
+    private let generations: Generations
+    private let changes: CatalogChanges
+    private let reports: Reports
 
-    package init(_ coordinator: Coordinator, actorSystem: ClusterActorSystem) {
+    init(
+        current: CurrentGeneration, generations: Generations, changes: CatalogChanges, reports: Reports,
+        actorSystem: ClusterActorSystem
+    ) {
         self.actorSystem = actorSystem
-        self.coordinator = coordinator
+        self.current = current
+        self.generations = generations
+        self.changes = changes
+        self.reports = reports
     }
 
     /// Every method, by its name on the wire.
@@ -53,17 +62,17 @@ package distributed actor MemberPort {
 
     /// Opens the node's edges to the others. All nodes have begun by then.
     package distributed func connect(_ generation: Int64) async throws {
-        try await coordinator.generations.openEdges(of: try await part(generation))
+        try await generations.openEdges(of: try await part(generation))
     }
 
     /// Returns when a node that is about to join has read its share of the newest snapshot.
     package distributed func preload(_ next: Assignment) async throws {
-        try await coordinator.generations.preload(next, for: ClusterActorSystem.caller)
+        try await generations.preload(next, for: ClusterActorSystem.caller)
     }
 
     /// Takes note of what is committed.
     package distributed func commit(_ notice: CommitNotice) async throws {
-        try await coordinator.generations.take(notice, from: ClusterActorSystem.caller)
+        try await generations.take(notice, from: ClusterActorSystem.caller)
     }
 
     /// Does what the generation's driver commands (``MemberCommand``).
@@ -72,23 +81,23 @@ package distributed actor MemberPort {
     }
 
     private func part(_ generation: Int64) async throws(CoordinationError) -> Part {
-        try await coordinator.generations.part(generation, drivenBy: ClusterActorSystem.caller)
+        try await current.part(generation, drivenBy: ClusterActorSystem.caller)
     }
 
     // MARK: Calls from any node
 
     package distributed func facts(_ generation: Int64) async throws -> MemberFacts {
-        try await coordinator.generations.part(generation).member.facts()
+        try await current.part(generation).member.facts()
     }
 
     /// Decides a change of the catalog. This node must be the driver.
     package distributed func change(_ request: ChangeRequest) async throws -> ChangeAnswer {
-        try await coordinator.changes.change(request)
+        try await changes.change(request)
     }
 
-    package distributed func status() async -> PipelineStatus { await coordinator.reports.pipeline() }
+    package distributed func status() async -> PipelineStatus { await reports.pipeline() }
 
-    package distributed func report() async -> NodeReport { await coordinator.reports.own() }
+    package distributed func report() async -> NodeReport { await reports.own() }
 
     /// Whether this build understands a control record in full. `record` is its text.
     package distributed func understands(_ record: String) async throws -> Bool {

@@ -26,17 +26,17 @@ extension NodeSeat {
                 .refused, reason ?? "this node is not part of a cluster; start it with --listen")
         }
         // The request before may have gone to another node.
-        try await node.control.readOn()
+        try await control.readOn()
         if action == .rebalance, isBalanced { return false }
         let record = try record(of: action, author: own.incarnation, reason: reason)
-        _ = try await node.control.decide(.cluster(record))
+        _ = try await control.decide(.cluster(record))
         return true
     }
 
     /// Whether a new assignment would equal the present one. A new generation would then replay for nothing.
     private var isBalanced: Bool {
-        guard let assignment = node.control.state.cluster.assignment else { return false }
-        let candidates = node.control.state.cluster.lives.filter { life in
+        guard let assignment = control.state.cluster.assignment else { return false }
+        let candidates = control.state.cluster.lives.filter { life in
             life.isAdmitted && !life.isDraining && (membership?[life.node.name]?.status ?? .alive) < .dead
         }.map {
             AssignmentPlanner.Candidate(
@@ -53,8 +53,8 @@ extension NodeSeat {
         of action: AdminAction, author: Incarnation, reason: String
     ) throws(CoordinationError) -> ClusterRecord {
         func life(_ name: NodeName) throws(CoordinationError) -> ClusterState.Life {
-            if let life = node.control.state.cluster.life(named: name) { return life }
-            let names = node.control.state.cluster.lives.map(\.node.name.text).joined(separator: ", ")
+            if let life = control.state.cluster.life(named: name) { return life }
+            let names = control.state.cluster.lives.map(\.node.name.text).joined(separator: ", ")
             throw CoordinationError(.relationUnknown, "there is no node \"\(name)\"; the nodes are \(names)")
         }
         switch action {
@@ -63,7 +63,7 @@ extension NodeSeat {
             guard life.isDraining != isDraining else {
                 throw CoordinationError(.conflict, "\"\(name)\" is \(isDraining ? "already" : "not") draining")
             }
-            let staying = node.control.state.cluster.lives.filter {
+            let staying = control.state.cluster.lives.filter {
                 $0.isAdmitted && !$0.isDraining && $0.node != life.node
             }
             guard !isDraining || !staying.isEmpty else {

@@ -7,23 +7,38 @@ internal import Logging
 /// This node's *seat* in its cluster. It carries out what the node's life, its membership and, on the coordinator, its
 /// decisions ask for.
 @NodeActor final class NodeSeat {
-    unowned let node: Coordinator
     private let context: NodeContext
+    let control: ControlLog
     private(set) var seat: Seat?
     /// Why this node is to leave. The request may come before it has a seat.
     private var leaveReason: String?
     private(set) var failure: CoordinationError?
     /// Rings when a decision may be due earlier than planned.
     private nonisolated let bell = Doorbell()
+    nonisolated let events = Events<Event>()
 
-    /// The log is read at least this often. This renews the node's lease, and shows when the coordinator is silent.
-    private static let readInterval: Duration = .milliseconds(1_000)
+    enum Event {
+        /// This node's life has ended.
+        case ended
+        /// Another generation was read back.
+        case adopted
+        /// The control log has new records, and this node's decisions know them.
+        case read
+        /// The node has left, or can no longer follow the log.
+        case closed
+    }
+
     /// The most writes that may wait for the log. Dropped writes are requested again.
     private static let outboxMax = 256
+    /// How many questions and signs stay in the log: more than can appear between two reads of a node.
+    private static let signsKept: Int64 = 64
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(_ context: NodeContext, control: ControlLog) {
+        self.context = context
+        self.control = control
+        control.accepted.listen(self) { seat, accepted in
+            if case .cluster(let record) = accepted.record { seat.feed(.accepted(record)) }
+        }
     }
 
     // MARK: State
@@ -49,7 +64,7 @@ internal import Logging
     /// Whether this node runs a table's connector task.
     func runsTask(of table: String) -> Bool {
         guard let seat else { return true }
-        guard let own = seat.own, let assignment = node.control.state.cluster.assignment,
+        guard let own = seat.own, let assignment = control.state.cluster.assignment,
             assignment.generation == seat.adopted?.generation
         else { return false }
         return assignment.tasks(of: own).contains(table)
@@ -69,25 +84,21 @@ internal import Logging
         if let leaveReason { feed(.leave(reason: leaveReason)) }
     }
 
-    /// Appends decided records and reads the log, until the node has left or the task is cancelled.
-    func run() async {
-        do throws(CoordinationError) {
-            while !Task.isCancelled, seat?.hasLeft == false {
-                try await writeDecided()
-                let began = context.now
-                try await node.control.readOn()
-                try await readSigns()
-                noteFold()
-                noteSilences()
-                feed(.read(began: began, committed: node.served.serving?.epoch ?? 0))
-                if seat?.outbox.isEmpty == true { await node.control.bell.wait(atMost: Self.readInterval) }
-            }
-        } catch {
-            failure = error
-            seat?.hasLeft = true
-        }
-        node.generations.bell.ring()
-        node.generations.partBell.ring()
+    /// Reads the control log and the signs to their ends. Returns when it began.
+    func read() async throws(CoordinationError) -> Instant {
+        let began = context.now
+        try await control.readOn()
+        try await readSigns()
+        noteFold()
+        noteSilences()
+        return began
+    }
+
+    /// Nothing is read or written any more. With a failure, the node counts as having left.
+    func close(_ failure: CoordinationError?) {
+        self.failure = failure
+        if failure != nil { seat?.hasLeft = true }
+        events.send(.closed)
     }
 
     /// Tells the decisions that time has passed, even while the log is slow.
@@ -106,27 +117,27 @@ internal import Logging
     func leave(_ reason: String) {
         leaveReason = reason
         feed(.leave(reason: reason))
-        node.control.bell.ring()
+        control.bell.ring()
     }
 
     /// The cluster's id. The first node creates it together with the log.
     func clusterID() async throws(CoordinationError) -> String {
         while true {
-            if let id = node.control.state.cluster.id {
+            if let id = control.state.cluster.id {
                 reportTimeZones()
                 return id
             }
             // 32 digits.
             let id = String(UInt128.random(in: 1 << 127 ... .max), radix: 16)
-            await node.control.append(
+            await control.append(
                 try ControlCodec.encode(.cluster(.found(ClusterRecord.Found(id: id, tzdata: TimeZones.version)))))
-            try await node.control.readOn()
+            try await control.readOn()
         }
     }
 
     /// Warns if the time zone rules have changed. Views depend on them, so a replay may give other rows.
     private func reportTimeZones() {
-        guard let first = node.control.state.cluster.tzdata, first != TimeZones.version else { return }
+        guard let first = control.state.cluster.tzdata, first != TimeZones.version else { return }
         context.logger.warning(
             "the system's tzdata has changed: times in zones named by views may differ in a replay",
             metadata: ["first": "\(first)", "now": "\(TimeZones.version)"])
@@ -134,26 +145,26 @@ internal import Logging
 
     private var clusterHash: UInt64 {
         var hash = StateHash()
-        hash.mix(node.control.state.cluster.id ?? "")
+        hash.mix(control.state.cluster.id ?? "")
         return hash.value
     }
 
     // MARK: Decisions
 
-    /// Passes an event to the node's decisions and carries out their effects. ``run()`` makes the appends, in order.
+    /// Passes an event to the node's decisions and carries out their effects. ``SeatLoop`` makes the appends, in order.
     func feed(_ event: ClusterNode.Event) {
-        for effect in seat?.handle(event, fold: node.control.state, now: context.now) ?? [] { carryOut(effect) }
+        for effect in seat?.handle(event, fold: control.state, now: context.now) ?? [] { carryOut(effect) }
         bell.ring()
     }
 
     private func carryOut(_ effect: ClusterNode.Effect) {
         switch effect {
-        case .append(let record): leaveToWrite(.record(record))
-        case .appendFold: leaveToWrite(.fold)
-        case .trim(let offset): leaveToWrite(.trim(below: offset))
-        case .appendSign(let term): leaveToWrite(.sign(term: term))
-        case .appendQuestion(let term): leaveToWrite(.question(term: term))
-        case .readLog: node.control.bell.ring()
+        case .append(let record): enqueue(.record(record))
+        case .appendFold: enqueue(.fold)
+        case .trim(let offset): enqueue(.trim(below: offset))
+        case .appendSign(let term): enqueue(.sign(term: term))
+        case .appendQuestion(let term): enqueue(.question(term: term))
+        case .readLog: control.bell.ring()
         case .gossip(let message, let to):
             context.cluster?.gossip(
                 MembershipCodec.encodeAsUsed(message, cluster: clusterHash), message.kind.pingSequence, to)
@@ -164,54 +175,52 @@ internal import Logging
             locate()
             noteLogFields()
             context.logger.info("this node has joined", metadata: ["life": "\(life)"])
-            if WireVersions.isNext { leaveToWrite(.hint("\(life) is of the next version")) }
+            if WireVersions.isNext { enqueue(.hint("\(life) is of the next version")) }
         case .ended(let life):
-            node.served.outlive()
-            node.generations.fence()
+            events.send(.ended)
             noteLogFields()
             context.logger.log(
                 level: leaveReason == nil ? .warning : .debug, "this life has ended", metadata: ["life": "\(life)"])
-            node.generations.partBell.ring()
         case .adopted:
-            node.generations.fence()
             noteLogFields()
-            node.connectors.update()
-            node.generations.partBell.ring()
+            events.send(.adopted)
         case .refused(let reason):
             seat?.refusal = reason
             context.logger.error("the cluster refuses this node", metadata: ["reason": "\(reason)"])
         case .left:
             seat?.hasLeft = true
             context.logger.debug("left the cluster")
-            node.control.bell.ring()
+            control.bell.ring()
         }
     }
 
-    private func leaveToWrite(_ write: Seat.Write) {
+    private func enqueue(_ write: Seat.Write) {
         guard let waiting = seat?.outbox.count, waiting < Self.outboxMax else { return }
         seat?.outbox.append(write)
-        node.control.bell.ring()
+        control.bell.ring()
     }
 
-    private func writeDecided() async throws(CoordinationError) {
-        let outbox = seat?.outbox ?? []
-        seat?.outbox = []
-        for write in outbox {
-            switch write {
-            case .record(let record):
-                if case .assign(let assign) = record, !node.generations.move.allows(assign.assignment) { continue }
-                await node.control.append(try ControlCodec.encode(.cluster(record)))
-            case .fold: await node.control.append(try ControlCodec.encode(.state(node.control.state.folded)))
-            case .trim(let offset): await node.control.trim(below: offset)
-            case .sign(let term): await sign(ControlCodec.encodeSign(term: term))
-            case .question(let term): await sign(ControlCodec.encodeQuestion(term: term))
-            case .hint(let text): await node.control.append(try ControlCodec.encodeHint(text))
-            }
+    var hasWrites: Bool { seat?.outbox.isEmpty == false }
+
+    /// The writes that were decided since the last call, in order.
+    func takeWrites() -> [Seat.Write] {
+        defer { seat?.outbox = [] }
+        return seat?.outbox ?? []
+    }
+
+    func write(_ write: Seat.Write) async throws(CoordinationError) {
+        switch write {
+        case .record(let record): await control.append(try ControlCodec.encode(.cluster(record)))
+        case .fold: await control.append(try ControlCodec.encode(.state(control.state.folded)))
+        case .trim(let offset): await control.trim(below: offset)
+        case .sign(let term): await sign(ControlCodec.encodeSign(term: term))
+        case .question(let term): await sign(ControlCodec.encodeQuestion(term: term))
+        case .hint(let text): await control.append(try ControlCodec.encodeHint(text))
         }
     }
 
     private func noteSilences() {
-        let cluster = node.control.state.cluster
+        let cluster = control.state.cluster
         for member in membership?.members ?? [] where cluster.isCurrent(member.node) {
             heard[member.node] = member.heard
         }
@@ -223,21 +232,21 @@ internal import Logging
 
     /// Acts on what the control state says about other nodes.
     private func noteFold() {
-        guard let seat, seat.notedVersion < node.control.state.version else { return }
-        self.seat?.notedVersion = node.control.state.version
+        guard let seat, seat.notedVersion < control.state.version else { return }
+        self.seat?.notedVersion = control.state.version
         locate()
         feed(.tasks(tasks))
-        node.connectors.update()
+        events.send(.read)
     }
 
     private func locate() {
-        let nodes = node.control.state.cluster.lives.map { ($0.node, $0.description.cluster) }
+        let nodes = control.state.cluster.lives.map { ($0.node, $0.description.cluster) }
         context.cluster?.located(seat?.own, Dictionary(uniqueKeysWithValues: nodes))
     }
 
     /// The tables whose connectors have a task.
     private var tasks: [String] {
-        node.control.state.orderedTopics.flatMap(\.tables).filter { ConnectorRegistry.hasTask($0.schema) }
+        control.state.orderedTopics.flatMap(\.tables).filter { ConnectorRegistry.hasTask($0.schema) }
             .map(\.schema.name).sorted()
     }
 
@@ -248,8 +257,15 @@ internal import Logging
             node: seat.own.map { "\($0)" } ?? seat.node.life.name.text, generation: seat.adopted?.generation ?? 0)
     }
 
+    /// Appends a question to the coordinator, or the coordinator's sign. If it is not read back in time, it is appended
+    /// again.
     private func sign(_ value: [UInt8]) async {
-        await node.ticks.sign(value, readUpTo: seat?.signOffset ?? 0)
+        let needed = (seat?.signOffset ?? 0) - Self.signsKept
+        do throws(CoordinationError) {
+            _ = try await control.append(value, to: PlatformTopic.signs, neededFrom: needed)
+        } catch {
+            context.logger.debug("a sign or a question was not appended", metadata: ["error": "\(error)"])
+        }
     }
 
     private func readSigns() async throws(CoordinationError) {

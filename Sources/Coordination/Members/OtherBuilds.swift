@@ -14,7 +14,7 @@ extension CatalogChanges {
     ///   build does not answer.
     func checkMembersRead(_ deploy: ControlRecord.Deploy) async throws(CoordinationError) {
         let own = context.cluster?.description
-        for life in state.cluster.lives where life.node != node.seat.own {
+        for life in state.cluster.lives where life.node != seat.own {
             let isOwnBuild = life.description.build == own?.build && life.description.wire == own?.wire
             do throws(CoordinationError) {
                 try await checkReads(life.node, deploy, patience: isOwnBuild ? .zero : Self.patience)

@@ -31,6 +31,10 @@ struct NodeContext: Sendable {
 
     var now: Instant { Instant(microseconds: MonotonicClock.nanoseconds / 1_000) }
 
+    /// The suffix of this node's writer names. It is the data directory's id, because only one process can have that. A
+    /// process can claim a node's name and be refused later, so it must not shut out the real node's writers.
+    var writerSuffix: String { cluster.map { ".\($0.directory)" } ?? "" }
+
     /// Makes a call once. This is for clients: they learn at once what is wrong, and can try again.
     func once<Result: Sendable>(
         _ body: () async throws(LogError) -> Result

@@ -6,8 +6,11 @@ internal import Logging
 
 /// Sends the changes of sinks to their targets. The node that drives the epochs does this for all sinks.
 @NodeActor final class Sinks {
-    unowned let node: Coordinator
     let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private let generation: CurrentGeneration
+    private let served: Served
     /// The logs of all sinks, by number: a later sink may get the same name. They are opened when the generation begins,
     /// so that no earlier driver can continue. Each sink's task takes its own.
     private var logs: [Int64: SinkLog] = [:]
@@ -26,12 +29,21 @@ internal import Logging
     /// Rings when other sinks must run.
     private nonisolated let bell = Doorbell()
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
+    ) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generation = generation
+        self.served = served
+        served.relationsChanged.listen(self) { sinks, _ in sinks.update() }
+        control.accepted.listen(self) { sinks, accepted in
+            if case .snapshot = accepted.record { sinks.update() }
+        }
     }
 
-    private var state: ControlState { node.control.state }
+    private var state: ControlState { control.state }
 
     private var sinks: [SinkDefinition] {
         state.catalog.ordered.compactMap { SinkDefinition($0, state.catalog) }
@@ -61,9 +73,9 @@ internal import Logging
     /// Whether a sink was built again after it had begun. Then all its rows look new: only a replay or an earlier
     /// snapshot shows what it has written.
     private func isRebuilt(_ sink: SinkDefinition) -> Bool {
-        let driver = node.generations.driver
-        guard let began = begun[sink.id], let since = driver.activeSince[sink.name] else { return false }
-        return since > max(began, driver.start?.last?.epoch ?? 0)
+        let epochs = generation.progress
+        guard let began = begun[sink.id], let since = epochs.activeSince[sink.name] else { return false }
+        return since > max(began, epochs.inherited?.epoch ?? 0)
     }
 
     /// Those sinks by their places in the order of creation. No snapshot may count them as its own.
@@ -82,12 +94,12 @@ internal import Logging
         due = [:]
         await withDiscardingTaskGroup { group in
             while !Task.isCancelled {
-                let driver = node.generations.driver
+                let epochs = generation.progress
                 let sinks = sinks
                 due = Dictionary(uniqueKeysWithValues: sinks.map { ($0.id, behindSince($0)) })
                 (logs, failures) = (logs.filter { due[$0.key] != nil }, failures.filter { due[$0.key] != nil })
                 let wanted = sinks.filter { sink in
-                    driver.isCaughtUp && driver.activeSince[sink.name].map { $0 <= driver.committed.epoch } == true
+                    epochs.isCaughtUp && epochs.activeSince[sink.name].map { $0 <= epochs.committed.epoch } == true
                 }
                 for (name, task) in running where !wanted.contains(where: { $0.id == task.sink.id }) {
                     task.stop()
@@ -101,7 +113,7 @@ internal import Logging
                         await task.run()
                         guard await task.isFenced else { return }
                         // A former driver may have woken up. Only a new generation can go on behind what that wrote.
-                        await self.node.generations.breakOff(
+                        self.generation.breakOff(
                             part.generation, "another node has opened sink \"\(sink.name)\"")
                     }
                 }
@@ -127,7 +139,7 @@ internal import Logging
             // Opening it fences whoever writes it now. And what a later driver has written says nothing about this one.
             if log == nil, await drives(part) { log = try await open(sink) }
             guard let log, await drives(part) else { return nil }
-            guard let since = node.generations.driver.activeSince[sink.name] else { return nil }
+            guard let since = generation.progress.activeSince[sink.name] else { return nil }
             begun[sink.id] = log.last == nil ? nil : begun[sink.id] ?? 0
             if let last = log.last, isRebuilt(sink) { throw ConnectorError(advice(forRebuilt: sink, last)) }
             if log.last == nil, waitsForSnapshot(sink) {
@@ -140,7 +152,9 @@ internal import Logging
             failures[sink.id] = nil
             return SinkTask(
                 sink, target: target, log: log,
-                feed: CommittedChanges(sink: sink.name, since: since, node: node, group: part.group, bell: bell),
+                feed: CommittedChanges(
+                    sink: sink.name, since: since, control: control, generation: generation, served: served,
+                    group: part.group, bell: bell),
                 interval: sink.interval)
         } catch {
             guard failures.updateValue("\(error)", forKey: sink.id) != "\(error)" else { return nil }
@@ -152,12 +166,12 @@ internal import Logging
     /// Whether the control log still lets this node drive the generation.
     private func drives(_ part: Part) async -> Bool {
         guard context.cluster != nil else { return true }
-        await node.control.readNews()
-        return node.seat.adopted?.generation == part.generation
+        await control.readNews()
+        return seat.adopted?.generation == part.generation
     }
 
     private func advice(forRebuilt sink: SinkDefinition, _ last: SinkRecord) -> String {
-        let now = node.generations.driver.committed.clock ?? .max
+        let now = generation.progress.committed.clock ?? .max
         if state.clockReaders.contains(sink.name), [last.from, last.to].contains(where: { $0?.clock ?? .min > now }) {
             return "it has written rows by a clock that was ahead; drop the sink and create it again"
         }
@@ -169,10 +183,10 @@ internal import Logging
 
     /// Where records were deleted, only a snapshot can show what a sink has written. So it begins once one has it.
     private func waitsForSnapshot(_ sink: SinkDefinition) -> Bool {
-        guard state.hasCutTables, node.generations.driver.settings.snapshotInterval != nil,
+        guard state.hasCutTables, context.configuration.snapshots?.interval != nil,
             let relation = state.catalog[sink.name], state.snapshots.last?.has(relation) != true
         else { return false }
-        if waiting.insert(sink.id).inserted { node.generations.tellDriver(.wanted) }
+        if waiting.insert(sink.id).inserted { generation.requestSnapshot() }
         return true
     }
 
@@ -180,13 +194,13 @@ internal import Logging
     ///
     /// - Throws: `sourceFailed` if a sink cannot start.
     func waitUntilWritten() async throws(CoordinationError) -> Bool {
-        while node.phase != .stopped, !Task.isCancelled {
+        while served.phase != .stopped, !Task.isCancelled {
             for sink in sinks {
                 guard let reason = failures[sink.id] else { continue }
                 throw CoordinationError(.sourceFailed, "sink \"\(sink.name)\" cannot start: \(reason)")
             }
             var isWritten = true
-            let epoch = node.generations.driver.committed.epoch
+            let epoch = generation.progress.committed.epoch
             for name in names where isWritten { isWritten = await running[name]?.isComplete(upTo: epoch) == true }
             if isWritten { return true }
             do {
@@ -202,7 +216,7 @@ internal import Logging
 
     /// The status of the sinks that this node runs. A single node also reports sinks that do not run yet.
     func status() async -> [String: ConnectorStatus] {
-        guard node.generations.leads else { return [:] }
+        guard generation.leads else { return [:] }
         var found: [String: ConnectorStatus] = [:]
         for sink in sinks {
             var status = ConnectorStatus(connector: sink.connector, state: .starting)
@@ -213,7 +227,7 @@ internal import Logging
                 status.state = .stopped
                 status.lastError = failure
             } else if let reason = state.suspension(of: sink.name)
-                ?? node.generations.driver.lostReason(sink.name, state)
+                ?? generation.progress.lostReason(sink.name, state)
             {
                 (status.state, status.lastError) = (.waiting, reason)
             } else if waiting.contains(sink.id) {
@@ -221,7 +235,7 @@ internal import Logging
                     .waiting, "records were deleted, so it begins once a snapshot has it"
                 )
             }
-            status.node = node.seat.own?.name.text
+            status.node = seat.own?.name.text
             found[sink.name] = status
         }
         return found
@@ -242,24 +256,26 @@ private struct CommittedChanges: SinkFeed {
     let sink: String
     /// The epoch from which the main lane has the sink.
     let since: Int64
-    let node: Coordinator
+    let control: ControlLog
+    let generation: CurrentGeneration
+    let served: Served
     let group: WorkerGroup
     /// Rings at each commit.
     let bell: Doorbell
 
     @NodeActor func newest() throws(ConnectorError) -> SinkPoint {
-        let driver = node.generations.driver
-        guard driver.activeSince[sink] == since else {
+        let epochs = generation.progress
+        guard epochs.activeSince[sink] == since else {
             throw ConnectorError("its input is built again", isFinal: true)
         }
         // Missing rows must not look like deleted ones.
-        if let reason = driver.lostReason(sink, node.control.state) { throw ConnectorError(reason) }
-        let committed = driver.committed
+        if let reason = epochs.lostReason(sink, control.state) { throw ConnectorError(reason) }
+        let committed = epochs.committed
         return SinkPoint(epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock)
     }
 
     func wait(after epoch: Int64) async {
-        while !Task.isCancelled, await node.generations.driver.committed.epoch <= epoch { await bell.wait() }
+        while !Task.isCancelled, await generation.progress.committed.epoch <= epoch { await bell.wait() }
     }
 
     @NodeActor func changes(
@@ -267,8 +283,8 @@ private struct CommittedChanges: SinkFeed {
     ) async throws(ConnectorError) -> (upTo: SinkPoint, changes: [Delta]) {
         let point = if let end { end } else { try newest() }
         // Nothing is awaited before this, so the epoch stays readable until it is released.
-        node.reads.pin(point.epoch)
-        defer { node.reads.release(point.epoch) }
+        served.pin(point.epoch)
+        defer { served.release(point.epoch) }
         let changes: [Delta]
         do throws(CoordinationError) {
             changes = try await group.changes(of: sink, after: epoch, upTo: point.epoch)

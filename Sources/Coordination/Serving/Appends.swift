@@ -2,25 +2,43 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
+/// A client's key for one append. A retry with the same key gets the first answer.
+package struct AppendKey: Sendable, Equatable {
+    /// At most 128 bytes.
+    package var key: String
+    /// A hash of the request's body. The same key with another hash is an `idempotencyConflict`.
+    package var bodyHash: UInt64
+
+    package init(key: String, bodyHash: UInt64) {
+        self.key = key
+        self.bodyHash = bodyHash
+    }
+}
+
 /// Appends to the topics of tables. The records of one request are in one atomic append.
 @NodeActor final class Appends {
-    private unowned let node: Coordinator
     private nonisolated let context: NodeContext
+    private let control: ControlLog
+    private let served: Served
+    /// Rung after each append, so that an epoch covers it.
+    private let epochBell: Doorbell
     private var writer: (any LogWriter)?
     /// The partition for the next request's records, by topic.
     private var nextPartition: [String: Int] = [:]
     /// By topic, records that clients have appended here.
     private(set) var records: [String: Int64] = [:]
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(_ context: NodeContext, control: ControlLog, served: Served, epochBell: Doorbell) {
+        self.context = context
+        self.control = control
+        self.served = served
+        self.epochBell = epochBell
     }
 
     /// Opens this node's writer. Call it once.
     func open() async throws(CoordinationError) {
         guard writer == nil else { return }
-        writer = try await context.openWriter(Self.writerID + node.writerSuffix)
+        writer = try await context.openWriter(Self.writerID + context.writerSuffix)
     }
 
     private static let writerID = "ingest"
@@ -29,7 +47,7 @@ internal import Log
     func releaseOthers() async throws(CoordinationError) {
         guard context.cluster != nil else { return }
         let prefix = PlatformTopic.prefix + Self.writerID + "."
-        let living = Set(node.control.state.cluster.lives.map { prefix + $0.directory })
+        let living = Set(control.state.cluster.lives.map { prefix + $0.directory })
         try await context.retrying { () async throws(LogError) in
             try await context.log.release(writers: prefix, except: living)
         }
@@ -37,9 +55,9 @@ internal import Log
 
     private func note(_ frontier: Frontier, _ count: Int, of topic: String, start: Int64) {
         records[topic, default: 0] += Int64(count)
-        let isCovered = node.served.serving?.frontier.covers(frontier) == true
-        node.reports.throughput.appended(frontier, start: start, isCovered: isCovered)
-        node.generations.bell.ring()
+        let isCovered = served.serving?.frontier.covers(frontier) == true
+        served.throughput.appended(frontier, start: start, isCovered: isCovered)
+        epochBell.ring()
     }
 
     /// Appends records to a table's topic, all or none. Returns when they are durable.
@@ -50,7 +68,7 @@ internal import Log
     ///   `diskFull`, `indefinite`, `log`; `notReady` while the node replays.
     /// - Parameter requests: if the records are those of several requests, how many each has.
     nonisolated func append(
-        topic name: String, records: RecordSet, requests: [Int], idempotency: Coordinator.AppendKey?
+        topic name: String, records: RecordSet, requests: [Int], idempotency: AppendKey?
     ) async throws(CoordinationError) -> AppendReceipt {
         let start = MonotonicClock.nanoseconds
         guard records.bytes.count <= context.configuration.appendBytesMax else {
@@ -108,7 +126,7 @@ internal import Log
     }
 
     private func target(_ name: String, _ requests: [Int]) throws(CoordinationError) -> AppendTarget {
-        try node.served.check()
+        try served.check()
         let topic = try writableTopic(name)
         guard let writer else { preconditionFailure("the node is ready before the writer is open") }
         var target = AppendTarget(writer: writer, partitionCount: topic.partitionCount, partition: 0)
@@ -126,7 +144,7 @@ internal import Log
     }
 
     private func writableTopic(_ name: String) throws(CoordinationError) -> ControlState.Topic {
-        guard let topic = node.control.state.topics[name] else {
+        guard let topic = control.state.topics[name] else {
             throw CoordinationError(.topicUnknown, "no table reads topic \"\(name)\"")
         }
         guard topic.plan.origin.isStored else {
@@ -141,7 +159,7 @@ internal import Log
         return topic
     }
 
-    private nonisolated func storedAnswer(_ topic: String, _ key: Coordinator.AppendKey) async throws(CoordinationError)
+    private nonisolated func storedAnswer(_ topic: String, _ key: AppendKey) async throws(CoordinationError)
         -> AppendReceipt?
     {
         let answer = try await context.once { () async throws(LogError) in

@@ -19,19 +19,19 @@ extension Coordinator {
 extension Reads {
     fileprivate func find(_ lookUp: LookUp, after: Frontier) async -> FoundRow? {
         let name = lookUp.view
-        guard node.phase != .stopped, let serving = node.served.serving, serving.isActive(name),
+        guard served.phase != .stopped, let serving = served.serving, serving.isActive(name),
             serving.stale[name] == nil,
-            serving.frontier.covers(after), node.connectors.staleTables(under: name).isEmpty,
-            let relation = node.control.state.catalog[name], let output = relation.node,
+            serving.frontier.covers(after), connectors.staleTables(under: name).isEmpty,
+            let relation = control.state.catalog[name], let output = relation.node,
             let (key, shown) = lookUp.resolve(relation)
         else { return nil }
-        if !places.knows(output) { places = ViewPlaces(node.control.state.nodes) }
+        if !places.knows(output) { places = ViewPlaces(control.state.nodes) }
         let values = zip(key, relation.key).map { Column.repeating($0, type: relation.columns[$1].type, count: 1) }
         guard let vnode = places.vnode(of: output, key: relation.key, values) else { return nil }
         let worker = Int(serving.group.placement.owners[vnode])
         let member = serving.group.members[serving.group.placement.member(ofWorker: worker)]
-        pin(serving.epoch)
-        defer { release(serving.epoch) }
+        served.pin(serving.epoch)
+        defer { served.release(serving.epoch) }
         let found: [Delta]
         do throws(CoordinationError) {
             found = try await member.rows(
@@ -41,7 +41,7 @@ extension Reads {
             return nil
         }
         // As for queries, the lease is checked after the read.
-        guard node.seat.holdsLease, !node.served.isOutlived,
+        guard seat.holdsLease, !served.isOutlived,
             found.allSatisfy({ $0.columns.elementsEqual(relation.columns) { $0.type == $1.type } })
         else { return nil }
         let rows = LookUp.rows(found, where: relation.key, are: values)

@@ -22,32 +22,33 @@ package struct ViewRead: Sendable {
 
 /// Answers queries with the rows of one committed epoch.
 @NodeActor final class Reads {
-    unowned let node: Coordinator
     let context: NodeContext
+    let control: ControlLog
+    let seat: NodeSeat
+    let generation: CurrentGeneration
+    let served: Served
+    let ticks: Ticks
+    let connectors: Connectors
     let tableReads: TableReads
     /// For look-ups. It is made anew when a view comes that it does not know.
     var places = ViewPlaces([])
-    /// Epochs that reads are using, with their number.
-    private var pins: [Int64: Int] = [:]
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
-        tableReads = TableReads(node)
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        ticks: Ticks, connectors: Connectors, tableReads: TableReads
+    ) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generation = generation
+        self.served = served
+        self.ticks = ticks
+        self.connectors = connectors
+        self.tableReads = tableReads
     }
 
-    private var state: ControlState { node.control.state }
-    private var driver: EpochDriver { node.generations.driver }
-
-    /// The oldest epoch that a query is reading now.
-    var pinned: Int64? { pins.keys.min() }
-
-    /// Keeps a committed epoch's rows readable until it is released.
-    func pin(_ epoch: Int64) { pins[epoch, default: 0] += 1 }
-
-    func release(_ epoch: Int64) {
-        if let count = pins[epoch] { pins[epoch] = count > 1 ? count - 1 : nil }
-    }
+    private var state: ControlState { control.state }
+    private var epochs: EpochProgress { generation.progress }
 
     /// The rows of all `relations` at the newest committed epoch that covers `after`. Waits for such an epoch.
     ///
@@ -63,7 +64,7 @@ package struct ViewRead: Sendable {
     func read(
         _ relations: [String], for query: QueryPlan?, after: Frontier, needsClock: Bool, timeout: Duration
     ) async throws(CoordinationError) -> ViewRead {
-        try node.served.check()
+        try served.check()
         let deadline = ContinuousClock.now + timeout
         let all = relations
         if let rows = try await staleRows(all, for: query, after: relevant(after), before: deadline) { return rows }
@@ -73,23 +74,23 @@ package struct ViewRead: Sendable {
         for relation in relations { _ = try parts(of: relation) }
         var needed = relevant(after)
         // If no view reads the clock, it moves only when a query needs it.
-        if needsClock { needed[PlatformTopic.clock] = try await node.ticks.tick() }
-        guard await node.served.gate.wait(for: needed, atMost: timeout) else {
-            try node.served.check()
+        if needsClock { needed[PlatformTopic.clock] = try await ticks.tick() }
+        guard await served.gate.wait(for: needed, atMost: timeout) else {
+            try served.check()
             throw CoordinationError(.timeout, "no committed epoch covered the requested frontier within \(timeout)")
         }
         while true {
-            guard let serving = node.served.serving, !node.served.isOutlived else { throw node.served.catchingUp }
+            guard let serving = served.serving, !served.isOutlived else { throw served.catchingUp }
             do throws(CoordinationError) {
                 return try await read(relations, tables, query, at: serving)
             } catch {
                 // This epoch is no longer readable, but a newer one may be.
                 guard error.code == .superseded else { throw error }
-                guard .now < deadline, let newer = node.served.serving,
+                guard .now < deadline, let newer = served.serving,
                     newer.epoch > serving.epoch || newer.group.placement != serving.group.placement
                 else {
                     context.logger.debug("rows could not be read", metadata: ["reason": "\(error.message)"])
-                    let progress = node.served.replay
+                    let progress = served.replay
                     throw CoordinationError(
                         .notReady, "rows on another node cannot be reached, because the cluster is recovering",
                         progress: progress.done < progress.total ? progress : nil)
@@ -107,7 +108,7 @@ package struct ViewRead: Sendable {
     private func staleRows(
         _ relations: [String], for query: QueryPlan?, after: Frontier, before deadline: ContinuousClock.Instant
     ) async throws(CoordinationError) -> ViewRead? {
-        while let serving = node.served.serving, let name = relations.first(where: { serving.stale[$0] != nil }),
+        while let serving = served.serving, let name = relations.first(where: { serving.stale[$0] != nil }),
             let last = serving.stale[name], let frontier = Frontier(token: last.frontier)
         {
             let reason = state.suspension(of: name) ?? "\"\(name)\" is being built again"
@@ -136,7 +137,7 @@ package struct ViewRead: Sendable {
                 }
                 continue
             }
-            guard node.seat.holdsLease, !node.served.isOutlived else {
+            guard seat.holdsLease, !served.isOutlived else {
                 throw CoordinationError(.notReady, "this node has lost touch with the control log")
             }
             return ViewRead(
@@ -153,10 +154,10 @@ package struct ViewRead: Sendable {
         var failure: QueryError?
         var rows = try await rows(of: relations, split?.fragments ?? [:], &failure, at: serving)
         rows.merge(try await tableReads.replayed(tables, to: serving.frontier)) { $1 }
-        let stopped = Set((relations + tables).flatMap { node.connectors.staleTables(under: $0) }).sorted()
+        let stopped = Set((relations + tables).flatMap { connectors.staleTables(under: $0) }).sorted()
         // This must come after the rows are read. The epoch that this node considers the newest may be long out of
         // date.
-        guard node.seat.holdsLease, !node.served.isOutlived else {
+        guard seat.holdsLease, !served.isOutlived else {
             throw CoordinationError(.notReady, "this node has lost touch with the control log")
         }
         return ViewRead(
@@ -171,8 +172,8 @@ package struct ViewRead: Sendable {
         let epoch = serving.epoch
         var found: [(relation: String, parts: [ShardPart])] = []
         for relation in relations { found.append((relation, try parts(of: relation))) }
-        pin(epoch)
-        defer { release(epoch) }
+        served.pin(epoch)
+        defer { served.release(epoch) }
         return try await rows(found, fragments, &failure, of: serving.group, asOf: epoch)
     }
 
@@ -240,13 +241,13 @@ package struct ViewRead: Sendable {
         }
         let owner = String(name.dropLast(Self.deadSuffix.utf8.count))
         if let topic = state.topics[owner] {
-            for table in topic.tables { try driver.checkNotLost(table.schema.name, state) }
+            for table in topic.tables { try epochs.checkNotLost(table.schema.name, state) }
             return topic.tables.map { ShardPart(kind: .deadLetters, name: $0.schema.name) }
         }
         guard let relation = state.catalog[owner] else {
             throw CoordinationError(.relationUnknown, "there is no topic or view \"\(owner)\"")
         }
-        try driver.checkNotLost(owner, state)
+        try epochs.checkNotLost(owner, state)
         if case .table = relation.kind { return [ShardPart(kind: .deadLetters, name: owner)] }
         try checkActive(owner)
         return [ShardPart(kind: .errors, name: owner)]
@@ -255,14 +256,9 @@ package struct ViewRead: Sendable {
     private static let deadSuffix = ".dead"
 
     private func checkActive(_ name: String) throws(CoordinationError) {
-        try driver.checkNotLost(name, state)
-        if node.served.serving?.isActive(name) == true { return }
+        try epochs.checkNotLost(name, state)
+        if served.serving?.isActive(name) == true { return }
         if let reason = state.suspension(of: name) { throw CoordinationError(.notReady, reason) }
-        throw CoordinationError(.notReady, "\"\(name)\" is being built", progress: buildProgress(name))
-    }
-
-    /// The progress of a relation's build. nil if none is running.
-    func buildProgress(_ name: String) -> Progress? {
-        node.served.notice?.builds[name] ?? driver.progress(ofBuild: name)
+        throw CoordinationError(.notReady, "\"\(name)\" is being built", progress: served.buildProgress(name))
     }
 }

@@ -5,8 +5,10 @@ internal import Log
 
 /// What queries see on this node: the newest committed epoch that they may read, and which nodes keep its rows.
 @NodeActor final class Served {
-    private unowned let node: Coordinator
     private let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private let generation: CurrentGeneration
     /// nil before the first commit that queries may see.
     private(set) var serving: Serving?
     /// Whether `serving` comes from a life of this node that has ended. The other nodes have gone on since, so queries
@@ -16,23 +18,31 @@ internal import Log
     private(set) var notice: CommitNotice?
     /// This node's workers of earlier generations whose committed rows are still read, by generation.
     private var retained: [Int64: (member: LocalMember, since: Instant)] = [:]
+    /// Epochs that reads are using, with their number.
+    private var pins: [Int64: Int] = [:]
+    private var stage = PipelineStatus.Phase.idle
+    var throughput = Throughput()
     nonisolated let gate = CommitGate()
+    /// Queries see other relations than before.
+    nonisolated let relationsChanged = Events<Void>()
 
     /// How long other nodes can read the rows of ended generations, in microseconds.
     private static let keptTime: Int64 = 10_000_000
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generation = generation
+        seat.events.listen(self) { served, event in
+            if case .ended = event { served.isOutlived = served.serving != nil }
+        }
     }
 
     // MARK: Committed rows
 
     /// Another generation's driver now decides what is committed.
     func forgetNotice() { notice = nil }
-
-    /// This life has ended.
-    func outlive() { isOutlived = serving != nil }
 
     func serve(_ next: Serving) {
         let isChanged = serving?.activeSince != next.activeSince
@@ -41,10 +51,7 @@ internal import Log
         let oldest = context.now + -Self.keptTime
         retained = retained.filter { $0.value.since >= oldest }
         gate.commit(next.frontier, isOpen: true)
-        if isChanged {
-            node.connectors.update()
-            node.sinks.update()
-        }
+        if isChanged { relationsChanged.send(()) }
     }
 
     /// The part is over. Its rows stay for a while if queries see them.
@@ -55,7 +62,7 @@ internal import Log
 
     /// On a node that does not drive: takes the driver's news of what is committed.
     func take(_ notice: CommitNotice) async throws(CoordinationError) {
-        if notice.controlVersion > node.control.state.version { try await node.control.readOn() }
+        if notice.controlVersion > control.state.version { try await control.readOn() }
         guard let group = keepers(of: notice.generation) else {
             throw CoordinationError(
                 .superseded, "generation \(notice.generation) is not the one that this node takes part in")
@@ -75,7 +82,7 @@ internal import Log
         self.notice = notice
         guard notice.isReady, let frontier = Frontier(token: notice.frontier) else { return }
         if let before = serving, notice.epoch > before.epoch {
-            node.reports.throughput.committed(frontier, after: before.frontier, epochs: notice.epoch - before.epoch)
+            throughput.committed(frontier, after: before.frontier, epochs: notice.epoch - before.epoch)
         }
         context.configuration.logFields.set(epoch: notice.epoch)
         serve(
@@ -88,18 +95,45 @@ internal import Log
     /// read back.
     private func keepers(of generation: Int64) -> WorkerGroup? {
         // Nothing is accepted of a life that has ended, although its part may still be stopping.
-        guard let assignment = node.seat.adopted, assignment.generation == generation else { return nil }
-        if let part = node.generations.part {
+        guard let assignment = seat.adopted, assignment.generation == generation else { return nil }
+        if let part = self.generation.part {
             return part.generation == generation && !part.leads ? part.group : nil
         }
-        guard let cluster = context.cluster, let own = node.seat.own, !assignment.contains(own) else { return nil }
+        guard let cluster = context.cluster, let own = seat.own, !assignment.contains(own) else { return nil }
         if let serving, serving.group.placement.generation == generation { return serving.group }
         return WorkerGroup(
             placement: Placement(assignment),
             members: assignment.nodes.map { RemoteMember(node: $0, generation: generation, seat: cluster) })
     }
 
+    /// The oldest epoch that a query is reading now.
+    var pinned: Int64? { pins.keys.min() }
+
+    /// Keeps a committed epoch's rows readable until it is released.
+    func pin(_ epoch: Int64) { pins[epoch, default: 0] += 1 }
+
+    func release(_ epoch: Int64) {
+        if let count = pins[epoch] { pins[epoch] = count > 1 ? count - 1 : nil }
+    }
+
     // MARK: Readiness
+
+    var phase: PipelineStatus.Phase { stage == .replaying && serving != nil ? .ready : stage }
+
+    /// The node begins to run.
+    func open() {
+        precondition(stage == .idle, "a node runs once")
+        stage = .replaying
+    }
+
+    /// The node stops. Nothing more will be committed.
+    func close() {
+        stage = .stopped
+        gate.close()
+    }
+
+    /// Whether this node covers everything that the log held when the generation began.
+    var isReady: Bool { phase == .ready && isServing && (generation.progress.isCaughtUp || notice?.isReady == true) }
 
     /// Whether the command that runs this node has still to deploy its pipeline.
     var awaitsPipeline = false
@@ -107,7 +141,7 @@ internal import Log
     /// Checks that queries may see a committed epoch. From then on the node serves appends and reads, even while a new
     /// generation catches up.
     func check() throws(CoordinationError) {
-        if node.phase == .stopped { throw CoordinationError(.stopped, "the node is stopping") }
+        if phase == .stopped { throw CoordinationError(.stopped, "the node is stopping") }
         if !isServing { throw catchingUp }
     }
 
@@ -123,14 +157,19 @@ internal import Log
     }
 
     /// The progress of the generation's replay, as far as this node knows.
-    var replay: Progress { notice?.replay ?? node.generations.driver.replayTotal }
+    var replay: Progress { notice?.replay ?? generation.progress.replayTotal }
+
+    /// The progress of a relation's build. nil if none is running.
+    func buildProgress(_ name: String) -> Progress? {
+        notice?.builds[name] ?? generation.progress.progress(ofBuild: name)
+    }
 
     /// Whether a query would find rows: this node knows the log's end, and all nodes that keep the newest committed
     /// rows are alive.
     var findsRows: Bool {
-        guard node.seat.holdsLease, !isOutlived, let serving else { return false }
+        guard seat.holdsLease, !isOutlived, let serving else { return false }
         return serving.group.members.allSatisfy { member in
-            (member as? RemoteMember).map { node.control.state.cluster.isCurrent($0.node) } ?? true
+            (member as? RemoteMember).map { control.state.cluster.isCurrent($0.node) } ?? true
         }
     }
 
@@ -156,7 +195,7 @@ internal import Log
     }
 
     private func member(of generation: Int64) throws(CoordinationError) -> LocalMember {
-        let current = node.generations.part.flatMap { $0.generation == generation ? $0.member : nil }
+        let current = self.generation.part.flatMap { $0.generation == generation ? $0.member : nil }
         guard let member = current ?? retained[generation]?.member else {
             throw CoordinationError(.superseded, "rows of generation \(generation) are no longer kept here")
         }

@@ -5,18 +5,20 @@ internal import Logging
 
 /// Replays tables for queries, because their rows are not kept.
 @NodeActor final class TableReads {
-    unowned let node: Coordinator
     let context: NodeContext
+    private let control: ControlLog
+    private let snapshots: Snapshots
     /// How many queries are replaying tables now, and how many ever did.
     private var open = 0
     private var made = 0
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(_ context: NodeContext, control: ControlLog, snapshots: Snapshots) {
+        self.context = context
+        self.control = control
+        self.snapshots = snapshots
     }
 
-    private var state: ControlState { node.control.state }
+    private var state: ControlState { control.state }
 
     /// A replay of tables for one query.
     private struct TableRead: Sendable {
@@ -125,7 +127,7 @@ internal import Logging
             read.setup.sources.append(LaneSetup.Source(topic, tables: own, keeping: []))
         }
         if let table = read.setup.takeRows(
-            of: Set(tables), in: read.lane, below: frontier, avoid: node.snapshots.damaged, state)
+            of: Set(tables), in: read.lane, below: frontier, avoid: snapshots.damaged, state)
         {
             throw CoordinationError(.refused, state.cutReason(table))
         }
@@ -144,7 +146,7 @@ internal import Logging
         } catch {
             throw CoordinationError(.refused, "the tables cannot be read: \(error)")
         }
-        if let rows = read.setup.rows { try await node.snapshots.give(rows, to: pool) }
+        if let rows = read.setup.rows { try await snapshots.give(rows, to: pool) }
         let room = context.configuration.memory.share(.queries)
         defer { room.set(0) }
         repeat {

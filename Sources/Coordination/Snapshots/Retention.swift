@@ -8,14 +8,17 @@ internal import Logging
 ///
 /// If a table reads them, they are deleted only after the control log has accepted a `trim` record.
 @NodeActor struct Retention {
-    private let node: Coordinator
-    private var context: NodeContext { node.context }
-    private var state: ControlState { node.control.state }
+    let context: NodeContext
+    let control: ControlLog
+    let seat: NodeSeat
+    let generation: CurrentGeneration
+    let served: Served
+    let snapshots: Snapshots
+    let tableReads: TableReads
+    private var state: ControlState { control.state }
 
     /// A topic is looked at so many times within its retention, and at least every ten minutes.
     private static let (looks, intervalMax): (Int64, Int64) = (10, 600_000_000)
-
-    init(_ node: Coordinator) { self.node = node }
 
     /// Runs on the node that drives the epochs, until the task is cancelled.
     func run() async {
@@ -24,7 +27,7 @@ internal import Logging
             do { try await Task.sleep(for: .seconds(1)) } catch { return }
             looked = looked.filter { state.topics[$0.key] != nil }
             for topic in state.orderedTopics {
-                guard let retention = topic.retention, node.generations.driver.isCaughtUp else { continue }
+                guard let retention = topic.retention, generation.progress.isCaughtUp else { continue }
                 let last = looked[topic.plan.name]
                 if let last, context.now - last.time < min(retention / Self.looks, Self.intervalMax) { continue }
                 var problem: String?
@@ -62,7 +65,7 @@ internal import Logging
         for (partition, end) in below { below[partition] = min(end, covered[partition]) }
         try await trim(topic.plan.name, below: below.filter { $0.value > 0 })
         // Without input, no snapshot would come by itself and replace the oldest one.
-        if isHeldUp { _ = try await node.snapshots.make() }
+        if isHeldUp { _ = try await snapshots.make() }
     }
 
     /// Deletes a topic's records below these offsets, unless a start may need them.
@@ -101,15 +104,15 @@ internal import Logging
         }
         guard !below.offsets.isEmpty else { return }
         // Somebody may be reading them for a replay.
-        guard node.reports.isReady else { throw node.served.catchingUp }
+        guard served.isReady else { throw served.catchingUp }
         // These keep their rows even if nothing reads them. The fold asks only for readers, and its rules never change.
         let keyed = topic.tables.map(\.schema).filter { !$0.primaryKey.isEmpty && $0.retention != nil }.map(\.name)
         for (partition, end) in below.offsets {
             guard let reason = state.need(of: partition, below: end, by: keyed) else { continue }
             throw CoordinationError(.refused, reason)
         }
-        var record = ControlRecord.Trim(below: below, author: node.seat.own?.incarnation)
-        try node.changes.trial(.trim(record))
+        var record = ControlRecord.Trim(below: below, author: seat.own?.incarnation)
+        try control.trial(.trim(record))
         for (partition, end) in below.offsets where end > bounds[partition]?.earliest ?? 0 {
             let batches = try await context.once { () async throws(LogError) in
                 try await context.log.read(partition, from: end - 1, bytesMax: 1)
@@ -118,8 +121,8 @@ internal import Logging
             let time = batches.first { $0.records.count > 0 }?.appendTime ?? WallClock.microseconds
             record.time = max(record.time ?? 0, time)
         }
-        let highest = try await node.reads.tableReads.highestEventTimes(below: below)
+        let highest = try await tableReads.highestEventTimes(below: below)
         if !highest.isEmpty { record.highest = highest }
-        _ = try await node.control.decide(.trim(record))
+        _ = try await control.decide(.trim(record))
     }
 }

@@ -33,12 +33,12 @@ package struct SnapshotExport: Sendable {
     package func next() async throws -> [UInt8]? { try await files.next() }
 }
 
-extension Coordinator {
+extension Snapshots {
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged.
-    package func exportSnapshot(_ epoch: Int64) async throws(CoordinationError) -> SnapshotExport {
+    func export(_ epoch: Int64) async throws(CoordinationError) -> SnapshotExport {
         await control.readNews()
-        let manifest = try snapshots.manifest(of: epoch)
-        let files = OutgoingFiles(try snapshots.storeAside())
+        let manifest = try manifest(of: epoch)
+        let files = OutgoingFiles(try storeAside())
         let sizes: [Int]
         do throws(SnapshotError) {
             sizes = try await files.open(manifest.allFiles)

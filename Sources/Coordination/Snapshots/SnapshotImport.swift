@@ -11,14 +11,22 @@ internal import Log
         package var lost: [Int64]
     }
 
-    private let node: Coordinator
+    private let context: NodeContext
+    private let control: ControlLog
+    private let served: Served
+    private let snapshots: Snapshots
     /// The first bytes, until they have the label.
     private var head: [UInt8] = []
     private var begun: (manifest: SnapshotManifest, files: IncomingFiles)?
     /// How many bytes of files are still to come.
     private var lacking = 0
 
-    package nonisolated init(into node: Coordinator) { self.node = node }
+    nonisolated init(_ context: NodeContext, control: ControlLog, served: Served, snapshots: Snapshots) {
+        self.context = context
+        self.control = control
+        self.served = served
+        self.snapshots = snapshots
+    }
 
     package func add(_ bytes: [UInt8]) async throws(CoordinationError) {
         guard let files = begun?.files else {
@@ -37,11 +45,11 @@ internal import Log
         guard let (manifest, files) = begun else { throw Self.damage("it ends after \(head.count) bytes") }
         guard lacking == 0 else { throw Self.damage("its last \(lacking) bytes are missing") }
         try await reading { () async throws(SnapshotError) in try await files.verify() }
-        let (store, others) = (try node.snapshots.storeAside(), node.control.state.snapshots)
+        let (store, others) = (try snapshots.storeAside(), control.state.snapshots)
         let there = try await storing { () async throws(SnapshotError) in try await store.names() }
             .union(manifest.allFiles)
         // The record comes first, because a driver deletes files that no manifest names.
-        _ = try await node.control.decide(.snapshot(.init(made: manifest)))
+        _ = try await control.decide(.snapshot(.init(made: manifest)))
         do throws(SnapshotError) {
             try await files.publish()
         } catch {
@@ -60,11 +68,11 @@ internal import Log
             throw Self.damage("this release cannot read its manifest")
         }
         guard label.isValid else { throw Self.damage("its manifest is not valid") }
-        let store = try node.snapshots.storeAside()
+        let store = try snapshots.storeAside()
         try await checkLog(label)
         var manifest = label.manifest
         manifest.imported = WallClock.microseconds
-        try node.changes.trial(.snapshot(.init(made: manifest)))
+        try control.trial(.snapshot(.init(made: manifest)))
         let files = IncomingFiles(store, names: manifest.allFiles, sizes: label.sizes)
         try await storing { () async throws(SnapshotError) in try await files.open() }
         begun = (manifest, files)
@@ -73,7 +81,7 @@ internal import Log
 
     /// Checks that the snapshot was made of this log's records.
     private func checkLog(_ label: SnapshotLabel) async throws(CoordinationError) {
-        let (manifest, context, identity) = (label.manifest, node.context, try await node.logIdentity())
+        let (manifest, identity) = (label.manifest, try await snapshots.logIdentity())
         let name = "the snapshot of epoch \(manifest.epoch)"
         guard label.log == identity else {
             throw CoordinationError(
@@ -82,20 +90,20 @@ internal import Log
             )
         }
         // A writer of its own shuts out no node.
-        if node.phase == .idle { try await node.control.open(as: "import") }
-        try await node.control.readOn()
+        if served.phase == .idle { try await control.open(as: "import") }
+        try await control.readOn()
         let remedy = "if the log was restored from a backup, import a snapshot from before that backup"
         let batches = try await context.once { () async throws(LogError) in
             try await context.log.last(1, of: PlatformTopic.epochs)
         }
         let last = try ControlCodec.decodeEpoch(batches.flatMap(\.records.records).last?.value ?? [])
         guard let last, manifest.epoch <= last.epoch, manifest.term <= last.term,
-            manifest.controlVersion <= node.control.state.version
+            manifest.controlVersion <= control.state.version
         else {
             throw CoordinationError(
                 .refused, "\(name) is newer than the log, which ends at epoch \(last?.epoch ?? 0); \(remedy)")
         }
-        let times = try await node.lastTimes(of: manifest)
+        let times = try await snapshots.lastTimes(of: manifest)
         if let partition = times.filter({ label.times[$0.key] ?? $0.value != $0.value }).keys.max() {
             throw CoordinationError(.refused, "\(name) was made of other records than \(partition) has; \(remedy)")
         }

@@ -32,22 +32,15 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     }
 }
 
-/// What a snapshot's files have, all of which were read.
-package struct SnapshotCheck: Sendable, Hashable, Codable {
-    package var epoch: Int64
-    package var files: Int
-    package var rows: Int
-    package var bytes: Int
-    /// Views whose rows were compared with those of a replay. nil if none were to be.
-    package var views: Int?
-}
-
 /// Writes snapshots, finds the one that a generation begins with, and deletes those that are no longer kept.
 ///
 /// ``EpochDriver`` decides when one is made. It counts once its manifest was read back from the control log.
 @NodeActor final class Snapshots {
-    private unowned let node: Coordinator
-    private let context: NodeContext
+    let context: NodeContext
+    let control: ControlLog
+    private let seat: NodeSeat
+    private let generation: CurrentGeneration
+    private let served: Served
     /// nil if this node has no folder for snapshots.
     nonisolated let store: SnapshotStore?
     /// What the files of this node's present generation begin with, and the number of its writer of epochs.
@@ -56,8 +49,6 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     private var unreadable: Set<SnapshotManifest> = []
     /// What was wrong with kept snapshots when this node last read their files.
     private var damage: [SnapshotManifest: String] = [:]
-    /// A snapshot is being compared with the log. That takes as much memory as the pipeline.
-    private var isReplaying = false
     /// A generation failed because of one of them.
     private var hasFailed = false
     /// The last snapshot that this generation tried, if it could not be written.
@@ -69,13 +60,18 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     /// A single node shortens its control log after so many records. In a cluster, the coordinator does.
     private static let recordsMax: Int64 = 500
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
+    ) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generation = generation
+        self.served = served
         store = context.configuration.snapshots.map { SnapshotStore(folder: $0.folder, bucket: $0.bucket) }
     }
 
-    private var state: ControlState { node.control.state }
+    private var state: ControlState { control.state }
 
     // MARK: Starting
 
@@ -111,7 +107,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         if context.cluster != nil, await store?.hasWorked == true {
             // Running nodes still answer with the last rows, and the files may come back.
             unreadable = []
-            throw await Self.postponed(
+            throw await CoordinationError.postponed(
                 SnapshotError(
                     "\(reason). The log cannot be replayed, because the first records of \"\(table)\" were deleted. Put the files back, or run: dataprism snapshot import FILE"
                 ))
@@ -150,29 +146,18 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     }
 
     /// With `waits`, an outage of a store that has worked ends the generation. A replay would take longer.
-    private func content(
+    func content(
         of manifest: SnapshotManifest, _ store: SnapshotStore, waits: Bool = false
     ) async throws(CoordinationError) -> SnapshotContent {
         let text: String
         do throws(SnapshotError) {
             text = try await store.text(run: manifest.run, epoch: manifest.epoch)
         } catch {
-            if waits, error.isTemporary, await store.hasWorked { throw await Self.postponed(error) }
+            if waits, error.isTemporary, await store.hasWorked { throw await CoordinationError.postponed(error) }
             if !error.isTemporary { note(manifest, damage: error.message) }
             throw CoordinationError(.log, error.message)
         }
         return try ControlCodec.decodeValue(Array(text.utf8))
-    }
-
-    /// So long a generation that cannot get at its snapshot waits before the next one tries.
-    private static let retryDelay = Duration.seconds(2)
-
-    /// Waits, and returns the error that ends such a generation.
-    static func postponed(_ error: SnapshotError) async -> CoordinationError {
-        do { try await Task.sleep(for: retryDelay) } catch {
-            // The generation is over anyway.
-        }
-        return CoordinationError(.superseded, "new rows wait for a snapshot: \(error.message)")
     }
 
     /// Where workers find the rows of upsert tables.
@@ -221,7 +206,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             "a snapshot cannot be read", metadata: ["epoch": "\(epoch)", "error": "\(error.message)"])
     }
 
-    private func note(_ manifest: SnapshotManifest, damage found: String?) {
+    func note(_ manifest: SnapshotManifest, damage found: String?) {
         damage[manifest] = found
         damage = damage.filter { state.snapshots.contains($0.key) }
     }
@@ -235,17 +220,22 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     // MARK: Writing
 
     /// Has all workers write what they put out, and the control log take the manifest. Returns how that went.
-    func save(_ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part) async -> EpochDriver.Event {
+    ///
+    /// - Parameter without: more relations that the snapshot must not count as its own.
+    func save(_ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part, without: [Int64]) async
+        -> EpochDriver.Event
+    {
+        var draft = draft
+        draft.without += without.filter { !draft.without.contains($0) }
         do throws(CoordinationError) {
             let (manifest, grown) = try await write(draft, content, part)
             let kept = state.snapshots + [manifest]
             let last = context.configuration.snapshots?.kept
             let record = ControlRecord.Snapshot(
                 made: manifest, gone: SnapshotManifest.expired(kept, last: last, retention: state.retention),
-                author: node.seat.own?.incarnation)
-            _ = try await node.control.decide(.snapshot(record))
+                author: seat.own?.incarnation)
+            _ = try await control.decide(.snapshot(record))
             unwritten = nil
-            node.sinks.update()
             // An older request is fulfilled, too.
             finish(manifest.epoch)
             await collect(upTo: manifest.term)
@@ -267,7 +257,6 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     ) async throws(CoordinationError) -> (SnapshotManifest, grown: Int) {
         guard let store else { preconditionFailure("without a folder, no snapshot begins") }
         var (manifest, content) = (draft, content)
-        manifest.without += node.sinks.rebuilt.filter { !draft.without.contains($0) }
         let run = run
         let written = try await part.group.perform(WriteSnapshot(run: run.name, epoch: draft.epoch)).flatMap { $0 }
         content.owners = part.placement.owners
@@ -302,7 +291,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         do {
             let files = try await store.names()
             // If an import has brought some of them, its record is in the log by now.
-            try await node.control.readOn()
+            try await control.readOn()
             _ = try await store.collect(files.subtracting(state.snapshots.flatMap(\.allFiles)), upTo: term)
         } catch {
             context.logger.warning("old snapshots were not deleted", metadata: ["error": "\(error)"])
@@ -315,8 +304,8 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             state.nextOffset - (state.foldedAt ?? 0) >= Self.recordsMax
         else { return }
         do throws(CoordinationError) {
-            _ = try await node.control.decide(.state(state.folded))
-            if let offset = state.trimmable { await node.control.trim(below: offset) }
+            _ = try await control.decide(.state(state.folded))
+            if let offset = state.trimmable { await control.trim(below: offset) }
         } catch {
             context.logger.debug("the control log was not shortened", metadata: ["error": "\(error.message)"])
         }
@@ -336,8 +325,8 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
 
     /// Whether a start needs more than the newest snapshot can give.
     var isBehind: Bool {
-        let driver = node.generations.driver
-        return state.snapshots.last?.frontier != driver.committed.frontier.token || driver.snapshots.isDamaged
+        let epochs = generation.progress
+        return state.snapshots.last?.frontier != epochs.committed.frontier.token || epochs.isSnapshotDamaged
     }
 
     /// Makes a snapshot now, on the node that drives the epochs. Returns its epoch.
@@ -347,16 +336,16 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
                 .refused, "the node that drives the epochs has no folder for snapshots; start it with --snapshots")
         }
         // The end of a generation answers those that wait. Nothing would answer a later one.
-        guard node.generations.leads, node.generations.isAtWork, node.generations.driver.isCaughtUp else {
-            throw node.served.catchingUp
+        guard generation.leads, generation.isAtWork, generation.progress.isCaughtUp else {
+            throw served.catchingUp
         }
         guard state.readsSnapshots else {
             throw CoordinationError(.refused, "a node runs a build that cannot read snapshots: upgrade that node first")
         }
-        let after = node.generations.driver.begunSnapshot
+        let after = generation.progress.begunSnapshot
         let result = await withCheckedContinuation { continuation in
             waiters.append((after, continuation))
-            node.generations.tellDriver(.wanted)
+            generation.requestSnapshot()
         }
         return try result.get()
     }
@@ -367,8 +356,8 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     /// Before the node that drives the epochs stops: makes a snapshot unless the newest one covers everything. So whoever
     /// goes on has nothing to replay.
     func makeLast() async {
-        let driver = node.generations.driver
-        guard context.configuration.snapshots?.interval != nil, node.generations.leads, driver.isCaughtUp,
+        let epochs = generation.progress
+        guard context.configuration.snapshots?.interval != nil, generation.leads, epochs.isCaughtUp,
             isBehind
         else { return }
         await withTaskGroup(of: Void.self) { group in
@@ -410,53 +399,12 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             "there is no snapshot of epoch \(epoch)" + (known.isEmpty ? "" : "; there are those of \(known)"))
     }
 
-    /// Reads all files of a snapshot. With `replays`, also replays the log, and compares the rows of all views.
-    ///
-    /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged, or a view with other rows.
-    func verify(_ epoch: Int64, replays: Bool) async throws(CoordinationError) -> SnapshotCheck {
-        let manifest = try manifest(of: epoch)
-        let store = try storeAside()
-        let files = manifest.allFiles
-        var check = SnapshotCheck(epoch: epoch, files: files.count, rows: 0, bytes: 0)
-        do throws(SnapshotError) {
-            (check.rows, check.bytes) = try await store.verify(files)
-        } catch {
-            if error.isTemporary { throw CoordinationError(.log, error.message) }
-            context.logger.error("a snapshot is damaged", metadata: ["epoch": "\(epoch)", "error": "\(error.message)"])
-            note(manifest, damage: error.message)
-            if state.snapshots.last?.allFiles.contains(where: files.contains) == true { await reportDamage() }
-            throw CoordinationError(.sourceFailed, error.message)
-        }
-        note(manifest, damage: nil)
-        guard replays else { return check }
-        guard !isReplaying else {
-            throw CoordinationError(.logBusy, "another snapshot is being compared; try again soon")
-        }
-        isReplaying = true
-        defer { isReplaying = false }
-        let replay = try SnapshotReplay(
-            manifest, try await content(of: manifest, store), state, context, store: store)
-        // File readers are told apart by lane. This one is not of any generation, nor of a query.
-        try await replay.run(lane: LaneID(.min))
-        check.views = replay.views.count
-        return check
-    }
-
-    private func reportDamage() async {
-        do throws(CoordinationError) {
-            try await node.changes.reportDamagedSnapshot()
-        } catch {
-            context.logger.warning(
-                "the next snapshot may add to a damaged one; verify it", metadata: ["error": "\(error.message)"])
-        }
-    }
-
     /// A snapshot is no longer kept. Its files go, unless others need them.
     func delete(_ epoch: Int64) async throws(CoordinationError) {
         let manifest = try manifest(of: epoch)
-        let record = ControlRecord.snapshot(.init(made: nil, gone: [epoch], author: node.seat.own?.incarnation))
-        try node.changes.trial(record)
-        _ = try await node.control.decide(record)
+        let record = ControlRecord.snapshot(.init(made: nil, gone: [epoch], author: seat.own?.incarnation))
+        try control.trial(record)
+        _ = try await control.decide(record)
         let kept = Set(state.snapshots.flatMap(\.allFiles))
         do throws(SnapshotError) {
             _ = try await store?.delete(manifest.allFiles.filter { !kept.contains($0) })
@@ -464,5 +412,18 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             // The next snapshot's writer tries again.
             context.logger.warning("a snapshot's files were not deleted", metadata: ["error": "\(error.message)"])
         }
+    }
+}
+
+extension CoordinationError {
+    /// So long a generation that cannot get at its snapshot waits before the next one tries.
+    private static let retryDelay = Duration.seconds(2)
+
+    /// Waits, and returns the error that ends such a generation.
+    static func postponed(_ error: SnapshotError) async -> CoordinationError {
+        do { try await Task.sleep(for: retryDelay) } catch {
+            // The generation is over anyway.
+        }
+        return CoordinationError(.superseded, "new rows wait for a snapshot: \(error.message)")
     }
 }

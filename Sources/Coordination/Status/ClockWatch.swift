@@ -4,14 +4,20 @@ internal import Cluster
 /// Finds nodes whose clocks are ahead or behind. These clocks date the records. So a wrong one makes events late, or
 /// makes `now()` stand still.
 @NodeActor package final class ClockWatch {
-    private unowned let node: Coordinator
+    private let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
     private var found: [String] = []
     private var looksAgainAt: Int64 = .min
 
     /// Microseconds between two looks, which ask all nodes.
     private static let interval: Int64 = 10_000_000
 
-    init(_ node: Coordinator) { self.node = node }
+    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+    }
 
     /// What is wrong, a sentence for each clock. Found anew every ten seconds at most.
     func warnings() async -> [String] {
@@ -19,13 +25,13 @@ internal import Cluster
         guard now >= looksAgainAt else { return found }
         looksAgainAt = now + Self.interval
         var offsets: [(node: String, ahead: Int64)] = []
-        if let own = node.seat.own {
-            let others = Set(node.control.state.cluster.lives.map(\.node)).subtracting([own])
-            for report in others.isEmpty ? [] : await node.reports.ask(others) {
+        if let own = seat.own, let actors = context.cluster?.actors {
+            let others = control.state.cluster.lives.map(\.node).filter { $0 != own }
+            for report in await actors.reports(of: others) {
                 if let ahead = report.clockAhead, let name = report.node?.name.text { offsets.append((name, ahead)) }
             }
         }
-        found = Self.warnings(offsets, own: node.seat.own?.name.text, logAhead: node.context.health.timeAhead)
+        found = Self.warnings(offsets, own: seat.own?.name.text, logAhead: context.health.timeAhead)
         return found
     }
 

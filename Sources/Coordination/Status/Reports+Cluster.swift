@@ -7,25 +7,25 @@ extension Reports {
     func cluster() -> ClusterStatus {
         let cluster = state.cluster
         let members = cluster.lives.map { life -> ClusterStatus.Member in
-            let member = node.seat.membership?[life.node.name]
+            let member = seat.membership?[life.node.name]
             return ClusterStatus.Member(
                 name: life.node.name.text, incarnation: life.node.incarnation.rawValue,
                 listen: life.description.cluster.description, http: life.description.http?.description,
                 zone: life.description.zone, build: life.description.build, workers: life.description.workers,
                 vnodes: cluster.assignment?.vnodes(of: life.node).count ?? 0,
-                status: life.node == node.seat.own ? "alive" : member.map { "\($0.status)" } ?? "unknown",
+                status: life.node == seat.own ? "alive" : member.map { "\($0.status)" } ?? "unknown",
                 isCoordinator: cluster.lead == life.node, isAdmitted: life.isAdmitted, isDraining: life.isDraining,
-                controlVersion: life.node == node.seat.own ? state.version : member?.vitals.controlVersion ?? -1,
-                committedEpoch: life.node == node.seat.own
+                controlVersion: life.node == seat.own ? state.version : member?.vitals.controlVersion ?? -1,
+                committedEpoch: life.node == seat.own
                     ? served.serving?.epoch ?? 0 : member?.vitals.committedEpoch ?? 0)
         }
         let tasks = cluster.assignment?.tasks.map { ($0.task, $0.node.name.text) } ?? []
         let digits = String(state.hash, radix: 16)
         return ClusterStatus(
-            id: cluster.id, node: node.seat.own?.name.text, coordinator: cluster.currentLead?.node.name.text,
+            id: cluster.id, node: seat.own?.name.text, coordinator: cluster.currentLead?.node.name.text,
             term: cluster.term, generation: cluster.generation, controlVersion: state.version,
             controlHash: String(repeating: "0", count: 16 - digits.count) + digits, epoch: served.serving?.epoch ?? 0,
-            isReady: isReady, members: members,
+            isReady: served.isReady, members: members,
             tasks: Dictionary(uniqueKeysWithValues: tasks))
     }
 
@@ -39,20 +39,20 @@ extension Reports {
         figures.controlVersion = state.version
         figures.controlRecords = state.nextOffset
         figures.controlRefused = state.rejections.count
-        if let own = node.seat.own {
+        if let own = seat.own {
             figures.vnodes = cluster.assignment?.vnodes(of: own).count ?? 0
             figures.isCoordinator = cluster.currentLead?.node == own
         }
-        if let membership = node.seat.membership {
+        if let membership = seat.membership {
             figures.membership = Self.events(membership.counters)
             figures.health = membership.health
             figures.members = MemberStatus.allCases.map { status in
                 ("\(status)", membership.members.count { $0.status == status })
             }
         }
-        figures.exchange = node.generations.exchangeCounters.current
-        figures.tablesKept = node.generations.formerWorkers.tablesTaken
-        figures.recovery = node.generations.recovery
+        figures.exchange = generations.exchangeCounters.current
+        figures.tablesKept = generations.formerWorkers.tablesTaken
+        figures.recovery = generations.recovery
         return figures
     }
 

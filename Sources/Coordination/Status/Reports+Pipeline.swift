@@ -15,14 +15,14 @@ package struct OperatorFacts: Sendable {
 extension Reports {
     /// The pipeline's status from the node that drives the epochs, or from this node if that one cannot be reached.
     func driversPipeline(isBrief: Bool = false) async -> PipelineStatus {
-        guard let cluster = context.cluster, let driver = node.seat.gate?.driver, !node.generations.leads else {
+        guard let cluster = context.cluster, let driver = seat.gate?.driver, !generation.leads else {
             return await pipeline(isBrief: isBrief)
         }
         do throws(CoordinationError) {
             var status = try await cluster.actors.callPort(of: driver, within: .seconds(2)) { try await $0.status() }
             status.logTrouble = context.health.trouble ?? status.logTrouble
             // A coordinator that is drained hands over the lead, and drives on until the work has moved.
-            for warning in node.generations.move.warnings { status.warnings = (status.warnings ?? []) + [warning] }
+            for warning in move.warnings { status.warnings = (status.warnings ?? []) + [warning] }
             return status
         } catch {
             return await pipeline(isBrief: isBrief)
@@ -31,10 +31,10 @@ extension Reports {
 
     /// The state of the whole pipeline, as this node knows it.
     func pipeline(isBrief: Bool = false) async -> PipelineStatus {
-        async let elsewhere = node.connectors.elsewhere()
+        async let elsewhere = connectorsElsewhere()
         async let warnings = clocks.warnings()
-        let facts = isBrief ? nil : await node.generations.part?.group.facts() ?? MemberFacts()
-        var status = await status(facts, connectors: await node.connectors.status(await elsewhere))
+        let facts = isBrief ? nil : await generation.part?.group.facts() ?? MemberFacts()
+        var status = await status(facts, connectors: await connectorStatus(await elsewhere))
         let found = hindrances + (await warnings)
         if !found.isEmpty { status.warnings = found }
         return status
@@ -42,9 +42,9 @@ extension Reports {
 
     /// What holds up new rows, moves and snapshots. The phase does not show it, because queries are answered meanwhile.
     private var hindrances: [String] {
-        let generations = node.generations
         var found: [String] = []
-        if context.cluster != nil, node.phase == .ready, !isReady || (generations.part != nil && !generations.isAtWork)
+        if context.cluster != nil, served.phase == .ready,
+            !served.isReady || (generation.part != nil && !generation.isAtWork)
         {
             var text = "the cluster is recovering, so views show their last rows"
             if let end = generations.lastEnd, end.generation >= state.cluster.generation - 1 {
@@ -52,15 +52,15 @@ extension Reports {
             }
             found.append(text)
         }
-        if let (_, reason) = node.snapshots.unwritten { found.append("the last snapshot was not written: \(reason)") }
-        return found + generations.move.warnings
+        if let (_, reason) = snapshots.unwritten { found.append("the last snapshot was not written: \(reason)") }
+        return found + move.warnings
     }
 
     /// How the last start or change of nodes went, step by step.
     func recovery() async throws(CoordinationError) -> [RecoveryStep] {
-        let entries = context.cluster == nil ? [] : try await node.control.history(asOf: nil).entries
+        let entries = context.cluster == nil ? [] : try await control.history(asOf: nil).entries
         let cause = ControlHistory.lastChange(entries)?.cause
-        let detection = node.seat.silences.last { cause?.kind == "remove" && $0.node == cause?.what }
+        let detection = seat.silences.last { cause?.kind == "remove" && $0.node == cause?.what }
             .map { RecoveryStep(step: .detect, microseconds: $0.microseconds) }
         return [detection, ControlHistory.decision(entries)].compactMap { $0 }
             + (await driversPipeline().recovery ?? [])
@@ -69,8 +69,8 @@ extension Reports {
     /// This node's own share: what its workers hold and do, its connectors, and what is committed. The driver's share
     /// also has sources and latencies. All nodes know the epochs and their rates.
     func nodeStatus() async -> PipelineStatus {
-        let facts = await node.generations.part?.member.facts() ?? MemberFacts()
-        return await status(facts, connectors: await node.connectors.status([:]))
+        let facts = await generation.part?.member.facts() ?? MemberFacts()
+        return await status(facts, connectors: await connectorStatus([:]))
     }
 
     /// Without facts, it leaves out the views and their memory.
@@ -78,7 +78,7 @@ extension Reports {
         let facts: MemberFacts = known ?? MemberFacts()
         let memory = known == nil ? nil : await memory()
         var views: [String: PipelineStatus.View] = [:]
-        let idle = state.idle
+        let (idle, epochs) = (state.idle, epochs)
         for relation in known == nil ? [] : state.catalog.ordered where relation.isQueryable {
             let name = relation.name
             let isActive = served.serving?.isActive(name) ?? false
@@ -86,9 +86,9 @@ extension Reports {
             // Of a view that is built again the last rows are shown.
             let isStale = served.serving?.stale[name] != nil
             var view = PipelineStatus.View(
-                isActive: isActive, rows: 0, bytes: 0, progress: isActive ? nil : node.reads.buildProgress(name),
-                failure: suspension ?? driver.lostReason(name, state),
-                stoppedTables: isStale ? [name] : node.connectors.staleTables(under: name))
+                isActive: isActive, rows: 0, bytes: 0, progress: isActive ? nil : served.buildProgress(name),
+                failure: suspension ?? epochs.lostReason(name, state),
+                stoppedTables: isStale ? [name] : self.connectors.staleTables(under: name))
             if let size = facts.views[relation.name] {
                 view.rows = size.rows
                 view.bytes = size.bytes
@@ -96,26 +96,26 @@ extension Reports {
             views[relation.name] = view
         }
         let now = MonotonicClock.nanoseconds
-        let rates = throughput.rates
+        let rates = served.throughput.rates
         var progress: [String: Progress] = [:]
-        for (partition, part) in driver.replayProgress { progress[partition.description] = part }
+        for (partition, part) in epochs.replayProgress { progress[partition.description] = part }
         return PipelineStatus(
-            phase: node.phase, replay: driver.replayTotal, replayPartitions: progress,
-            recovery: driver.recoverySteps(now: context.now),
-            epoch: max(driver.clock.epoch, served.serving?.epoch ?? 0),
-            committedEpoch: served.serving?.epoch ?? driver.committed.epoch,
-            frontier: (served.serving?.frontier ?? driver.committed.frontier).token, controlVersion: state.version,
-            term: context.cluster == nil ? driver.term : state.cluster.term,
+            phase: served.phase, replay: epochs.replayTotal, replayPartitions: progress,
+            recovery: generation.recoverySteps,
+            epoch: max(epochs.begun.epoch, served.serving?.epoch ?? 0),
+            committedEpoch: served.serving?.epoch ?? epochs.committed.epoch,
+            frontier: (served.serving?.frontier ?? epochs.committed.frontier).token, controlVersion: state.version,
+            term: context.cluster == nil ? epochs.term : state.cluster.term,
             epochsPerSecond: rates.epochs, recordsPerSecond: rates.records, views: views, sinks: facts.sinks,
             sources: sourceStatus(), connectors: connectors, workers: workerStatus(facts.workers, now),
             latency: latencyStatus(),
-            memoryBytes: Int64(ProcessMemory.residentBytes), memory: memory, appended: node.appends.records,
+            memoryBytes: Int64(ProcessMemory.residentBytes), memory: memory, appended: appends.records,
             rejections: state.rejections, logTrouble: context.health.trouble)
     }
 
     /// What this node keeps in memory.
     private func memory() async -> PipelineStatus.Memory {
-        let (budget, pool) = (context.configuration.memory, node.generations.part?.member.pool)
+        let (budget, pool) = (context.configuration.memory, generation.part?.member.pool)
         let pending = pool?.load.reduce(0) { $0 + $1.pendingBytes } ?? 0
         return PipelineStatus.Memory(
             views: await pool?.viewBytes() ?? 0, viewsMax: budget.views, queries: budget.held(.queries),
@@ -123,7 +123,7 @@ extension Reports {
     }
 
     func operators(of views: [String]) async -> OperatorFacts {
-        guard let group = node.generations.part?.group else { return OperatorFacts() }
+        guard let group = generation.part?.group else { return OperatorFacts() }
         let facts = await group.facts()
         var found = OperatorFacts(nodes: group.members.count, nodesAnswered: facts.members)
         for view in views {
@@ -142,19 +142,19 @@ extension Reports {
 
     private func sourceStatus() -> [String: PipelineStatus.Source] {
         var sources: [String: PipelineStatus.Source] = [:]
-        let watermarks = driver.reports.watermarks(state)
+        let watermarks = epochs.reports.watermarks(state)
         // What a snapshot covers is no lag, even while it is being loaded.
-        let restored = driver.origin?.frontier ?? Frontier()
+        let restored = epochs.restored
         for topic in state.orderedTopics {
             let lag = topic.partitions.reduce(Int64(0)) {
-                $0 + max(0, (driver.ends[$1] ?? 0) - max(driver.committed.frontier[$1], restored[$1]))
+                $0 + max(0, (epochs.ends[$1] ?? 0) - max(epochs.committed.frontier[$1], restored[$1]))
             }
             for table in topic.tables {
                 let name = table.schema.name
                 var counters = SourceCounters()
                 var unknown: [String: Int64] = [:]
                 for partition in topic.partitions {
-                    if let report = driver.reports[name, partition] {
+                    if let report = epochs.reports[name, partition] {
                         counters += report.counters
                         unknown.merge(report.unknownFields ?? [:], uniquingKeysWith: +)
                     }
@@ -163,7 +163,7 @@ extension Reports {
                     topic: topic.plan.name, partitions: topic.partitionCount, counters: counters,
                     unknownFields: unknown.isEmpty ? nil : unknown, lag: lag,
                     watermark: watermarks[name],
-                    failure: driver.stoppedSources[topic.frontierName]?.message ?? node.connectors.idle[name])
+                    failure: epochs.stoppedSources[topic.frontierName]?.message ?? connectors.idle[name])
             }
         }
         return sources
@@ -178,7 +178,7 @@ extension Reports {
     }
 
     private func latencyStatus() -> PipelineStatus.Latency {
-        let latency = throughput.latency
+        let latency = served.throughput.latency
         return PipelineStatus.Latency(
             count: latency.count, p50: latency.quantile(0.5), p90: latency.quantile(0.9), p99: latency.quantile(0.99),
             p999: latency.quantile(0.999), histogram: latency)

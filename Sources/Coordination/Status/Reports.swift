@@ -6,53 +6,59 @@ internal import Logging
 
 /// The nodes' reports about themselves, for operators. Any node can ask the others.
 @NodeActor final class Reports {
-    unowned let node: Coordinator
     let context: NodeContext
+    let control: ControlLog
+    let seat: NodeSeat
+    let generation: CurrentGeneration
+    let served: Served
+    let appends: Appends
+    let snapshots: Snapshots
+    let sources: Sources
+    let connectors: Connectors
+    let sinks: Sinks
+    let move: MovePreparation
+    let generations: Generations
     var busyMeter = BusyMeter(began: MonotonicClock.nanoseconds)
-    var throughput = Throughput()
-    private(set) lazy var clocks = ClockWatch(node)
+    let clocks: ClockWatch
 
-    init(_ node: Coordinator) {
-        self.node = node
-        context = node.context
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        appends: Appends, snapshots: Snapshots, sources: Sources, connectors: Connectors, sinks: Sinks,
+        move: MovePreparation, generations: Generations
+    ) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generation = generation
+        self.served = served
+        self.appends = appends
+        self.snapshots = snapshots
+        self.sources = sources
+        self.connectors = connectors
+        self.sinks = sinks
+        self.move = move
+        self.generations = generations
+        clocks = ClockWatch(context, control: control, seat: seat)
     }
 
-    var state: ControlState { node.control.state }
-    var driver: EpochDriver { node.generations.driver }
-    var served: Served { node.served }
-
-    /// Whether this node covers everything that the log held when the generation began.
-    var isReady: Bool {
-        node.phase == .ready && served.isServing && (driver.isCaughtUp || served.notice?.isReady == true)
-    }
-
-    /// How long to wait for a node's report.
-    private nonisolated static let reportLimit = Duration.seconds(1)
-
-    struct Report: Sendable {
-        /// nil for a node that never joins a cluster.
-        var node: NodeID?
-        var answer: Result<NodeReport, CoordinationError>
-        /// How many microseconds the node's clock is ahead of this one's. The error is at most the time that the answer
-        /// took. nil if the node does not say.
-        var clockAhead: Int64?
-    }
+    var state: ControlState { control.state }
+    var epochs: EpochProgress { generation.progress }
 
     /// This node's report about itself.
     func own() async -> NodeReport {
-        let facts = await node.generations.part?.member.facts() ?? MemberFacts()
+        let facts = await generation.part?.member.facts() ?? MemberFacts()
         var report = NodeReport(
-            generation: node.generations.part?.generation ?? 0, drives: node.generations.leads,
-            isReady: isReady,
-            committedEpoch: served.serving?.epoch ?? driver.committed.epoch,
-            frontier: (served.serving?.frontier ?? driver.committed.frontier).token, workers: workers(facts.workers),
-            connectors: await node.connectors.own(), ends: node.generations.leads ? await topicEnds() : [:])
+            generation: generation.part?.generation ?? 0, drives: generation.leads,
+            isReady: served.isReady,
+            committedEpoch: served.serving?.epoch ?? epochs.committed.epoch,
+            frontier: (served.serving?.frontier ?? epochs.committed.frontier).token, workers: workers(facts.workers),
+            connectors: await ownConnectors(), ends: generation.leads ? await topicEnds() : [:])
         report.time = WallClock.microseconds
         return report
     }
 
     private func workers(_ loads: [WorkerLoad]) -> [NodeReport.Worker] {
-        guard let owners = node.generations.part?.placement.owners, let first = loads.map(\.worker).min() else {
+        guard let owners = generation.part?.placement.owners, let first = loads.map(\.worker).min() else {
             return []
         }
         let now = MonotonicClock.nanoseconds
@@ -67,7 +73,7 @@ internal import Logging
     /// Where topics end now, even if no epoch has looked lately. For files and virtual Kafka topics, where they ended at
     /// the last look.
     private func topicEnds() async -> [String: Int64] {
-        var ends = driver.ends
+        var ends = epochs.ends
         let now = WallClock.microseconds
         var stored: [TopicPartition] = []
         for topic in state.orderedTopics {
@@ -94,29 +100,14 @@ internal import Logging
     }
 
     /// The reports of all nodes in order of name. All are asked at once.
-    func ask(_ wanted: Set<NodeID>? = nil) async -> [Report] {
-        guard let actors = context.cluster?.actors, let own = node.seat.own else {
-            return [Report(node: nil, answer: .success(await self.own()))]
+    func ask(_ wanted: Set<NodeID>? = nil) async -> [MemberReport] {
+        guard let actors = context.cluster?.actors, let own = seat.own else {
+            return [MemberReport(node: nil, answer: .success(await self.own()))]
         }
         let nodes = state.cluster.lives.map(\.node).filter { wanted?.contains($0) ?? true }
-        return await withTaskGroup(of: Report.self) { group in
-            for member in nodes {
-                group.addTask {
-                    if member == own { return Report(node: member, answer: .success(await self.own())) }
-                    do throws(CoordinationError) {
-                        let limit = Self.reportLimit
-                        let answer = try await actors.callPort(of: member, within: limit) { try await $0.report() }
-                        let ahead = answer.time.map { $0 - WallClock.microseconds }
-                        return Report(node: member, answer: .success(answer), clockAhead: ahead)
-                    } catch {
-                        return Report(node: member, answer: .failure(error))
-                    }
-                }
-            }
-            var reports: [Report] = []
-            for await report in group { reports.append(report) }
-            return reports.sorted { ($0.node?.name.text ?? "") < ($1.node?.name.text ?? "") }
-        }
+        async let others = actors.reports(of: nodes.filter { $0 != own })
+        let mine = nodes.contains(own) ? [MemberReport(node: own, answer: .success(await self.own()))] : []
+        return (await others + mine).sorted(by: MemberReport.byName)
     }
 
     // MARK: What operators see
@@ -149,7 +140,7 @@ internal import Logging
     }
 
     func connectorLines() async -> [ConnectorLine] {
-        let status = await node.connectors.status(await node.connectors.elsewhere())
+        let status = await connectorStatus(await connectorsElsewhere())
         return status.sorted { $0.key < $1.key }.map { table, connector in
             ConnectorLine(
                 table: table, connector: connector.connector, node: connector.node, state: connector.state,
@@ -210,7 +201,7 @@ internal import Logging
     private func driverReport() async -> NodeReport? {
         var wanted: Set<NodeID>?
         if context.cluster != nil {
-            guard let driver = node.seat.gate?.driver else { return nil }
+            guard let driver = seat.gate?.driver else { return nil }
             wanted = [driver]
         }
         for report in await ask(wanted) {

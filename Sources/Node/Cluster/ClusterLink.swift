@@ -94,7 +94,7 @@ final class ClusterLink: Sendable {
     /// Serves and connects while `coordinator` runs. Returns when it has ended.
     func run(_ coordinator: Coordinator) async throws {
         guard let actors = coordinator.actors else { preconditionFailure("a coordinator without a seat") }
-        let port = actors.named(MemberPort.name) { MemberPort(coordinator, actorSystem: $0) }
+        let port = actors.named(MemberPort.name) { coordinator.memberPort(in: $0) }
         defer { withExtendedLifetime(port) {} }
         let id = try await coordinator.clusterID()
         var limits = TransportLimits()

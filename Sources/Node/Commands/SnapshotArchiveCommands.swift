@@ -125,7 +125,7 @@ extension SnapshotCommand {
             do {
                 var configuration = CoordinatorConfiguration(workers: 1)
                 configuration.snapshots = try await NodeAssembly.snapshots(settings, log)
-                let intake = SnapshotImport(into: Coordinator(log: log, configuration: configuration, logger: logger))
+                let intake = Coordinator(log: log, configuration: configuration, logger: logger).importSnapshot()
                 while let piece = try source.read() { try await intake.add(piece) }
                 let outcome = try await intake.finish()
                 await log.close()

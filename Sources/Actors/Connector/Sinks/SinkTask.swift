@@ -85,17 +85,17 @@ package actor SinkTask {
     /// Runs until it is stopped or cancelled, or until another process writes for the sink.
     package func run() async {
         await withTaskGroup(of: Void.self) { group in
-            group.addTask { await self.goOnAndOn() }
+            group.addTask { await self.stepUntilStopped() }
             group.addTask { await self.stopBell.wait() }
             await group.next()
             group.cancelAll()
         }
     }
 
-    private func goOnAndOn() async {
+    private func stepUntilStopped() async {
         while !Task.isCancelled {
             do throws(ConnectorError) {
-                try await goOn()
+                try await step()
                 // A batch that was tried in vain comes to its last step again and again.
                 guard pending == nil else { continue }
                 backoff.reset()
@@ -124,7 +124,7 @@ package actor SinkTask {
     }
 
     /// Does one step: it opens the target, continues the pending batch or takes the next one.
-    private func goOn() async throws(ConnectorError) {
+    private func step() async throws(ConnectorError) {
         guard isOpen else { return try await open() }
         if let (batch, stage) = pending {
             pending = try await bring(batch, from: stage)

@@ -42,7 +42,7 @@ extension AdminRoutes {
         }
         var silence = watch()
         defer { silence.cancel() }
-        let intake = SnapshotImport(into: coordinator)
+        let intake = coordinator.importSnapshot()
         do {
             for try await piece in request.body {
                 silence.cancel()

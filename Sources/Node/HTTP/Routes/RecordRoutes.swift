@@ -72,12 +72,12 @@ struct RecordRoutes {
         return texts.first { $0.hasPrefix("charset=") && $0 != "charset=utf-8" }.map { String($0.dropFirst(8)) }
     }
 
-    private static func key(_ request: Request, _ body: [UInt8]) throws(Failure) -> Coordinator.AppendKey? {
+    private static func key(_ request: Request, _ body: [UInt8]) throws(Failure) -> AppendKey? {
         guard let name = keyHeader, let text = request.headers[name] else { return nil }
         guard (1...128).contains(text.utf8.count) else {
             throw Failure(
                 .badRequest("idempotency_key"), "Idempotency-Key has \(text.utf8.count) bytes; it must have 1 to 128")
         }
-        return Coordinator.AppendKey(key: text, bodyHash: Ingest.hash(body))
+        return AppendKey(key: text, bodyHash: Ingest.hash(body))
     }
 }

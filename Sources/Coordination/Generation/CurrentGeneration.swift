@@ -1,0 +1,178 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+internal import Logging
+internal import Synchronization
+
+/// The generation that this node takes part in: its part, and the driver of its epochs.
+///
+/// ``Generations`` begins and ends it, and carries out the driver's effects. All other parts read ``progress``, and make
+/// the requests below.
+@NodeActor final class CurrentGeneration {
+    private let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    /// nil while this node has no part.
+    private(set) var part: Part?
+    /// Whether the part's workers are running.
+    private(set) var isAtWork = false
+    /// The writer of the epochs' topic, while this node drives.
+    var epochWriter: (any LogWriter)?
+    private var driver: EpochDriver
+    /// The newest generation that was broken off, and why.
+    private nonisolated let broken = Mutex<(generation: Int64, reason: String)>((0, ""))
+    /// Rings when there may be something to do between two epochs.
+    nonisolated let bell = Doorbell()
+    /// Rings when this node's part in a generation may be over, or when another one may begin.
+    nonisolated let partBell = Doorbell()
+    /// Changes of the catalog that have taken effect. With an error, they never will.
+    nonisolated let finished = Events<(version: Int64, error: CoordinationError?)>()
+
+    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        driver = EpochDriver(generation: 0, settings: context.configuration.driver(isAlone: context.cluster == nil))
+        control.accepted.listen(self) { $0.take($1) }
+        seat.events.listen(self) { $0.take($1) }
+    }
+
+    /// Whether this node drives the epochs.
+    var leads: Bool { part?.leads == true }
+    var progress: EpochProgress { EpochProgress(driver) }
+    /// What other nodes are told of it.
+    var notice: CommitNotice { driver.notice(control.state) }
+    /// How long each step took until it had caught up.
+    var recoverySteps: [RecoveryStep] { driver.recoverySteps(now: context.now) }
+
+    // MARK: Requests
+
+    /// The next epoch has a snapshot, and begins even without input.
+    func requestSnapshot(beforeMove: Bool = false) { tell(beforeMove ? .moving : .wanted) }
+
+    /// The next snapshot adds to no earlier one.
+    func requestWholeSnapshot() { tell(.damaged) }
+
+    /// The topic is read no further.
+    func stop(topic: String, _ source: StoppedSource) { tell(.stopped(topic: topic, source)) }
+
+    /// Ends a generation of a cluster, from any thread. Once an edge has broken, its results may be incomplete.
+    nonisolated func breakOff(_ generation: Int64, _ reason: String) {
+        broken.withLock { broken in
+            if generation > broken.generation { broken = (generation, reason) }
+        }
+        partBell.ring()
+    }
+
+    // MARK: Beginning and end
+
+    /// nil if this node has no part any more.
+    func begin(_ part: Part?) {
+        (self.part, isAtWork) = (part, part != nil)
+        // Changes that waited when the last generation ended belong to this one from its start.
+        driver = EpochDriver(
+            generation: part?.generation ?? 0, settings: driver.settings, pending: leads ? driver.pending : [])
+    }
+
+    /// The part's workers stop. Its rows stay.
+    func endWork() { isAtWork = false }
+
+    /// Why the generation was broken off. nil if it was not.
+    var breakReason: String? {
+        let broken = broken.withLock { $0 }
+        return broken.generation == part?.generation ? broken.reason : nil
+    }
+
+    private func take(_ event: NodeSeat.Event) {
+        switch event {
+        case .ended, .adopted:
+            // From now on, nothing of an earlier part is accepted.
+            if let part, part.generation != seat.adopted?.generation { part.exchange?.fence() }
+        case .closed: bell.ring()
+        case .read: return
+        }
+        partBell.ring()
+    }
+
+    // MARK: The driver
+
+    /// Passes on the answer to an effect. The caller carries out the effects that follow.
+    func handle(_ event: EpochDriver.Event) -> [EpochDriver.Effect] {
+        driver.handle(event, fold: control.state, now: context.now)
+    }
+
+    /// Passes on an event that the driver did not ask for.
+    private func tell(_ event: EpochDriver.Event) {
+        for effect in handle(event) { announce(effect) }
+    }
+
+    /// Carries out one of the effects that can follow any event.
+    func announce(_ effect: EpochDriver.Effect) {
+        switch effect {
+        case .finish(let version, let error): finished.send((version, error))
+        case .hurry: bell.ring()
+        case .sourceStopped(let topic, let source):
+            context.logger.error(
+                "a source has stopped",
+                metadata: ["topic": "\(topic)", "error": "\(source.message)", "lost": "\(source.isLost)"])
+        default: preconditionFailure("only what was asked for is followed by work")
+        }
+    }
+
+    private func take(_ accepted: ControlLog.Accepted) {
+        let (record, before) = (accepted.record, accepted.before)
+        noteEnd(of: record, before)
+        // Only the driver changes the graph. A later driver installs the graph of its time.
+        if leads,
+            let activation = Activation(version: accepted.offset, record: record, before: before, after: control.state)
+        {
+            tell(.accepted(activation))
+        }
+    }
+
+    /// Stops work for relations that are no longer wanted, even within a step.
+    private func noteEnd(of record: ControlRecord, _ before: ControlState) {
+        let names: Set<String>
+        switch record {
+        case .drop(let drop): names = Set(drop.names)
+        case .suspend(let suspend): names = Set(suspend.views.keys)
+        case .deploy, .resume, .snapshot, .trim, .trap, .cluster, .state: return
+        }
+        guard let pool = part?.member.pool else { return }
+        // Operators that others share stay, even if these others are still being built.
+        pool.giveUp(names, only: Set(before.nodes(onlyFor: before.dependents(of: names)).map(\.id)))
+    }
+
+    // MARK: Calls from other nodes
+
+    /// This node's part in a generation, for a call from another node.
+    ///
+    /// - Throws: `superseded` if this node takes part in another generation.
+    func part(_ generation: Int64) throws(CoordinationError) -> Part {
+        guard let part, part.generation == generation, seat.gate?.generation == generation else {
+            // The log may already hold what the caller knows.
+            control.bell.ring()
+            let own = part?.generation ?? 0
+            throw CoordinationError(
+                .superseded,
+                own == generation
+                    ? "generation \(own) is over" : "this node takes part in generation \(own), not in \(generation)")
+        }
+        return part
+    }
+
+    /// The same for a call that changes something. Only the driver may make it.
+    func part(_ generation: Int64, drivenBy caller: NodeID?) throws(CoordinationError) -> Part {
+        let part = try part(generation)
+        try checkCommand(of: caller, generation)
+        return part
+    }
+
+    func checkCommand(of caller: NodeID?, _ generation: Int64) throws(CoordinationError) {
+        if let caller, seat.gate?.judge(generation, commandOf: caller) == .accepted { return }
+        control.bell.ring()
+        throw CoordinationError(
+            .superseded, "\(caller.map { "\($0)" } ?? "nobody") does not drive generation \(generation)")
+    }
+}

@@ -1,0 +1,73 @@
+internal import Actors
+internal import Dataflow
+internal import Logging
+
+/// What a snapshot's files have, all of which were read.
+package struct SnapshotCheck: Sendable, Hashable, Codable {
+    package var epoch: Int64
+    package var files: Int
+    package var rows: Int
+    package var bytes: Int
+    /// Views whose rows were compared with those of a replay. nil if none were to be.
+    package var views: Int?
+}
+
+/// Finds out whether snapshots are sound, and has the driver replace a damaged one.
+@NodeActor final class SnapshotChecks {
+    private let context: NodeContext
+    private let control: ControlLog
+    private let snapshots: Snapshots
+    private let changes: CatalogChanges
+    /// A snapshot is being compared with the log. That takes as much memory as the pipeline.
+    private var isReplaying = false
+
+    nonisolated init(_ context: NodeContext, control: ControlLog, snapshots: Snapshots, changes: CatalogChanges) {
+        self.context = context
+        self.control = control
+        self.snapshots = snapshots
+        self.changes = changes
+    }
+
+    private var state: ControlState { control.state }
+
+    /// Reads all files of a snapshot. With `replays`, also replays the log, and compares the rows of all views.
+    ///
+    /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged, or a view with other rows.
+    func verify(_ epoch: Int64, replays: Bool) async throws(CoordinationError) -> SnapshotCheck {
+        let manifest = try snapshots.manifest(of: epoch)
+        let store = try snapshots.storeAside()
+        let files = manifest.allFiles
+        var check = SnapshotCheck(epoch: epoch, files: files.count, rows: 0, bytes: 0)
+        do throws(SnapshotError) {
+            (check.rows, check.bytes) = try await store.verify(files)
+        } catch {
+            if error.isTemporary { throw CoordinationError(.log, error.message) }
+            context.logger.error("a snapshot is damaged", metadata: ["epoch": "\(epoch)", "error": "\(error.message)"])
+            snapshots.note(manifest, damage: error.message)
+            if state.snapshots.last?.allFiles.contains(where: files.contains) == true { await reportDamage() }
+            throw CoordinationError(.sourceFailed, error.message)
+        }
+        snapshots.note(manifest, damage: nil)
+        guard replays else { return check }
+        guard !isReplaying else {
+            throw CoordinationError(.logBusy, "another snapshot is being compared; try again soon")
+        }
+        isReplaying = true
+        defer { isReplaying = false }
+        let replay = try SnapshotReplay(
+            manifest, try await snapshots.content(of: manifest, store), state, context, store: store)
+        // File readers are told apart by lane. This one is not of any generation, nor of a query.
+        try await replay.run(lane: LaneID(.min))
+        check.views = replay.views.count
+        return check
+    }
+
+    private func reportDamage() async {
+        do throws(CoordinationError) {
+            try await changes.reportDamagedSnapshot()
+        } catch {
+            context.logger.warning(
+                "the next snapshot may add to a damaged one; verify it", metadata: ["error": "\(error.message)"])
+        }
+    }
+}

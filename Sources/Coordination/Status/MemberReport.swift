@@ -1,0 +1,40 @@
+internal import Actors
+internal import Cluster
+internal import Log
+
+/// A node's answer when it is asked for its report.
+struct MemberReport: Sendable {
+    /// nil for a node that never joins a cluster.
+    var node: NodeID?
+    var answer: Result<NodeReport, CoordinationError>
+    /// How many microseconds the node's clock is ahead of this one's. The error is at most the time that the answer took.
+    /// nil if the node does not say.
+    var clockAhead: Int64?
+
+    static func byName(_ a: Self, _ b: Self) -> Bool { (a.node?.name.text ?? "") < (b.node?.name.text ?? "") }
+}
+
+extension ClusterActorSystem {
+    /// How long to wait for a node's report.
+    private static let reportLimit = Duration.seconds(1)
+
+    /// The reports of other nodes in order of name. All are asked at once.
+    func reports(of nodes: [NodeID]) async -> [MemberReport] {
+        await withTaskGroup(of: MemberReport.self) { group in
+            for node in nodes {
+                group.addTask {
+                    do throws(CoordinationError) {
+                        let answer = try await self.callPort(of: node, within: Self.reportLimit) {
+                            try await $0.report()
+                        }
+                        let ahead = answer.time.map { $0 - WallClock.microseconds }
+                        return MemberReport(node: node, answer: .success(answer), clockAhead: ahead)
+                    } catch {
+                        return MemberReport(node: node, answer: .failure(error))
+                    }
+                }
+            }
+            return await group.reduce(into: []) { $0.append($1) }.sorted(by: MemberReport.byName)
+        }
+    }
+}
