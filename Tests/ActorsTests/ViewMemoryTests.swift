@@ -15,9 +15,41 @@ struct ViewMemoryTests {
         #expect(memory.note(["a": 30, "b": 20], at: first) == .init(overgrown: ["a": 60]))
         // The others have room now.
         #expect(memory.note(["b": 70], at: second) == .init())
-        memory.readmit(["a"])
+        memory.admit(["a"])
         memory.forget(second)
         #expect(memory.note(["a": 79, "b": 20], at: first) == .init())
+    }
+
+    @Test("a view that is being built goes before a larger one, however small it is")
+    func building() {
+        let memory = ViewMemory(limit: 100)
+        #expect(memory.note(["old": 98], at: first) == .init())
+        let aside = ViewMemory.Place(worker: 0, lane: LaneID(1))
+        #expect(memory.note(["new": 3], at: aside) == .init(overgrown: ["new": 3]))
+        #expect(memory.note(["old": 99], at: first) == .init())
+    }
+
+    @Test(
+        "a newcomer goes first, unless an older view has taken more of the room since",
+        arguments: [
+            (["old": 58, "new": 44, "tiny": 1], "new"), (["old": 90, "new": 12, "tiny": 1], "old"),
+            (["old": 55, "new": 10, "tiny": 40], "tiny"),
+        ])
+    func newcomer(used: [String: Int], expected: String) {
+        let memory = ViewMemory(limit: 100)
+        memory.admit(["old"])
+        #expect(memory.note(["old": 55], at: first) == .init())
+        memory.admit(["new"])
+        #expect(memory.note(["old": 55, "new": 10], at: first) == .init())
+        memory.admit(["tiny"])
+        #expect(Array(memory.note(used, at: first).overgrown.keys) == [expected])
+    }
+
+    @Test("a view's own limit holds for all workers together, and for no other view")
+    func ownLimit() {
+        let memory = ViewMemory(limit: 100)
+        #expect(memory.note(["a": 6, "b": 40], limits: ["a": 10], at: first) == .init())
+        #expect(memory.note(["a": 5, "b": 40], limits: ["a": 10], at: second) == .init(overgrown: ["a": 11]))
     }
 
     @Test("the last rows of views that were set aside go before any view does")

@@ -136,6 +136,7 @@ extension Lane {
             for epoch in epochs.sorted() { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
         }
         resume(at: source.epoch)
+        if id != .main { for shard in shards.sinks.values { shard.assumeIsolated { $0.forgetVersions() } } }
         guard former != nil else { return }
         let moved = worker.tablesMoved(since: Set(source.spread ?? []), table: Self.table)
         undos = [StateUndo(stateTables.filter { !moved.contains($0.name) }, of: worker)]
@@ -150,7 +151,7 @@ extension Lane {
         let loader = StateLoader(tables, worker: index, workerCount: workerCount, owners: owners)
         if let inherited { loader.skip(inherited.names, restoredBy: inherited.undo) }
         for (former, files) in source.files.enumerated() {
-            loader.begin(former: former, owners: source.owners)
+            loader.begin(former: former, owners: source.owners, placesAnew: source.isSpreadFurther == true)
             for (age, file) in files.enumerated() {
                 if age > 0 { loader.beginFile() }
                 let file = try SnapshotFile(path: "\(folder)/\(file)")

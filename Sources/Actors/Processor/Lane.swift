@@ -19,6 +19,11 @@ final class Lane {
     /// Shards of views that were set aside. Queries see their last rows until the views are built again.
     private var lastRows: [String: ViewShard] = [:]
 
+    /// nil unless it has copies of other lanes' views.
+    var copies: LaneSetup.Copies?
+    /// The bytes that single views may keep on a node, as the last step has them.
+    private(set) var memoryLimits: [String: Int] = [:]
+
     private var running: Running?
     /// Where the last finished step ended, and the feed that is pushing rows now.
     private var reached: [TopicPartition: SourceBound] = [:]
@@ -71,8 +76,8 @@ final class Lane {
         case idle
         /// There is more to do now.
         case busy
-        /// With the snapshot that is to begin now, if there is one.
-        case finished(StepReport, SnapshotOrder?)
+        /// Only ``Lane/finish(_:)`` is left of the step.
+        case complete(StepPlan)
         case failed(StepFailure)
     }
 
@@ -126,6 +131,7 @@ final class Lane {
         precondition(running == nil, "lane \(id.rawValue) begins step \(plan.step) within step \(step)")
         precondition(plan.step == step + 1, "lane \(id.rawValue) begins step \(plan.step) after \(step)")
         step = plan.step
+        memoryLimits = plan.memoryLimits ?? [:]
         // Without a snapshot, nothing of it is of use.
         if step == 1 { _ = former?.take() }
         for part in plan.setAside ?? [] { setAside(part) }
@@ -161,7 +167,8 @@ final class Lane {
         guard let rows = shard.assumeIsolated({ $0.seed(asOf: seed.epoch) }) else {
             preconditionFailure("view \(seed.view) has forgotten epoch \(seed.epoch), which it is to seed from")
         }
-        worker.seed(rows, output: seed.output, into: seed.consumers)
+        guard seed.isNegated == true else { return worker.seed(rows, output: seed.output, into: seed.consumers) }
+        worker.seed(rows.map { $0.negated() }, output: seed.output, into: worker.withExchanges(seed.consumers))
     }
 
     func receive(_ message: ExchangeMessage, step: Int64, bytes: Int, from sender: Int) {
@@ -184,7 +191,6 @@ final class Lane {
     private func setAside(_ part: StepPlan.SetAside) {
         let views = shards.views.filter { part.names.contains($0.key) }
         for shard in views.values { shard.assumeIsolated { $0.restore(to: part.epoch) } }
-        abandoned.subtract(part.names)
         remove(part.names, nodes: part.nodes)
         if part.epoch != nil { lastRows.merge(views) { $1 } }
     }
@@ -196,6 +202,7 @@ final class Lane {
         worker.remove(nodes)
         worker.reown(names)
         shards.remove(names)
+        abandoned.subtract(names)
         routeErrors()
         for name in names {
             sinks[name] = nil
@@ -206,11 +213,14 @@ final class Lane {
 
     /// How many bytes each of the lane's views keeps on this worker.
     var bytesByView: [String: Int] {
-        var bytes = worker.bytesByRelation.filter { shards.views[$0.key] != nil || sinks[$0.key] != nil }
+        let operators = worker.bytesByRelation
+        var bytes = operators.filter { shards.views[$0.key] != nil || sinks[$0.key] != nil }
         for (name, shard) in shards.views {
             bytes[name, default: 0] += shard.assumeIsolated { $0.size.bytes }
         }
-        return bytes
+        guard let copies else { return bytes }
+        bytes[copies.payer, default: 0] += copies.views.reduce(0) { $0 + operators[$1, default: 0] }
+        return copies.departure == nil ? bytes : [copies.payer: bytes.values.reduce(0, +)]
     }
 
     /// How many bytes the last rows of each view that was set aside take.
@@ -233,6 +243,8 @@ final class Lane {
         guard !new.isEmpty else { return }
         overgrown.merge(new) { $1 }
         giveUp(Set(new.keys))
+        // Such a lane is of use only as a whole.
+        if let copies { giveUp(copies.views.union(shards.views.keys).union(shards.sinks.keys)) }
     }
 
     /// Gives up views that work on the step for longer than they may: it goes on without them, and its report names them. Also from within the
@@ -283,6 +295,8 @@ final class Lane {
         guard !abandoned.isEmpty else { return }
         undos = []
         worker.releaseGivenUp()
+        // Between two steps, the last one may not be committed.
+        guard isRunning else { return }
         let epoch = finishedEpoch
         for name in abandoned { shards.views[name]?.assumeIsolated { $0.restore(to: epoch) } }
         abandoned = []
@@ -315,7 +329,7 @@ final class Lane {
         // If no source continues, no more rows will come that could be sent along.
         flush(isWhole: !isBusy || running?.hasFinishedSources == true)
         guard running?.hasFinishedSources == true, worker.isEpochComplete else { return isBusy ? .busy : .idle }
-        return .finished(finish(plan), plan.snapshot)
+        return .complete(plan)
     }
 
     /// Lets the next feed advance that can. Returns true if one did, or if the last one finished.
@@ -377,7 +391,8 @@ final class Lane {
         }
     }
 
-    private func finish(_ plan: StepPlan) -> StepReport {
+    func finish(_ plan: StepPlan) -> StepReport {
+        release()
         for (name, epoch) in plan.cuts ?? [:] { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
         var bytesRead: [TopicPartition: Int] = [:]
         for (partition, before) in running?.bytesBefore ?? [:] {

@@ -6,13 +6,24 @@ final class LaneOutlets: OutletProvider {
     private let executor: WorkerExecutor
     private(set) var shards = ShardSet()
     private(set) var sinks: [String: BlackholeOutlet] = [:]
+    /// Views that keep no rows.
+    private let copies: Set<String>
+    /// The shards that sinks go on with.
+    private let inherited: [String: ViewShard]
 
-    init(worker: Int, executor: WorkerExecutor) {
+    private final class Nowhere: Outlet {
+        func consume(_ delta: Delta) {}
+    }
+
+    init(worker: Int, executor: WorkerExecutor, copies: Set<String>, inherited: [String: ViewShard]) {
         self.worker = worker
         self.executor = executor
+        self.copies = copies
+        self.inherited = inherited
     }
 
     func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet {
+        if copies.contains(view.name) { return Nowhere() }
         let shard = ViewShard(name: view.name, worker: worker, types: types, key: view.key, executor: executor)
         shards.views[view.name] = shard
         return ShardOutlet(shard)
@@ -20,7 +31,9 @@ final class LaneOutlets: OutletProvider {
 
     func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet {
         guard sink.connector == BlackholeConnector.description.name else {
-            let shard = ViewShard(name: sink.name, worker: worker, types: types, key: [], executor: executor)
+            let shard =
+                inherited[sink.name]
+                ?? ViewShard(name: sink.name, worker: worker, types: types, key: [], executor: executor)
             shards.sinks[sink.name] = shard
             return ShardOutlet(shard)
         }

@@ -11,6 +11,44 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     package var rows: SnapshotRows?
     /// Records among which one has ended a process. nil for none.
     package var suspects: [Trap.Records]?
+    /// nil unless the lane has copies of views that the main lane has, or once had.
+    package var copies: Copies?
+    /// The snapshot whose state all operators and shards begin with. nil if they begin empty.
+    package var baseline: Baseline?
+    /// Sinks that go on with the changes that another lane has left, and that lane.
+    package var inherited: [String: LaneID]?
+
+    /// Views that a lane computes only to feed its own relations.
+    package struct Copies: Hashable, Sendable, Codable {
+        /// Those that keep no rows here.
+        package var views: Set<String>
+        /// The relation that answers for the memory of all copies.
+        package var payer: String
+        /// nil unless the lane only finds out what a sink has written.
+        package var departure: Departure?
+
+        package init(views: Set<String>, payer: String, departure: Departure? = nil) {
+            (self.views, self.payer, self.departure) = (views, payer, departure)
+        }
+    }
+
+    /// A sink leaves an input. After the lane's last step (``StepPlan/departs``), the sink's changes take back all rows
+    /// of that input, and wait for the next one (``LaneSetup/inherited``). Rows that both inputs have cancel each other.
+    package struct Departure: Hashable, Sendable, Codable {
+        package var sink: String
+        /// Whether the shard must remember the rows. If not, the lane's last step takes them back from views.
+        package var remembersRows: Bool
+
+        package init(sink: String, remembersRows: Bool) { (self.sink, self.remembersRows) = (sink, remembersRows) }
+    }
+
+    package struct Baseline: Hashable, Sendable, Codable {
+        package var epoch: Int64
+        /// See ``SnapshotSource/cuts``.
+        package var cuts: [String: [Int64]]
+
+        package init(epoch: Int64, cuts: [String: [Int64]]) { (self.epoch, self.cuts) = (epoch, cuts) }
+    }
 
     package struct Source: Hashable, Sendable, Codable {
         package var topic: TopicPlan

@@ -19,6 +19,8 @@ package actor Processor {
     private let former: FormerWorkers.Place?
     /// Sorted by id, so the main lane comes first.
     private var lanes: [Lane] = []
+    /// The changes of sinks that have left an input, until the next one is installed.
+    private var departed: [LaneID: ViewShard] = [:]
     /// Messages for the main lane and for the others, in order of arrival.
     private var mail: (main: [WorkerMessage], aside: [WorkerMessage]) = ([], [])
     /// When the current slice of work began, or when others last had a turn.
@@ -81,8 +83,15 @@ package actor Processor {
         switch work(lane, lane.advance) {
         case .idle: return false
         case .busy: return true
-        case .finished(let report, let order):
-            if let order { lane.beginSnapshot(order, to: snapshots) }
+        case .complete(let plan):
+            // A view's own limit holds however short the step was.
+            if !lane.memoryLimits.isEmpty { countMemory(of: lane) }
+            let report = lane.finish(plan)
+            if plan.departs == true, let sink = lane.copies?.departure?.sink, let shard = lane.shards.sinks[sink] {
+                shard.assumeIsolated { $0.leaveInput() }
+                departed[lane.id] = shard
+            }
+            if let order = plan.snapshot { lane.beginSnapshot(order, to: snapshots) }
             collector.report(lane.id, .success(report))
         case .failed(let failure): collector.report(lane.id, .failure(failure))
         }
@@ -135,7 +144,8 @@ package actor Processor {
     private func takeMail(isWithinStep: Bool) {
         for message in fabric.mailbox(of: index).drain() {
             if case .giveUp(let names, let nodes) = message {
-                for lane in lanes { lane.giveUp(names, only: nodes) }
+                // What a sink has written is still needed when the view that it came from goes.
+                for lane in lanes where lane.copies?.departure == nil { lane.giveUp(names, only: nodes) }
             } else if message.lane == .main {
                 mail.main.append(message)
             } else if isWithinStep, case .exchange(let sender, let lane, let step, let content, let bytes) = message {
@@ -157,17 +167,19 @@ package actor Processor {
     private func countMemory() {
         guard let memory, MonotonicClock.nanoseconds >= countsAgainAt else { return }
         let began = MonotonicClock.nanoseconds
-        if ProcessMemory.residentBytes > memory.limit / 2 {
-            for lane in lanes {
-                let verdict = memory.note(
-                    lane.bytesByView, lastRows: lane.bytesOfLastRows,
-                    at: ViewMemory.Place(worker: index, lane: lane.id))
-                lane.releaseLastRows(of: verdict.lastRows)
-                lane.outgrow(verdict.overgrown)
-            }
-        }
+        let isLarge = ProcessMemory.residentBytes > memory.limit / 2
+        for lane in lanes where isLarge || !lane.memoryLimits.isEmpty { countMemory(of: lane) }
         let end = MonotonicClock.nanoseconds
         countsAgainAt = end + max(Self.countInterval, Self.countShare * (end - began))
+    }
+
+    private func countMemory(of lane: Lane) {
+        guard let memory else { return }
+        let verdict = memory.note(
+            lane.bytesByView, lastRows: lane.bytesOfLastRows, limits: lane.memoryLimits,
+            at: ViewMemory.Place(worker: index, lane: lane.id))
+        lane.releaseLastRows(of: verdict.lastRows)
+        lane.outgrow(verdict.overgrown)
     }
 
     /// Nanoseconds between two counts; where there are many views, so many times what the last one took.
@@ -234,7 +246,7 @@ package actor Processor {
         for lane in lanes {
             if lane.id == .main, !isMainWorking { spare = lane.leave() } else { lane.worker.end() }
         }
-        lanes = []
+        (lanes, departed) = ([], [:])
         snapshots.cut()
     }
 
@@ -243,7 +255,17 @@ package actor Processor {
         if isClosed { return ShardSet() }
         let lane = lane(id)
         precondition(!lane.isRunning, "installing into lane \(id.rawValue) within a step")
-        let outlets = LaneOutlets(worker: index, executor: executor)
+        var inherited: [String: ViewShard] = [:]
+        for (sink, former) in setup.inherited ?? [:] {
+            inherited[sink] = departed.removeValue(forKey: former)
+            if inherited[sink] == nil { throw GraphError("no lane has left changes for sink \(sink)") }
+        }
+        // What is left of the same sinks comes from builds that were given up.
+        let names = Set(setup.nodes.compactMap { if case .sink(let sink) = $0.kind { sink.name } else { nil } })
+        departed = departed.filter { !names.contains($0.value.name) }
+        lane.copies = setup.copies
+        let outlets = LaneOutlets(
+            worker: index, executor: executor, copies: setup.copies?.views ?? [], inherited: inherited)
         try lane.worker.install(setup.nodes, spread: setup.spread ?? [], outlets: outlets)
         for source in setup.sources {
             // New feeds may have records to read that earlier epochs have covered.
@@ -266,7 +288,12 @@ package actor Processor {
             }
         }
         let (shards, sinks) = outlets.take()
-        memory?.readmit(shards.views.keys)
+        if let copies = setup.copies, let departure = copies.departure {
+            if departure.remembersRows { shards.sinks[departure.sink]?.assumeIsolated { $0.rememberRows() } }
+            memory?.admit([copies.payer])
+        } else {
+            memory?.admit(Set(shards.views.keys).union(shards.sinks.keys))
+        }
         lane.add(shards)
         lane.sinks.merge(sinks) { $1 }
         lane.routeErrors()
@@ -294,7 +321,7 @@ package actor Processor {
         isRestoring = true
         defer { isRestoring = false }
         do throws(SnapshotError) {
-            try lane(source.only?.lane ?? .main).restore(source, from: folder) {
+            try lane(source.only?.lane ?? source.lane ?? .main).restore(source, from: folder) {
                 self.isEnding.load(ordering: .relaxed)
             }
         } catch {
@@ -309,6 +336,7 @@ package actor Processor {
         guard let lane = lanes.first(where: { $0.id == id }) else { return }
         precondition(!lane.isRunning, "removing from lane \(id.rawValue) within a step")
         lane.remove(names, nodes: nodes)
+        departed = departed.filter { !names.contains($0.value.name) }
         for (partition, feed) in lane.feeds where !feed.remove(names) { lane.feeds[partition] = nil }
     }
 

@@ -45,6 +45,10 @@ package struct StepPlan: Hashable, Sendable, Codable {
     /// The source nodes that have new records. Operators that nothing reaches take no part in the step, and send no
     /// barriers. nil: all take part.
     package var changed: Set<OperatorID>?
+    /// The bytes that single views may keep on a node. nil if none has a limit of its own.
+    package var memoryLimits: [String: Int]?
+    /// Whether this is the last step of a ``LaneSetup/Departure``. nil if not.
+    package var departs: Bool?
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {
@@ -67,6 +71,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
         package var consumers: Set<OperatorID>
         /// The version of the view's rows.
         package var epoch: Int64
+        /// Whether the rows are taken back instead. nil if not.
+        package var isNegated: Bool?
 
         package init(view: String, output: OperatorID, consumers: Set<OperatorID>, epoch: Int64) {
             self.view = view

@@ -3,9 +3,9 @@ internal import Synchronization
 
 /// How much memory the views of this node may use together, and how much each uses.
 ///
-/// If they exceed the limit, the last rows of views that are no longer kept up to date go first. Then the largest view
-/// is given up, and all others go on. Every worker with a share of that view learns its name, so that each can release
-/// its share. State on disk does not count.
+/// If they exceed the limit, the last rows of views that are no longer kept up to date go first. Then one view is given
+/// up, and all others go on: a newcomer, or else the largest. Every worker with a share of that view learns its name, so
+/// that each can release its share. State on disk counts only against a view's own limit.
 package final class ViewMemory: Sendable {
     /// Identifies a worker's share.
     package struct Place: Hashable, Sendable {
@@ -38,7 +38,18 @@ package final class ViewMemory: Sendable {
         var overgrown: [String: Int] = [:]
         /// The views whose last rows were released.
         var released: Set<String> = []
+        /// The last views that came, the newest last.
+        var arrivals: [Arrival] = []
     }
+
+    /// Views that came together, and how many bytes the others used then.
+    private struct Arrival {
+        var views: Set<String>
+        var others: [String: Int]
+    }
+
+    /// Views that came before so many others are no newcomers.
+    private static let arrivalsMax = 32
 
     package let limit: Int
     private let state = Mutex(State())
@@ -46,25 +57,47 @@ package final class ViewMemory: Sendable {
     package init(limit: Int) { self.limit = limit }
 
     /// Records how many bytes of each view a worker keeps, and how many of the last rows of views that were set aside.
-    package func note(_ used: [String: Int], lastRows: [String: Int] = [:], at place: Place) -> Verdict {
+    /// `limits` has the bytes that single views may use on a node.
+    package func note(
+        _ used: [String: Int], lastRows: [String: Int] = [:], limits: [String: Int] = [:], at place: Place
+    ) -> Verdict {
         state.withLock { state in
             state.used[place] = used
             state.lastRows[place] = lastRows
             var views = Self.sums(state.used, without: state.overgrown.keys)
+            for (name, limit) in limits where views[name, default: 0] > limit {
+                state.overgrown[name] = views.removeValue(forKey: name)
+            }
             var rows = Self.sums(state.lastRows, without: state.released)
             var total = views.values.reduce(0, +) + rows.values.reduce(0, +) - StateDisk.shared.bytes
             while total > limit, let largest = Self.largest(rows) {
                 state.released.insert(largest)
                 total -= rows.removeValue(forKey: largest) ?? 0
             }
-            while total > limit, let largest = Self.largest(views), let bytes = views.removeValue(forKey: largest) {
-                state.overgrown[largest] = bytes
+            while total > limit, let view = Self.firstToGo(of: views, toFree: total - limit, state),
+                let bytes = views.removeValue(forKey: view)
+            {
+                state.overgrown[view] = bytes
                 total -= bytes
             }
             return Verdict(
                 overgrown: state.overgrown.filter { used[$0.key] != nil },
                 lastRows: state.released.filter { lastRows[$0] != nil })
         }
+    }
+
+    /// A view that is still being built. Otherwise the newest one that frees enough, and uses more than any other has
+    /// gained since it came: so a view that grows beyond all bounds takes no later ones with it. Otherwise the largest.
+    private static func firstToGo(of views: [String: Int], toFree excess: Int, _ state: State) -> String? {
+        let building = Set(state.used.filter { $0.key.lane != .main }.values.flatMap(\.keys))
+        if let view = largest(views.filter { building.contains($0.key) }) { return view }
+        for arrival in state.arrivals.reversed() {
+            let gains = views.merging(arrival.others.filter { views[$0.key] != nil }, uniquingKeysWith: -)
+            if let view = largest(gains), arrival.views.contains(view), views[view, default: 0] >= excess {
+                return view
+            }
+        }
+        return largest(views)
     }
 
     private static func sums(
@@ -88,13 +121,15 @@ package final class ViewMemory: Sendable {
         }
     }
 
-    /// The views are built again.
-    package func readmit(_ names: some Sequence<String>) {
+    /// The views are new, or are built again. Each worker says so.
+    package func admit(_ views: Set<String>) {
+        guard !views.isEmpty else { return }
         state.withLock { state in
-            for name in names {
-                state.overgrown[name] = nil
-                state.released.remove(name)
-            }
+            for name in views { state.overgrown[name] = nil }
+            state.released.subtract(views)
+            if state.arrivals.last?.views == views { state.arrivals.removeLast() }
+            state.arrivals.append(Arrival(views: views, others: Self.sums(state.used, without: views)))
+            state.arrivals = state.arrivals.suffix(Self.arrivalsMax)
         }
     }
 }

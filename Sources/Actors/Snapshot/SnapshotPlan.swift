@@ -53,6 +53,10 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     package var only: SnapshotRows?
     /// The nodes that were spread when it was written (``StateMove``), in order. nil for none.
     package var spread: [OperatorID]?
+    /// The lane that takes everything, if that is not the main lane.
+    package var lane: LaneID?
+    /// Whether more nodes are spread now, although all vnodes may have their former owners. nil if not.
+    package var isSpreadFurther: Bool?
 
     /// Tells the snapshot from all others: the newest file of its first worker.
     var name: String { files.first?.first ?? "" }

@@ -47,6 +47,8 @@ package actor ViewShard {
     func apply(_ delta: Delta) {
         if !table.hasHistory { clock.note(self) }
         table.apply(delta, epoch: clock.epoch)
+        given?.apply(delta, epoch: .min)
+        given?.forget(before: .min)
     }
 
     /// The shard's consolidated rows at a finished epoch. nil if that epoch was forgotten.
@@ -152,6 +154,22 @@ package actor ViewShard {
     /// Changes that a sink has taken: those up to an epoch. They are older than all in `table`.
     private var taken: (table: ViewTable, upTo: Int64)?
 
+    /// All rows that an input has given, if the sink is to leave it.
+    private var given: ViewTable?
+
+    /// From now on, ``leaveInput()`` takes back what comes.
+    func rememberRows() { given = ViewTable(types: table.types, key: table.key) }
+
+    /// The changes go on with another input, in another lane.
+    func leaveInput() {
+        for delta in given?.rows(asOf: .max) ?? [] { table.apply(delta.negated(), epoch: clock.epoch) }
+        given = nil
+        forgetVersions()
+    }
+
+    /// All changes that were not taken will be taken together.
+    func forgetVersions() { table.forget(before: .max) }
+
     /// The net change after one epoch, up to another. nil if the latter was forgotten.
     ///
     /// It is kept until later changes are requested. So after a failure, the same changes can be requested again, or
@@ -237,7 +255,7 @@ package actor ViewShard {
         }
     }
 
-    package var size: Size { Size(rows: table.rowCount, bytes: table.byteCount) }
+    package var size: Size { Size(rows: table.rowCount, bytes: table.byteCount + (given?.byteCount ?? 0)) }
 
     /// The sizes of shards of the same worker. So a status of thousands of views takes one hop.
     package func sizes(of shards: [String: ViewShard]) -> [String: Size] {

@@ -32,6 +32,9 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to leave unchanged operators out of an epoch, and unchanged relations out of a notice.
     package static let changesOnly: Int = 7
 
+    /// What a node must speak to build relations from an older snapshot, and sinks from what they have written.
+    package static let resumedBuilds: Int = 7
+
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.
     package static var used: WireVersions {

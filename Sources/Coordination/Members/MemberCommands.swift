@@ -241,8 +241,8 @@ struct RestoreLane: MemberCommand {
             guard let store else { throw SnapshotError("it has no place for snapshots") }
             try await member.pool.restore(source, from: store)
         } catch {
-            // Only the readers of these tables depend on it.
-            if source.only != nil { throw CoordinationError(.sourceFailed, error.message) }
+            // Only what is built aside depends on it.
+            if source.only != nil || source.lane != nil { throw CoordinationError(.sourceFailed, error.message) }
             if !error.isTemporary, await store?.holds(source) == true {
                 throw CoordinationError(.sourceFailed, error.message)
             }

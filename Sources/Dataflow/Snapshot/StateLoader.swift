@@ -10,6 +10,7 @@ package final class StateLoader {
     /// The former worker whose files are read, and whether this worker has the same vnodes as it had.
     private var former = 0
     private var isSame = false
+    private var placesAnew = false
     private var formerOwners: [Int32] = []
 
     /// A table, and what has been read of it.
@@ -70,10 +71,10 @@ package final class StateLoader {
     }
 
     /// The files of another former worker follow, which had the vnodes that `owners` gives its number; the newest
-    /// first.
-    package func begin(former: Int, owners: [Int32]) {
+    /// first. With `placesAnew`, rows go where their columns say even if no vnode has moved.
+    package func begin(former: Int, owners: [Int32], placesAnew: Bool = false) {
         (self.former, formerOwners) = (former, owners)
-        isSame = owners == self.owners
+        (isSame, self.placesAnew) = (owners == self.owners, placesAnew)
         for entry in entries.values {
             entry.turn()
             (entry.first, entry.gone, entry.isWhole) = (entry.current, nil, false)
@@ -98,7 +99,8 @@ package final class StateLoader {
                 && vnodes.contains { missing[$0] && formerOwners[$0] == Int32(former) }
         }
         switch entry.table.place {
-        case .columns, .vnode: return isSame ? former == worker : vnodes.contains { owners[$0] == Int32(worker) }
+        case .columns, .vnode:
+            return isSame && !placesAnew ? former == worker : vnodes.contains { owners[$0] == Int32(worker) }
         case .anywhere: return former % workerCount == worker
         case .everywhere: return former == 0
         case .unmovable: return isSame && former == worker
@@ -133,7 +135,7 @@ package final class StateLoader {
 
     /// The rows that are for this worker.
     private func placed(_ entry: Entry, _ rows: Delta, of vnodes: ClosedRange<Int>) -> Delta {
-        guard !isSame || entry.missing != nil else { return rows }
+        guard !isSame || placesAnew || entry.missing != nil else { return rows }
         switch entry.table.place {
         case .anywhere, .everywhere, .unmovable, .nowhere: return rows
         case .vnode(let column):

@@ -107,7 +107,7 @@ extension Worker {
     }
 
     /// These nodes, and the exchanges that spread their rows.
-    func withExchanges(_ nodes: Set<OperatorID>) -> Set<OperatorID> {
+    package func withExchanges(_ nodes: Set<OperatorID>) -> Set<OperatorID> {
         nodes.union(installed.map(\.spec.id).filter { Self.node(behind: $0).map(nodes.contains) == true })
     }
 

@@ -1,0 +1,47 @@
+/// The inputs that a sink had before its present one.
+///
+/// To exchange its input, a sink is dropped and created again in one change. The new relation carries this, so the sink
+/// keeps its identity, and what it has written can be computed although the former inputs may be gone.
+package struct SinkHistory: Hashable, Sendable, Codable {
+    /// The place of the sink's first relation in the order of creation.
+    package var id: Int64
+    /// The newest last.
+    package var inputs: [SinkInput]
+    /// What was written of this input and earlier ones no longer counts: the sink has begun anew. nil if it never has.
+    package var forgetsUpTo: Int64?
+
+    /// A sink whose target has taken nothing during so many exchanges cannot be built again.
+    package static let inputsMax = 8
+
+    /// The history of the relation that follows `sink`. If that `beginsAnew`, it writes all its rows.
+    package init(after sink: Relation, beginsAnew: Bool, _ catalog: Catalog) {
+        id = sink.history?.id ?? sink.sequence
+        inputs = beginsAnew ? [] : SinkInput.all(of: sink, catalog).suffix(Self.inputsMax)
+        forgetsUpTo = beginsAnew ? sink.sequence : sink.history?.forgetsUpTo
+    }
+}
+
+/// Everything that computes a sink's rows from tables.
+package struct SinkInput: Hashable, Sendable, Codable {
+    /// The place of the sink's relation in the order of creation.
+    package var sequence: Int64
+    /// In topological order, so the sink's own node is the last. Those of tables are not among them.
+    package var nodes: [GraphNode]
+
+    /// The former inputs of a sink, and its present one last.
+    package static func all(of sink: Relation, _ catalog: Catalog) -> [SinkInput] {
+        let nodes = catalog.feeders(of: Set([sink.node].compactMap { $0 }))
+        return (sink.history?.inputs ?? []) + [SinkInput(sequence: sink.sequence, nodes: nodes)]
+    }
+}
+
+extension Catalog {
+    /// These nodes and all that feed them, in order, without those of tables.
+    package func feeders(of wanted: Set<OperatorID>) -> [GraphNode] {
+        var needed = wanted
+        for node in nodes.reversed() where needed.contains(node.id) { needed.formUnion(node.inputs) }
+        return nodes.filter { node in
+            if case .table = self[node.owner]?.kind { false } else { needed.contains(node.id) }
+        }
+    }
+}
