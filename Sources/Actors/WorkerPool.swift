@@ -58,7 +58,7 @@ package final class WorkerPool: Sendable {
     }
 
     /// Stops these operators of relations, even within a step. They are removed later.
-    package func giveUp(_ names: Set<String>, only nodes: Set<OperatorID>) {
+    package func giveUp(_ names: Set<RelationID>, only nodes: Set<OperatorID>) {
         for worker in local { fabric.mailbox(of: worker).post(.giveUp(names, nodes)) }
     }
 
@@ -77,11 +77,11 @@ package final class WorkerPool: Sendable {
         return shards
     }
 
-    package func remove(_ names: Set<String>, nodes: Set<OperatorID>, from lane: LaneID = .main) async {
+    package func remove(_ names: Set<RelationID>, nodes: Set<OperatorID>, from lane: LaneID = .main) async {
         for processor in processors { await processor.remove(names, nodes: nodes, from: lane) }
     }
 
-    package func adopt(_ nodes: Set<OperatorID>, tables: Set<String>, from lane: LaneID) async {
+    package func adopt(_ nodes: Set<OperatorID>, tables: Set<RelationID>, from lane: LaneID) async {
         for processor in processors { await processor.adopt(nodes, tables: tables, from: lane) }
     }
 
@@ -151,8 +151,8 @@ package final class WorkerPool: Sendable {
     private static let haltLimit = Duration.milliseconds(250)
 
     /// The totals of the sinks, summed over the workers.
-    package func sinkTotals() async -> [String: SinkTotals] {
-        var totals: [String: SinkTotals] = [:]
+    package func sinkTotals() async -> [RelationID: SinkTotals] {
+        var totals: [RelationID: SinkTotals] = [:]
         for processor in processors {
             for (name, part) in await processor.sinkTotals() { totals[name, default: SinkTotals()] += part }
         }

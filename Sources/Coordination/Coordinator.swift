@@ -156,7 +156,7 @@ package import Logging
 
     /// The rows of relations at one committed epoch. See ``Reads``.
     package func read(
-        _ relations: [String], for query: QueryPlan? = nil, after: Frontier = Frontier(), needsClock: Bool = false,
+        _ relations: [RelationID], for query: QueryPlan? = nil, after: Frontier = Frontier(), needsClock: Bool = false,
         timeout: Duration = .seconds(30)
     ) async throws(CoordinationError) -> ViewRead {
         try await reads.read(relations, for: query, after: after, needsClock: needsClock, timeout: timeout)
@@ -177,43 +177,34 @@ package import Logging
 
     /// The relations that statements can name, and the version to expect when changing them.
     package func catalog() async -> (Catalog, version: Int64) {
-        (control.state.catalog, control.state.catalogVersion)
+        var catalog: Catalog = control.state.catalog
+        catalog.numbersIDs = control.state.readsOperations
+        return (catalog, control.state.catalogVersion)
     }
+
+    /// The relations that queries can name. While a change builds new ones, their names stand for the former ones.
+    package func catalogForQueries() -> Catalog { served.catalog }
 
     /// The tables that read a topic, in order of creation.
     package func tables(of topic: String) -> [TableSchema] { control.state.topics[topic]?.tables.map(\.schema) ?? [] }
 
-    /// Creates a relation, and returns the new catalog version once the relation is active. The status shows its
-    /// progress.
+    /// Makes a change of the catalog with one record. Returns the new version once it has taken effect. Until then the
+    /// status shows the progress of new relations. The topics and records of dropped tables stay.
     ///
     /// - Throws: ``CoordinationError``: `conflict` if the catalog version is not `version`, `refused` with the reason
-    ///   if the relation is not possible, or `notReady` while the node replays.
-    package func deploy(_ deployment: Deployment, after version: Int64) async throws(CoordinationError) -> Int64 {
-        try await deploy([deployment], after: version)
-    }
-
-    /// Creates several relations with one record. Each may read those before it, and all become active together.
-    ///
-    /// On an empty log, and with new tables, this takes one epoch. If they were created one by one, later views might
-    /// have to be built aside.
-    package func deploy(_ deployments: [Deployment], after version: Int64) async throws(CoordinationError) -> Int64 {
-        try await changes.deploy(
-            ChangeRequest(after: version, deployments: deployments, askedOf: seat.own?.incarnation))
-    }
-
-    /// Removes relations, dependents first. Returns the new catalog version once they are gone. Their topics and
-    /// records stay.
-    package func drop(_ names: [String], after version: Int64) async throws(CoordinationError) -> Int64 {
-        try await changes.drop(ChangeRequest(after: version, drops: names, askedOf: seat.own?.incarnation))
+    ///   if the change is not possible, or `notReady` if it creates relations while the node replays.
+    @discardableResult
+    package func change(_ operations: [CatalogOperation], after version: Int64) async throws(CoordinationError) -> Int64
+    {
+        try await changes.ask(
+            .change(ChangeRequest(after: version, operations: operations, askedOf: seat.own?.incarnation)))
     }
 
     /// Builds a view again that was suspended for lack of memory. Returns once it is active.
     ///
     /// - Throws: ``CoordinationError``: `refused` if the view is not suspended, or `tooLarge` if memory is short again.
-    package func resume(_ name: String) async throws(CoordinationError) -> Int64 {
-        var request = ChangeRequest(after: -1, askedOf: seat.own?.incarnation)
-        request.resumes = [name]
-        return try await changes.resume(request)
+    package func resume(_ view: RelationID) async throws(CoordinationError) -> Int64 {
+        try await changes.ask(.resume([view], askedOf: seat.own?.incarnation))
     }
 
     // MARK: Snapshots
@@ -228,7 +219,7 @@ package import Logging
     ///
     /// - Throws: ``CoordinationError``: `refused` if the cluster has no folder for snapshots, `notReady` while the node
     ///   replays, or what went wrong.
-    package func makeSnapshot() async throws(CoordinationError) -> Int64 { try await changes.makeSnapshot() }
+    package func makeSnapshot() async throws(CoordinationError) -> Int64 { try await changes.ask(.snapshot) }
 
     /// Makes a snapshot before the node stops, if it drives the epochs. It takes a few seconds at most.
     package func makeLastSnapshot() async { await snapshots.makeLast() }
@@ -265,7 +256,7 @@ package import Logging
     package func recovery() async throws(CoordinationError) -> [RecoveryStep] { try await reports.recovery() }
     /// This node's own share of the status.
     package func nodeStatus() async -> PipelineStatus { await reports.nodeStatus() }
-    package func operators(of views: [String]) async -> OperatorFacts { await reports.operators(of: views) }
+    package func operators(of views: [RelationID]) async -> OperatorFacts { await reports.operators(of: views) }
     package func clusterStatus() -> ClusterStatus { reports.cluster() }
     /// nil for a node that never joins a cluster.
     package func clusterFigures() -> ClusterFigures? { reports.figures() }

@@ -21,7 +21,7 @@ struct DeployedRelation: Sendable, Equatable, Codable {
         catalog.ordered.map { relation in
             DeployedRelation(
                 name: relation.name, kind: relation.kind.statementName, statement: relation.statement,
-                dependencies: relation.dependencies, lostRecords: relation.cut.map { _ in true },
+                dependencies: catalog.names(of: relation.dependencies), lostRecords: relation.cut.map { _ in true },
                 lostRows: relation.lostRows.map { _ in true }, since: relation.since)
         }
     }

@@ -136,7 +136,8 @@ struct Pipeline: Sendable {
         let change = try change(of: DeployedRelation.all(of: catalog), replacing: replacing, force: force)
         if !change.drops.isEmpty {
             do throws(CoordinationError) {
-                _ = try await node.coordinator.drop(change.drops.map(\.name), after: version)
+                try await node.coordinator.change(
+                    [.drop(change.drops.compactMap { catalog[named: $0.name]?.id })], after: version)
             } catch {
                 throw Failure(error)
             }

@@ -17,6 +17,9 @@ package struct ParsedStatement: Sendable {
         return nil
     }
 
+    /// Whether it only reads rows.
+    package var isQuery: Bool { if case .query = syntax { true } else { false } }
+
     /// The name in a SHOW statement.
     package var shownName: String? {
         if case .show(let name, _) = syntax { return name }
@@ -30,16 +33,18 @@ package enum BoundStatement: Sendable {
     /// There is nothing to do: a CREATE … IF NOT EXISTS for an existing name, or a DROP IF EXISTS for a missing one.
     case nothing(notice: String)
     /// Includes everything that depends on the relations. Dependents come first.
-    case drop(names: [String])
+    case drop([RelationID])
+    /// Any other change of the catalog. `tag` is the answer, such as `ALTER TABLE`.
+    case change([CatalogOperation], tag: String)
     /// Build a suspended view again.
-    case resume(String)
+    case resume(RelationID)
     /// The relations to scan are sorted.
-    case query(QueryPlan, relations: [String])
+    case query(QueryPlan, relations: [RelationID])
     case insert(InsertPlan)
     /// The lines of a plan.
     case explain([String])
     /// A query to run, and the lines of its plan. What its operators did is added to them.
-    case analyze(QueryPlan, relations: [String], [PlanLine])
+    case analyze(QueryPlan, relations: [RelationID], [PlanLine])
     case show(ShowResult)
 }
 
@@ -122,14 +127,14 @@ package enum SQLCompiler {
         case .drop(let drop):
             let names = try DropBinder.bind(drop, catalog: catalog)
             return names.isEmpty
-                ? .nothing(notice: "there is nothing with that name to drop, skipping") : .drop(names: names)
+                ? .nothing(notice: "there is nothing with that name to drop, skipping") : .drop(names)
         case .resume(let name):
-            guard let relation = catalog[name.text], relation.isQueryable else {
+            guard let relation = catalog[named: name.text], relation.isQueryable else {
                 throw Failure(
                     .undefinedTable, "materialized view \"\(name.text)\" does not exist", at: nil,
-                    hint: Suggestion.hint(for: name.text, among: Array(catalog.relations.keys)))
+                    hint: Suggestion.hint(for: name.text, among: catalog.names))
             }
-            return .resume(relation.name)
+            return .resume(relation.id)
         case .explain(let inner, isAnalyze: false):
             return .explain(try explain(inner, text, catalog, connectors).map(\.text))
         case .explain(.query(let query), isAnalyze: true):
@@ -143,7 +148,7 @@ package enum SQLCompiler {
         case .createTable, .createView, .createSink: break
         }
         guard let (name, ifNotExists) = created(syntax) else { preconditionFailure("not a CREATE statement") }
-        if catalog[name.text] != nil {
+        if catalog[named: name.text] != nil {
             if ifNotExists { return .nothing(notice: "relation \"\(name.text)\" already exists, skipping") }
             throw Failure(.duplicateTable, "relation \"\(name.text)\" already exists", at: name.location)
         }

@@ -9,19 +9,16 @@ struct Platform: Sendable {
     /// The relations that statements can name, and the version to expect when changing them.
     func catalog() async -> (Catalog, version: Int64) { await coordinator.catalog() }
 
-    func deploy(_ deployments: [Deployment], after version: Int64) async throws(SessionError) {
+    /// The relations that queries can name.
+    func catalogForQueries() async -> Catalog { await coordinator.catalogForQueries() }
+
+    func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
         do throws(CoordinationError) {
-            _ = try await coordinator.deploy(deployments, after: version)
+            try await coordinator.change(operations, after: version)
         } catch { throw SessionError(error) }
     }
 
-    func drop(_ names: [String], after version: Int64) async throws(SessionError) {
-        do throws(CoordinationError) {
-            _ = try await coordinator.drop(names, after: version)
-        } catch { throw SessionError(error) }
-    }
-
-    func resume(_ name: String) async throws(SessionError) {
+    func resume(_ name: RelationID) async throws(SessionError) {
         do throws(CoordinationError) { _ = try await coordinator.resume(name) } catch { throw SessionError(error) }
     }
 
@@ -39,7 +36,7 @@ struct Platform: Sendable {
     /// Waits up to `timeout` for the rows, and reads them unless `watched` ends first. A look-up by key is not watched:
     /// it takes no time, and watching it would take longer.
     func read(
-        _ relations: [String], for query: QueryPlan?, after: Frontier, needsClock: Bool, timeout: Duration,
+        _ relations: [RelationID], for query: QueryPlan?, after: Frontier, needsClock: Bool, timeout: Duration,
         watched: RunningQuery?
     ) async throws(SessionError) -> ViewRead {
         guard let watched else {
@@ -71,12 +68,12 @@ struct Platform: Sendable {
     }
 
     /// What the operators of views have done, as lines for EXPLAIN ANALYZE.
-    func maintenance(of relations: [String]) async -> [String] {
+    func maintenance(of relations: [RelationID], _ catalog: Catalog) async -> [String] {
         let facts = await coordinator.operators(of: relations)
         let nodes = facts.nodes == 1 ? "" : " on \(facts.nodesAnswered) of \(facts.nodes) nodes"
         return relations.flatMap { name -> [String] in
             guard let parts = facts.views[name], !parts.isEmpty else { return [] }
-            return ["Maintaining \(name)\(nodes), since its operators were installed:"]
+            return ["Maintaining \(catalog.name(of: name))\(nodes), since its operators were installed:"]
                 + parts.map { "  \($0.id.rawValue) \($0.kind): \(PlanText.description($0))" }
         }
     }

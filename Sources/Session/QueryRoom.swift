@@ -68,7 +68,7 @@ final class QueryRoom: Sendable {
     /// Runs a query over its rows. Returns the answer and what its operators did. It ends at its deadline, or when it
     /// or its task is cancelled.
     func run(
-        _ query: RunningQuery, _ plan: QueryPlan, _ scans: [String: [Delta]]
+        _ query: RunningQuery, _ plan: QueryPlan, _ scans: [RelationID: [Delta]]
     ) async throws(SessionError) -> (rows: Rows, statistics: [OperatorStatistics]) {
         if isBrief(plan, scans) { return try query.run(plan, scans, longFrom: nil).get() }
         try query.hold(scans)
@@ -109,7 +109,7 @@ final class QueryRoom: Sendable {
     }
 
     /// Whether the rows are there already, but for their order. So it is for a row that was found by its key.
-    private func isBrief(_ plan: QueryPlan, _ scans: [String: [Delta]]) -> Bool {
+    private func isBrief(_ plan: QueryPlan, _ scans: [RelationID: [Delta]]) -> Bool {
         guard plan.graph.nodes.count == 1, case .scan = plan.graph.nodes[0].kind, plan.recursions?.isEmpty ?? true
         else {
             return false
@@ -209,7 +209,7 @@ final class RunningQuery: Sendable {
     }
 
     /// Counts the rows that were read.
-    fileprivate func hold(_ scans: [String: [Delta]]) throws(SessionError) {
+    fileprivate func hold(_ scans: [RelationID: [Delta]]) throws(SessionError) {
         guard memory.set(scans.values.joined().reduce(0) { $0 + $1.byteCount }) else {
             throw SessionError(memory.queryError)
         }
@@ -219,7 +219,7 @@ final class RunningQuery: Sendable {
 
     /// `longFrom` is nil if the query has no thread of its own. Then it never becomes a long one.
     fileprivate func run(
-        _ plan: QueryPlan, _ scans: [String: [Delta]], longFrom: ContinuousClock.Instant?
+        _ plan: QueryPlan, _ scans: [RelationID: [Delta]], longFrom: ContinuousClock.Instant?
     ) -> Result<(rows: Rows, statistics: [OperatorStatistics]), SessionError> {
         var statistics: [OperatorStatistics] = []
         do throws(QueryError) {

@@ -48,6 +48,8 @@ package actor SQLSession {
     private static let preparedMax = 1000
     /// How often a change is tried again because another one came first.
     private static let conflictsMax = 20
+    /// How long a query waits for the news that a name stands for another relation.
+    private static let switchLimit: Duration = .seconds(5)
 
     init(_ shared: Sessions, _ settings: SessionSettings) {
         platform = shared.platform
@@ -98,7 +100,8 @@ package actor SQLSession {
         guard let first = statements.first else { return [] }
         text = first.text
         if let command = first.command { return [try await execute(command)] }
-        if let name = first.shownName, let setting = Setting.named(name), await platform.catalog().0[name] == nil {
+        if let name = first.shownName, let setting = Setting.named(name), await platform.catalog().0[named: name] == nil
+        {
             let column = ColumnSchema(name: setting.name, type: .text)
             return [StatementResult(.rows(Rows([column], [[.text(setting.text(settings))]]), of: .show))]
         }
@@ -123,6 +126,7 @@ package actor SQLSession {
     private func executeAtOnce(
         _ statements: ArraySlice<ParsedStatement>, _ first: ParsedStatement
     ) async throws(SessionError) -> [StatementResult] {
+        if first.isQuery { return [try await answer(first)] }
         for _ in 0..<Self.conflictsMax {
             let (catalog, version) = await platform.catalog()
             let bound = try await bind(first, catalog)
@@ -130,9 +134,12 @@ package actor SQLSession {
                 switch bound {
                 case .create(let deployment, _):
                     return try await create(deployment, statements.dropFirst(), catalog, version)
-                case .drop(let names):
-                    try await platform.drop(names, after: version)
-                    return [StatementResult(.dropped(names))]
+                case .drop(let ids):
+                    try await platform.change([.drop(ids)], after: version)
+                    return [StatementResult(.dropped(ids.map(catalog.name(of:))))]
+                case .change(let operations, let tag):
+                    try await platform.change(operations, after: version)
+                    return [StatementResult(.session(tag))]
                 default: break
                 }
             } catch {
@@ -143,6 +150,25 @@ package actor SQLSession {
         }
         throw SessionError(
             CoordinationError(.conflict, "other changes came first \(Self.conflictsMax) times in a row; try again"))
+    }
+
+    /// Runs a query. If a relation goes between binding and reading, its name may stand for another one by then.
+    private func answer(_ query: ParsedStatement) async throws(SessionError) -> StatementResult {
+        let end: ContinuousClock.Instant = min(deadline, .now + Self.switchLimit)
+        while true {
+            let catalog: Catalog = await platform.catalogForQueries()
+            let bound: BoundStatement = try await bind(query, catalog)
+            do throws(SessionError) {
+                return try await execute(bound, catalog)
+            } catch {
+                guard case .node = error.origin, case .query(_, let relations) = bound, .now < end else { throw error }
+                let newest: Catalog = await platform.catalog().0
+                guard relations.contains(where: { $0.ownerOfDeadLetters == nil && newest[$0] == nil }) else {
+                    throw error
+                }
+                do { try await Task.sleep(for: .milliseconds(2)) } catch { throw .cancelled }
+            }
+        }
     }
 
     private func create(
@@ -168,15 +194,15 @@ package actor SQLSession {
             default: break others
             }
         }
-        try await platform.deploy(deployments, after: version)
+        try await platform.change(deployments.map(CatalogOperation.create), after: version)
         return results
     }
 
     /// A sink that has written rows does not go on by itself when its view is built again.
-    private static func sinkNotice(_ view: String, _ catalog: Catalog) -> String? {
-        var (readers, sinks): (Set<String>, [String]) = ([view], [])
+    private static func sinkNotice(_ view: RelationID, _ catalog: Catalog) -> String? {
+        var (readers, sinks): (Set<RelationID>, [String]) = ([view], [])
         for relation in catalog.ordered where relation.dependencies.contains(where: readers.contains) {
-            readers.insert(relation.name)
+            readers.insert(relation.id)
             if case .sink = relation.kind { sinks.append("\"\(relation.name)\"") }
         }
         guard !sinks.isEmpty else { return nil }
@@ -186,7 +212,7 @@ package actor SQLSession {
 
     private func execute(_ bound: BoundStatement, _ catalog: Catalog) async throws(SessionError) -> StatementResult {
         switch bound {
-        case .create, .drop: preconditionFailure("changes of the catalog were taken before")
+        case .create, .drop, .change: preconditionFailure("changes of the catalog were taken before")
         case .nothing(let notice): return StatementResult(.skipped, notice: notice)
         case .resume(let name):
             try await platform.resume(name)
@@ -201,7 +227,7 @@ package actor SQLSession {
         case .analyze(let plan, let relations, let lines):
             let (answered, statistics) = try await query(plan, relations, isExplained: true)
             var result = Self.explanation(
-                PlanText.lines(lines, statistics) + (await platform.maintenance(of: relations)))
+                PlanText.lines(lines, statistics) + (await platform.maintenance(of: relations, catalog)))
             result.epoch = answered.epoch
             result.frontier = answered.frontier
             result.stoppedTables = answered.stoppedTables
@@ -289,16 +315,20 @@ package actor SQLSession {
     private func execute(
         _ statement: ParsedStatement, in transaction: inout Transaction
     ) async throws(SessionError) -> StatementResult {
+        if statement.isQuery, transaction.isEmpty { return try await answer(statement) }
         let (newest, version) = await platform.catalog()
         let catalog = transaction.catalog ?? newest
         let bound = try await bind(statement, catalog)
         switch bound {
         case .create(let deployment, _):
-            try transaction.create(deployment, catalog, version)
+            try transaction.add([.create(deployment)], catalog, version)
             return StatementResult(.created(deployment.relation.kind))
-        case .drop(let names):
-            try transaction.drop(names, catalog, version)
-            return StatementResult(.dropped(names))
+        case .drop(let ids):
+            try transaction.add([.drop(ids)], catalog, version)
+            return StatementResult(.dropped(ids.map(catalog.name(of:))))
+        case .change(let operations, let tag):
+            try transaction.add(operations, catalog, version)
+            return StatementResult(.session(tag))
         case .insert(let plan):
             let (records, schema) = try Self.records(plan, catalog)
             try transaction.append(records, to: schema.topic)
@@ -329,8 +359,7 @@ package actor SQLSession {
         var result = StatementResult(.session("COMMIT"))
         switch transaction.change {
         case .none: break
-        case .create(let deployments): try await platform.deploy(deployments, after: transaction.version)
-        case .drop(let names): try await platform.drop(names, after: transaction.version)
+        case .catalog(let operations): try await platform.change(operations, after: transaction.version)
         case .append(let records, let topic):
             let receipt = try await platform.append(records, to: topic)
             seen = seen.merging(receipt.frontier)
@@ -344,11 +373,11 @@ package actor SQLSession {
     /// Runs a query. The parts that look at rows one by one run where the rows are, unless the plan must show every
     /// operator.
     private func query(
-        _ plan: QueryPlan, _ relations: [String], isExplained: Bool, isLookUp: Bool = false
+        _ plan: QueryPlan, _ relations: [RelationID], isExplained: Bool, isLookUp: Bool = false
     ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
         let deadline = deadline
         let query = queries.enter(
-            text.isEmpty ? "the rows of " + relations.joined(separator: ", ") : text, before: deadline)
+            text.isEmpty ? "the rows of " + relations.map(\.label).joined(separator: ", ") : text, before: deadline)
         defer { queries.leave(query) }
         let read: ViewRead
         do throws(SessionError) {
@@ -383,7 +412,7 @@ package actor SQLSession {
         _ plan: InsertPlan, _ catalog: Catalog
     ) throws(SessionError) -> (RecordSet, TableSchema) {
         guard let relation = catalog[plan.table], case .table(let schema) = relation.kind else {
-            throw SessionError(.statement, .undefinedTable, "there is no table \"\(plan.table)\"")
+            throw SessionError(.statement, .undefinedTable, "there is no table \"\(plan.table.label)\"")
         }
         return (Insertion.records(plan, schema), schema)
     }

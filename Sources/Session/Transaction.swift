@@ -3,18 +3,17 @@ internal import Log
 
 /// The changes of a transaction. They take effect together when it is committed.
 ///
-/// The log can make only one kind of change at once: create relations, drop relations, or append records to one topic.
-/// So a transaction has changes of one kind only.
+/// The log can make only one kind of change at once: a change of the catalog, or an append to one topic. So a transaction
+/// has changes of one kind only.
 struct Transaction {
     enum Change {
         case none
-        case create([Deployment])
-        case drop([String])
+        case catalog([CatalogOperation])
         case append(RecordSet, topic: String)
     }
 
     private(set) var change = Change.none
-    /// The relations that its statements can name: those at its first change, and those that it creates.
+    /// The relations that its statements can name: those at its first change, as it has changed them.
     private(set) var catalog: Catalog?
     private(set) var version: Int64 = 0
 
@@ -23,25 +22,14 @@ struct Transaction {
         return false
     }
 
-    mutating func create(_ deployment: Deployment, _ catalog: Catalog, _ version: Int64) throws(SessionError) {
+    mutating func add(_ operations: [CatalogOperation], _ catalog: Catalog, _ version: Int64) throws(SessionError) {
         switch change {
-        case .none: (change, self.version) = (.create([deployment]), version)
-        case .create(let others): change = .create(others + [deployment])
-        case .drop, .append: throw Self.mixed
+        case .none: (change, self.version) = (.catalog(operations), version)
+        case .catalog(let others): change = .catalog(others + operations)
+        case .append: throw Self.mixed
         }
         var catalog = catalog
-        catalog.apply(deployment)
-        self.catalog = catalog
-    }
-
-    mutating func drop(_ names: [String], _ catalog: Catalog, _ version: Int64) throws(SessionError) {
-        switch change {
-        case .none: (change, self.version) = (.drop(names), version)
-        case .drop(let others): change = .drop(others + names)
-        case .create, .append: throw Self.mixed
-        }
-        var catalog = catalog
-        catalog.remove(Set(names))
+        for operation in operations { catalog.apply(operation) }
         self.catalog = catalog
     }
 
@@ -58,7 +46,7 @@ struct Transaction {
                     "the transaction's rows take more than \(Self.bytesMax >> 20) MiB")
             }
             change = .append(others, topic: topic)
-        case .create, .drop, .append: throw Self.mixed
+        case .catalog, .append: throw Self.mixed
         }
     }
 
@@ -68,5 +56,6 @@ struct Transaction {
     private static let mixed = SessionError(
         .statement, .featureNotSupported, "a transaction with changes of several kinds is not supported",
         hint:
-            "COMMIT between them. One transaction can create relations, drop relations, or insert rows into one topic.")
+            "COMMIT between them. One transaction can create, drop and rename relations, or insert rows into one topic."
+    )
 }

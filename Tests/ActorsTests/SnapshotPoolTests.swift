@@ -18,7 +18,8 @@ import Testing
     private static let nodes: [GraphNode] = {
         let types = schema.sourceColumns.map(\.type)
         let counts: [DataType] = [.bigint, .bigint]
-        func node(_ id: Int, _ kind: OperatorKind, _ input: Int?, _ types: [DataType], _ owner: String) -> GraphNode {
+        func node(_ id: Int, _ kind: OperatorKind, _ input: Int?, _ types: [DataType], _ owner: RelationID) -> GraphNode
+        {
             GraphNode(
                 id: OperatorID(id), kind: kind, inputs: input.map { [OperatorID($0)] } ?? [], types: types, owner: owner
             )
@@ -26,11 +27,11 @@ import Testing
         let count = AggregateCall(function: .count, argument: nil, type: .bigint)
         return [
             node(1, .source(table: "t"), nil, types, "t"),
-            node(2, .view(.init(name: "rows", key: [])), 1, types, "rows"),
+            node(2, .view(.init(id: "rows", key: [])), 1, types, "rows"),
             node(3, .exchange(key: [0]), 1, types, "counts"),
             node(4, .aggregate(.init(groupBy: [0], calls: [count], inputIsAppendOnly: true)), 3, counts, "counts"),
-            node(5, .view(.init(name: "counts", key: [0])), 4, counts, "counts"),
-            node(6, .sink(.init(name: "out", connector: "file", options: [:])), 4, counts, "out"),
+            node(5, .view(.init(id: "counts", key: [0])), 4, counts, "counts"),
+            node(6, .sink(.init(id: "out", connector: "file", options: [:])), 4, counts, "out"),
         ]
     }()
 

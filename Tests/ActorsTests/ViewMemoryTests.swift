@@ -1,4 +1,5 @@
 import Actors
+import Dataflow
 import Testing
 
 /// Which views must make room. Finds a view that is given up although old rows could go, and one that is counted twice.
@@ -35,7 +36,7 @@ struct ViewMemoryTests {
             (["old": 58, "new": 44, "tiny": 1], "new"), (["old": 90, "new": 12, "tiny": 1], "old"),
             (["old": 55, "new": 10, "tiny": 40], "tiny"),
         ])
-    func newcomer(used: [String: Int], expected: String) {
+    func newcomer(used: [RelationID: Int], expected: RelationID) {
         let memory = ViewMemory(limit: 100)
         memory.admit(["old"])
         #expect(memory.note(["old": 55], at: first) == .init())

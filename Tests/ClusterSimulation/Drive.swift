@@ -98,10 +98,10 @@ struct Workers {
     private(set) var frontier: Int64 = 0
     /// From which epoch on a view has its rows: `.max` until a step was run with its operators. Views that are gone stay here, since a
     /// notice may be late.
-    private(set) var views: [String: Int64] = [:]
-    private var built: [LaneID: [String]] = [:]
+    private(set) var views: [RelationID: Int64] = [:]
+    private var built: [LaneID: [RelationID]] = [:]
     /// For each view, the first record that its rows are made of.
-    private(set) var from: [String: Int64] = [:]
+    private(set) var from: [RelationID: Int64] = [:]
     /// Where each lane reads on, and where it began.
     private var lanes: [LaneID: (position: Int64, start: Int64)] = [:]
     /// What the last step with a snapshot has put out.
@@ -113,8 +113,8 @@ struct Workers {
     ) -> String? {
         switch command {
         case .install(let setup, let isNew):
-            let names = setup.nodes.compactMap { node -> String? in
-                if case .view(let view) = node.kind { view.name } else { nil }
+            let names = setup.nodes.compactMap { node -> RelationID? in
+                if case .view(let view) = node.kind { view.id } else { nil }
             }
             let start = setup.sources.flatMap(\.tables).map { $0.start[0] ?? 0 }.min() ?? 0
             if isNew { lanes[lane] = (start, start) }
@@ -149,7 +149,7 @@ struct Workers {
         return nil
     }
 
-    private mutating func add(_ names: [String], from first: Int64) {
+    private mutating func add(_ names: [RelationID], from first: Int64) {
         for name in names { (views[name], from[name]) = (.max, first) }
     }
 }

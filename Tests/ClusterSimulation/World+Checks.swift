@@ -36,11 +36,15 @@ extension World {
     }
 
     /// What only the newer build can read is deployed when no node of the older one is a member, as far as its author could know.
-    mutating func checkReaders(of deploy: ControlRecord.Deploy) {
-        guard let name = deploy.deployments.first?.relation.name, let known = Int64(name.dropFirst()) else { return }
+    mutating func checkReaders(of deploy: ControlRecord.Change) {
+        guard let name = deploy.operations.deployments.first?.relation.name, let known = Int64(name.dropFirst()) else {
+            return
+        }
         for (name, life) in reference.lives where life.incarnation < known {
             if machines.contains(where: { $0.isOld && $0.name.text == name }) {
-                fail("one catalog", "a member, \(name), cannot read \(deploy.deployments.map(\.relation.name))")
+                fail(
+                    "one catalog",
+                    "a member, \(name), cannot read \(deploy.operations.deployments.map(\.relation.name))")
             }
         }
     }

@@ -330,7 +330,8 @@ extension World {
         if changeRandom.chance(200), let trim = askForRoom(state, by: author) { return trim }
         let views = state.catalog.ordered.filter(\.isQueryable)
         if views.count > 3, let last = views.last {
-            return .drop(.init(after: state.catalogVersion, names: [last.name], author: author.incarnation))
+            return .change(
+                .init(after: state.catalogVersion, operations: [.drop([last.id])], author: author.incarnation))
         }
         let input = changeRandom.chance(500) ? state.catalog["t"] : views.last
         guard let input else { preconditionFailure("the table is always there") }
@@ -342,9 +343,9 @@ extension World {
         }
         let name = "\(isNew ? "n" : "w")\(state.nextOffset)"
         let view = Self.view(name, of: input, id: state.catalog.nextOperator)
-        return .deploy(
+        return .change(
             .init(
-                after: state.catalogVersion, deployments: [view], start: Frontier(), partitions: [:],
+                after: state.catalogVersion, operations: [.create(view)],
                 author: author.incarnation))
     }
 
@@ -357,8 +358,8 @@ extension World {
     /// Whether only the newer build understands the record.
     static func isNew(_ entry: ControlEntry) -> Bool {
         switch entry {
-        case .record(.deploy(let deploy)): deploy.deployments.contains { $0.relation.name.hasPrefix("n") }
-        case .record(.state(let state)): state.catalog.relations.keys.contains { $0.hasPrefix("n") }
+        case .record(.change(let change)): change.operations.deployments.contains { $0.relation.name.hasPrefix("n") }
+        case .record(.state(let state)): state.catalog.names.contains { $0.hasPrefix("n") }
         default: false
         }
     }
@@ -379,19 +380,22 @@ extension World {
         let table = Relation(
             name: "t", kind: .table(schema), columns: columns, node: node.id, isAppendOnly: true, dependencies: [],
             statement: "")
-        return .deploy(
+        return .change(
             .init(
                 after: -1,
-                deployments: [Deployment(relation: table, graph: Graph(nodes: [node])), view("v", of: table, id: 2)],
+                operations: [
+                    .create(Deployment(relation: table, graph: Graph(nodes: [node]))),
+                    .create(view("v", of: table, id: 2)),
+                ],
                 start: Frontier(), partitions: ["t": 1]))
     }
 
     private static func view(_ name: String, of input: Relation, id: Int) -> Deployment {
         let node = GraphNode(
-            id: OperatorID(id), kind: .view(OperatorKind.View(name: name, key: [])),
-            inputs: input.node.map { [$0] } ?? [], types: input.columns.map(\.type), owner: name)
+            id: OperatorID(id), kind: .view(OperatorKind.View(id: RelationID(name), key: [])),
+            inputs: input.node.map { [$0] } ?? [], types: input.columns.map(\.type), owner: RelationID(name))
         let relation = Relation(
-            name: name, kind: .materializedView, columns: input.columns, node: node.id, dependencies: [input.name],
+            name: name, kind: .materializedView, columns: input.columns, node: node.id, dependencies: [input.id],
             statement: "")
         return Deployment(relation: relation, graph: Graph(nodes: [node]))
     }

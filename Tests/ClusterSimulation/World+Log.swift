@@ -117,16 +117,16 @@ extension World {
             coverage.refused[Coverage.RecordKind.state.rawValue] += counts ? 0 : 1
             fold(counts: counts)
             if mutant == .trimUnread { queue.push(.append(.trim(below: Int64(offset))), at: now + 400_000) }
-        case .deploy(let deploy):
+        case .change(let deploy):
             let counts = reference.change(after: deploy.after, by: deploy.author, offset: Int64(offset))
             if counts, Self.isNew(.record(record)) {
                 occurred(.newStatementAccepted)
                 checkReaders(of: deploy)
             }
-            for view in deploy.deployments.map(\.relation) where counts && view.dependencies == ["t"] {
-                firstRecords[view.name] = inputsTrimmed
+            for view in deploy.operations.deployments.map(\.relation) where counts && view.dependencies == ["t"] {
+                firstRecords[view.id] = inputsTrimmed
             }
-            judge(.deploy, counts)
+            judge(deploy.operations.deployments.isEmpty ? .drop : .deploy, counts)
         case .snapshot(let snapshot):
             let counts = reference.snapshot(snapshot)
             if counts, let made = snapshot.made { checkFiles(of: made) }
@@ -141,8 +141,6 @@ extension World {
                 delete(below: trim)
             }
         case .suspend, .resume, .trap: preconditionFailure("no simulated worker runs out of memory or traps")
-        case .drop(let drop):
-            judge(.drop, reference.change(after: drop.after, by: drop.author, offset: Int64(offset)))
         }
     }
 

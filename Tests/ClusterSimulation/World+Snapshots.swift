@@ -9,7 +9,7 @@ struct SavedState {
     /// How far its sources were read.
     var frontier: Int64
     /// For each view, the first record that its rows are made of.
-    var from: [String: Int64]
+    var from: [RelationID: Int64]
 }
 
 /// A snapshot that a driver has written by its generation's nodes.

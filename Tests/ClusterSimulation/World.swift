@@ -1,5 +1,6 @@
 internal import Cluster
 internal import Coordination
+internal import Dataflow
 internal import Log
 
 /// What went wrong: the invariant of docs and RELIABILITY, and where.
@@ -58,7 +59,7 @@ package struct World {
     var inputsTrimmed: Int64 = 0
     var inputsTrimmedAt: Int64 = 0
     /// For views of the table, the first record that was left when they were created.
-    var firstRecords: [String: Int64] = [:]
+    var firstRecords: [RelationID: Int64] = [:]
     /// The files of snapshots, by name: the workers' state, and what else a start needs.
     var disk: [String: SavedState] = [:]
     var contents: [String: SnapshotContent] = [:]

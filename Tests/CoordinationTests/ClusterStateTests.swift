@@ -1,3 +1,4 @@
+import Dataflow
 import Cluster
 import Coordination
 import Testing
@@ -147,7 +148,7 @@ import Testing
         #expect(isAccepted(Self.join("a", nonce: "1", after: nil)))
         let drop = { (author: Int64?) in
             ControlEntry.record(
-                .drop(ControlRecord.Drop(after: -1, names: ["x"], author: author.map { Incarnation($0) })))
+                .change(ControlRecord.Change(after: -1, dropping: ["x"], author: author.map { Incarnation($0) })))
         }
         #expect(
             state.apply(drop(nil), offset: 1, appendTime: 0)

@@ -7,13 +7,13 @@ import Testing
 @Suite struct ControlStateTests {
     private func deploy(_ deployments: [Deployment], after version: Int64) -> ControlEntry {
         .record(
-            .deploy(
-                ControlRecord.Deploy(
+            .change(
+                ControlRecord.Change(
                     after: version, deployments: deployments, start: Frontier(), partitions: ["t": 2, "u": 2])))
     }
 
-    private func drop(_ names: [String], after version: Int64) -> ControlEntry {
-        .record(.drop(ControlRecord.Drop(after: version, names: names)))
+    private func drop(_ names: [RelationID], after version: Int64) -> ControlEntry {
+        .record(.change(ControlRecord.Change(after: version, dropping: names)))
     }
 
     private let table = Fixture.table("t", id: 1)
@@ -96,7 +96,7 @@ import Testing
     @Test func aChangeOfALaterReleaseLeavesTheCatalogAsItWas() throws {
         let later = Fixture.table("u", id: 9, connector: "carrier pigeon")
         let bytes = try ControlCodec.encode(
-            .deploy(.init(after: 0, deployments: [table], start: Frontier(), partitions: ["t": 1])))
+            .change(.init(after: 0, deployments: [table], start: Frontier(), partitions: ["t": 1])))
         // A key that this build would pass over, at any depth.
         let text = String(decoding: bytes, as: UTF8.self).replacing(#""topic":"#, with: #""wings":2,"topic":"#)
         let extended = ControlCodec.decode(Array(text.utf8))
@@ -117,8 +117,8 @@ import Testing
     }
 
     @Test func codecKeepsRecords() throws {
-        let record = ControlRecord.deploy(
-            ControlRecord.Deploy(
+        let record = ControlRecord.change(
+            ControlRecord.Change(
                 after: 4, deployments: [table, Fixture.view("v", id: 2, of: table)],
                 start: Frontier([TopicPartition("t", 1): 5]), partitions: ["t": 2]))
         let bytes = try ControlCodec.encode(record)

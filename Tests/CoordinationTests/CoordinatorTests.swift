@@ -283,7 +283,7 @@ import Testing
         try await Pipeline.with(MemoryLog()) { coordinator in
             try await Pipeline.deploy([table], to: coordinator)
             let error = await #expect(throws: CoordinationError.self) {
-                _ = try await coordinator.deploy(Fixture.table("u", id: 5), after: -1)
+                try await coordinator.change([.create(Fixture.table("u", id: 5))], after: -1)
             }
             #expect(error?.code == .conflict)
             let refused = await #expect(throws: CoordinationError.self) {

@@ -28,7 +28,7 @@ extension EpochDriverTests {
         }
 
         mutating func deploy(_ deployments: [Deployment], topic: String = "t") {
-            let record = ControlRecord.deploy(
+            let record = ControlRecord.change(
                 .init(after: fold.catalogVersion, deployments: deployments, start: Frontier(), partitions: [topic: 1]))
             change(record)
         }
@@ -42,7 +42,7 @@ extension EpochDriverTests {
         }
 
         mutating func open(
-            _ last: EpochRecord? = nil, sinks: [String: SinkRecord] = [:], snapshot: SnapshotStart? = nil
+            _ last: EpochRecord? = nil, sinks: [RelationID: SinkRecord] = [:], snapshot: SnapshotStart? = nil
         ) {
             handle(.begin(with: []))
             handle(.opened(.init(term: 7, last: last, clock: clock, sinks: sinks, snapshot: snapshot)))

@@ -136,7 +136,7 @@ import Testing
 
     private func overgrown(_ names: [String]) -> [StepReport] {
         var report = StepReport(worker: 0, sources: [], bytesRead: [:])
-        report.overgrown = Dictionary(uniqueKeysWithValues: names.map { ($0, 5 << 20) })
+        report.overgrown = Dictionary(uniqueKeysWithValues: names.map { (RelationID($0), 5 << 20) })
         return [report]
     }
 
@@ -163,7 +163,7 @@ import Testing
         #expect(aside.nodes == Set([2, 3, 4, 5].map { OperatorID($0) }) && aside.epoch == 2)
         #expect(bench.plans.count { $0.setAside != nil } == 1)
         let version = bench.fold.nextOffset
-        bench.change(.resume(.init(names: ["v"])))
+        bench.change(.resume(.init(views: ["v"])))
         #expect(bench.isFinished(version))
         #expect(bench.notices.last?.activeSince.keys.sorted() == ["good", "reader", "t", "v"])
         #expect(bench.notices.last?.stale == nil)
@@ -194,7 +194,7 @@ import Testing
 
     private func slow(_ names: Set<String>) -> [StepReport] {
         var report = StepReport(worker: 0, sources: [], bytesRead: [:])
-        report.slow = names
+        report.slow = Set(names.map { RelationID($0) })
         return [report]
     }
 
@@ -285,7 +285,7 @@ import Testing
         }
         #expect(bench.notices.last?.activeSince["v"] == nil)
         let version = bench.fold.nextOffset
-        bench.change(.drop(.init(after: bench.fold.catalogVersion, names: ["v"])))
+        bench.change(.change(.init(after: bench.fold.catalogVersion, dropping: ["v"])))
         #expect(bench.isFinished(version))
         bench.deploy([Fixture.view("v", id: 8, of: table)])
         #expect(bench.notices.last?.activeSince.keys.sorted() == ["good", "t", "v"])
@@ -360,7 +360,7 @@ import Testing
         bench.handle(.done(.main, slow(["counts", "other"])))
         // It is dropped at once, although its build may never end.
         let version = bench.fold.nextOffset
-        bench.change(.drop(.init(after: bench.fold.catalogVersion, names: ["counts"])))
+        bench.change(.change(.init(after: bench.fold.catalogVersion, dropping: ["counts"])))
         #expect(bench.isFinished(version))
         bench.holds = { _ in false }
         bench.release(isAsideStep)
@@ -398,7 +398,7 @@ import Testing
         bench.end = 100
         bench.holds = { if case .command(.run, _) = $0 { true } else { false } }
         bench.open(EpochRecord(epoch: 9, frontier: frontier(100), controlVersion: 0, generation: 2, term: 5))
-        bench.change(.drop(.init(after: 0, names: ["w"])))
+        bench.change(.change(.init(after: 0, dropping: ["w"])))
         #expect(!bench.isFinished(1))
         bench.release { _ in true }
         #expect(bench.isFinished(1))
@@ -443,7 +443,7 @@ import Testing
         for _ in 0..<4 { bench.append(50) }
         bench.holds = { if case .command(.run(let plan), _) = $0 { plan.lane != .main } else { false } }
         bench.deploy([Fixture.view("w", id: 4, of: table)])
-        bench.change(.drop(.init(after: 1, names: ["w"])))
+        bench.change(.change(.init(after: 1, dropping: ["w"])))
         #expect(bench.isFinished(2))
         bench.holds = { _ in false }
         bench.release { if case .command = $0 { true } else { false } }
@@ -606,7 +606,7 @@ import Testing
             epoch: 5, frontier: frontier(50).token, clock: nil, controlVersion: bench.fold.version, files: [5])
         var content = SnapshotContent(reports: [report(50)])
         content.owners = Array(repeating: 0, count: 256)
-        let sinks = ["s": SinkRecord(writer: 0, from: point(4, 40), to: point(7, 70))]
+        let sinks: [RelationID: SinkRecord] = ["s": SinkRecord(writer: 0, from: point(4, 40), to: point(7, 70))]
         let start = try SnapshotStart(manifest, content, bench.fold, owners: content.owners, clock: nil, sinks: sinks)
         #expect(start.source.cuts == ["s": [4]])
         bench.open(

@@ -239,7 +239,7 @@ enum Golden {
     private static func records() throws -> [GoldenSample] {
         let a = try node("a", 3)
         let table = Fixture.table("t", id: 1)
-        let deploy = ControlRecord.Deploy(
+        let deploy = ControlRecord.Change(
             after: -1, deployments: [table, Fixture.count("c", id: 2, of: table)],
             start: Frontier([TopicPartition("t", 1): 2]),
             partitions: ["t": 2], files: ["f": ["f.csv"]], author: a.incarnation)
@@ -252,9 +252,9 @@ enum Golden {
         let join = ClusterRecord.Join(
             name: a.name, directory: "d", nonce: "n", after: Incarnation(1), description: description)
         let records: [(ControlCodec.Kind, ControlRecord)] = [
-            (.deploy, .deploy(deploy)), (.drop, .drop(.init(after: 0, names: ["c"], author: author))),
+            (.deploy, .change(deploy)), (.drop, .change(.init(after: 0, dropping: ["c"], author: author))),
             (.suspend, .suspend(.init(views: ["c": 5], epoch: 9, reason: reason, author: author))),
-            (.resume, .resume(.init(names: ["c"], author: author))),
+            (.resume, .resume(.init(views: ["c"], author: author))),
             (.snapshot, .snapshot(.init(made: snapshot(), gone: [3], author: author))),
             (.trim, .trim(.init(below: Frontier([TopicPartition("t", 1): 4]), author: author))),
             (
@@ -304,7 +304,7 @@ enum Golden {
 
     /// A node's fold with a bit of everything.
     private static func folded(
-        _ join: ClusterRecord.Join, _ deploy: ControlRecord.Deploy, _ assignment: Assignment
+        _ join: ClusterRecord.Join, _ deploy: ControlRecord.Change, _ assignment: Assignment
     ) throws -> FoldedState {
         var state = ControlState()
         let life = Incarnation(1)
@@ -318,7 +318,7 @@ enum Golden {
             .cluster(.found(.init(id: "c1", tzdata: "2025b"))), .cluster(.join(join)),
             .cluster(.lead(.init(term: 1, after: 0, author: life, reason: "r"))),
             .cluster(.assign(.init(assignment: assignment, after: 0, author: life, term: 1, reason: "r"))),
-            .deploy(deploy),
+            .change(deploy),
         ]
         for (offset, record) in records.enumerated() {
             try GoldenSample.check(state.apply(.record(record), offset: Int64(offset), appendTime: 1), .accepted)

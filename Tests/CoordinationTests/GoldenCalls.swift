@@ -124,7 +124,8 @@ enum GoldenCalls {
             connectors: ["t": connector], ends: ["t/1": 6])
     }()
 
-    private static let change = ChangeRequest(after: 5, deployments: [Fixture.table("t", id: 1)], drops: ["v"])
+    private static let change = DriverRequest.change(
+        ChangeRequest(after: 5, operations: [.create(Fixture.table("t", id: 1)), .drop(["v"])]))
 
     static func cases() throws -> [Case] {
         let (setup, facts, status) = (try setup(), try facts(), try status())

@@ -32,7 +32,7 @@ enum GoldenPlans {
         let deployment = Deployment(relation: relation, graph: Graph(nodes: nodes))
         var sample = try GoldenSample.record(
             .deploy,
-            .deploy(.init(after: 4, deployments: [deployment], start: Frontier(), partitions: [:], author: nil)))
+            .change(.init(after: 4, deployments: [deployment], start: Frontier(), partitions: [:], author: nil)))
         sample.name = name
         return sample
     }
@@ -73,8 +73,8 @@ enum GoldenPlans {
         [
             .source(table: "t"), .scan(relation: "v"), .values([values]), .filter(condition), .unionAll,
             .upsert(key: [0, 1]), .exchange(key: [0], combine: combine), .broadcast,
-            .repeated(count: 2), .view(.init(name: "v", key: [0])),
-            .sink(.init(name: "s", connector: "blackhole", options: ["a": "b"])),
+            .repeated(count: 2), .view(.init(id: "v", key: [0])),
+            .sink(.init(id: "s", connector: "blackhole", options: ["a": "b"])),
             .temporal(
                 .init(
                     bounds: [.from, .after, .before, .until].map { .init(kind: $0, column: 1, offset: -5) })),

@@ -55,11 +55,12 @@ import Testing
             try await node.call(as: try Self.node("other", 5)) { port in
                 let (_, version) = await node.coordinator.catalog()
                 let asked = Incarnation(5)
-                let answer = try await port.change(ChangeRequest(after: version, deployments: [table], askedOf: asked))
+                let answer = try await port.change(
+                    .change(ChangeRequest(after: version, operations: [.create(table)], askedOf: asked)))
                 #expect(answer.version > version)
                 #expect(await node.coordinator.catalog().0.ordered.map(\.name) == ["t"])
                 try await Self.expect(.conflict) {
-                    _ = try await port.change(ChangeRequest(after: version, drops: ["t"]))
+                    _ = try await port.change(.change(ChangeRequest(after: version, operations: [.drop(["t"])])))
                 }
                 // Who decided it and who was asked are in the history.
                 let entry = try #require(

@@ -14,10 +14,10 @@ import Testing
     private static func deploy(
         _ deployments: [Deployment], after version: Int64, author: Incarnation? = nil, wire: Int = 1
     ) -> ControlRecord {
-        var deploy = ControlRecord.Deploy(
+        var deploy = ControlRecord.Change(
             after: version, deployments: deployments, start: Frontier(), partitions: ["t": 1, "u": 1], author: author)
         deploy.wire = wire
-        return .deploy(deploy)
+        return .change(deploy)
     }
 
     static func join(_ name: String, wire: Int) throws -> ControlRecord {
@@ -46,7 +46,7 @@ import Testing
 
     private func sink(_ connector: String) -> Deployment {
         var sink = Fixture.sink("s", id: 5, of: table)
-        sink.graph.nodes[0].kind = .sink(OperatorKind.Sink(name: "s", connector: connector, options: [:]))
+        sink.graph.nodes[0].kind = .sink(OperatorKind.Sink(id: "s", connector: connector, options: [:]))
         return sink
     }
 

@@ -30,12 +30,12 @@ enum Pipeline {
     /// Creates relations in one go.
     static func deploy(_ deployments: [Deployment], to coordinator: Coordinator) async throws {
         let (_, version) = await coordinator.catalog()
-        _ = try await coordinator.deploy(deployments, after: version)
+        try await coordinator.change(deployments.map(CatalogOperation.create), after: version)
     }
 
-    static func drop(_ names: [String], from coordinator: Coordinator) async throws {
+    static func drop(_ names: [RelationID], from coordinator: Coordinator) async throws {
         let (_, version) = await coordinator.catalog()
-        _ = try await coordinator.drop(names, after: version)
+        try await coordinator.change([.drop(names)], after: version)
     }
 
     /// Appends JSON lines to a topic.
@@ -50,7 +50,7 @@ enum Pipeline {
     /// Rows of the table fixtures as texts `k:v`, sorted, each as often as its weight says.
     static func rows(_ name: String, in read: ViewRead) -> [String] {
         var texts: [String] = []
-        for delta in read.rows[name] ?? [] {
+        for delta in read.rows[RelationID(name)] ?? [] {
             for row in 0..<delta.count {
                 let text = delta.columns.prefix(2).map { Self.text($0.datum(at: row)) }.joined(separator: ":")
                 for _ in 0..<max(0, delta.weight(at: row)) { texts.append(text) }

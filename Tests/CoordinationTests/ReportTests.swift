@@ -49,7 +49,7 @@ import Testing
     @Test func aNewSinkIsBehindSinceItWasCreated() async throws {
         var made = Fixture.sink("s", id: 9, of: table)
         // Without brokers it cannot start.
-        made.graph.nodes[0].kind = .sink(OperatorKind.Sink(name: "s", connector: "kafka", options: [:]))
+        made.graph.nodes[0].kind = .sink(OperatorKind.Sink(id: "s", connector: "kafka", options: [:]))
         made.relation.node = made.graph.nodes[0].id
         let sink = made
         try await Pipeline.with(MemoryLog()) { coordinator in

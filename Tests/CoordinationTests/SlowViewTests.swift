@@ -45,7 +45,7 @@ import Testing
         let slow = try #require(report.slow)
         #expect(slow == ["v"] || slow == ["w"])
         let other = slow == ["v"] ? "w" : "v"
-        let rows = await shards[0].views[other]?.rows(asOf: 1) ?? []
+        let rows = await shards[0].views[RelationID(other)]?.rows(asOf: 1) ?? []
         #expect(rows.reduce(0) { $0 + $1.count } == 40_000)
     }
 
@@ -129,7 +129,7 @@ import Testing
         var step: Int64 = 2
         while await !shard.isReleased {
             // Another worker needs more than there is.
-            memory.readmit(["large"])
+            memory.admit(["large"])
             _ = memory.note(["large": 2 << 20], at: ViewMemory.Place(worker: 1, lane: .main))
             step += 1
             _ = try await pool.run(StepPlan(lane: .main, step: step, epoch: step, bounds: [:]))
@@ -151,7 +151,7 @@ import Testing
                 var rows: [String]?
                 while rows == nil, !Task.isCancelled {
                     do {
-                        rows = Pipeline.rows(name, in: try await coordinator.read([name], after: after))
+                        rows = Pipeline.rows(name, in: try await coordinator.read([RelationID(name)], after: after))
                     } catch let error as CoordinationError {
                         #expect(error.code == .notReady)
                         await Task.yield()

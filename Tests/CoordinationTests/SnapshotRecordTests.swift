@@ -22,7 +22,7 @@ import Testing
 
         mutating func deploy(_ deployments: [Deployment]) -> ControlState.Verdict {
             apply(
-                .deploy(
+                .change(
                     .init(
                         after: state.catalogVersion, deployments: deployments, start: Frontier(), partitions: ["t": 1]))
             )
@@ -53,8 +53,8 @@ import Testing
         #expect(control.deploy([table, Fixture.view("v", id: 2, of: table)]) == .accepted)
         func count(after range: Range<Int64>, in name: String = "v", time: Int64) -> Int {
             let (from, to) = (Frontier([place: range.lowerBound]), Frontier([place: range.upperBound]))
-            control.apply(.trap(Trap(relations: [name], epoch: 1, from: from, to: to, time: time)))
-            return control.state.traps[name]?.count ?? 0
+            control.apply(.trap(Trap(relations: [RelationID(name)], epoch: 1, from: from, to: to, time: time)))
+            return control.state.traps[RelationID(name)]?.count ?? 0
         }
         #expect(count(after: 5..<10, in: "t", time: 1) == 0)
         #expect(count(after: 5..<10, time: 1) == 1)
@@ -118,7 +118,7 @@ import Testing
     @Test func aChangeThatWasDecidedBeforeRecordsWereDeletedDoesNotCount() {
         var control = Control()
         #expect(control.deploy([table]) == .accepted)
-        let late = ControlRecord.deploy(
+        let late = ControlRecord.change(
             .init(
                 after: control.state.catalogVersion, deployments: [Fixture.view("v", id: 2, of: table)],
                 start: Frontier(), partitions: [:]))

@@ -33,7 +33,7 @@ import Testing
         -> ViewRead
     {
         let receipt = try await Pipeline.append(lines(range), to: "t", of: coordinator)
-        return try await coordinator.read(views, after: receipt.frontier)
+        return try await coordinator.read(views.map { RelationID($0) }, after: receipt.frontier)
     }
 
     private func rows(_ read: ViewRead, _ views: [String] = ["v", "c"]) -> [[String]] {

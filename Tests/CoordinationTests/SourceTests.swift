@@ -269,7 +269,7 @@ import Testing
                 try await Pipeline.with(log) { coordinator in
                     for name in ["v", "t.dead"] {
                         let refused = await #expect(throws: CoordinationError.self) {
-                            try await coordinator.read([name])
+                            try await coordinator.read([RelationID(name)])
                         }
                         #expect(refused?.code == .sourceFailed)
                         #expect(refused?.message.contains(reason) == true)

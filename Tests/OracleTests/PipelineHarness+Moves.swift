@@ -78,10 +78,10 @@ extension PipelineHarness {
     }
 
     private func views(of worker: Worker, _ index: Int) -> [StateTable] {
-        let (places, derived) = (worker.outletPlaces, worker.derivedViews.map(\.name))
+        let (places, derived) = (worker.outletPlaces, worker.derivedViews.map(\.id))
         return outlets[index].views.sorted { $0.key < $1.key }.map { name, view in
-            var table = view.stateTable(name: "view \(name)", place: places[name] ?? .unmovable)
-            table.isDerived = derived.contains(name)
+            var table = view.stateTable(name: "view \(name)", place: places[RelationID(name)] ?? .unmovable)
+            table.isDerived = derived.contains(RelationID(name))
             return table
         }
     }
@@ -107,7 +107,9 @@ extension PipelineHarness {
             let heritage = left.popFirst().map { former, views, undo in
                 var names = worker.inherit(former, undo)
                 for (name, place) in worker.heirs(after: names) {
-                    guard let old = views[name], let new = outlets[index].views[name] else { continue }
+                    guard let old = views[name.rawValue], let new = outlets[index].views[name.rawValue] else {
+                        continue
+                    }
                     if new.inherit(old, name: "view \(name)", place: place, undo, on: worker) {
                         names.insert("view \(name)")
                     }
@@ -124,7 +126,7 @@ extension PipelineHarness {
             }
         }
         for (table, times) in point.times {
-            guard case .table(let schema) = catalog[table]?.kind else { continue }
+            guard case .table(let schema) = catalog[named: table]?.kind else { continue }
             decoders[table] = times.enumerated().map {
                 SourceDecoder(schema: schema, partition: $0.offset, highestEventTime: $0.element)
             }

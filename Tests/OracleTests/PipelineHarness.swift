@@ -60,13 +60,13 @@ final class PipelineHarness {
 
         func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet {
             let table = ViewTable(types: types, key: view.key)
-            views[view.name] = table
+            views[view.id.rawValue] = table
             return ViewOutlet(table, self)
         }
 
         func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { BlackholeOutlet() }
 
-        func errorOutlet(owner: String) -> any Outlet { ErrorOutlet(self) }
+        func errorOutlet(owner: RelationID) -> any Outlet { ErrorOutlet(self) }
     }
 
     /// With `moves` it starts again now and then from what its workers have written, with another number of them.
@@ -118,17 +118,17 @@ final class PipelineHarness {
     ///
     /// `view` names the view that has the rows of a relation.
     func run(_ plan: QueryPlan, view: (String) -> String = { $0 }) throws -> QueryResult {
-        var scans: [String: [Delta]] = [:]
+        var scans: [RelationID: [Delta]] = [:]
         let parts = [plan] + (plan.recursions ?? []).flatMap { [$0.base, $0.step] }
         for case .scan(let relation) in parts.flatMap(\.graph.nodes).map(\.kind) {
-            scans[relation] = deltas(view(relation))
+            scans[relation] = deltas(view(relation.rawValue))
         }
         let whole = try QueryRunner.run(plan, scans: scans)
         let (fragments, rest) = plan.split { _ in true }
         for (relation, fragment) in fragments {
             scans[relation] = []
             for outlets in outlets {
-                guard let table = outlets.views[view(relation)] else { continue }
+                guard let table = outlets.views[view(relation.rawValue)] else { continue }
                 scans[relation, default: []] += try rows(of: table, fragment)
             }
         }
@@ -153,7 +153,7 @@ final class PipelineHarness {
 
     func plan(_ text: String) throws -> QueryPlan { try bound(text).plan }
 
-    private func bound(_ text: String) throws -> (plan: QueryPlan, relations: [String]) {
+    private func bound(_ text: String) throws -> (plan: QueryPlan, relations: [RelationID]) {
         guard let statement = try SQLCompiler.parse(text).first,
             case .query(let plan, let relations) = try SQLCompiler.bind(statement, catalog: catalog)
         else { throw OracleError(message: "not a query: \(text)") }
@@ -187,10 +187,10 @@ final class PipelineHarness {
     }
 
     func runEpoch(_ records: [TopicRecord]) throws {
-        var watermarks: [String: Int64] = [:]
+        var watermarks: [RelationID: Int64] = [:]
         for (table, partitions) in decoders {
             let times = partitions.compactMap(\.highestEventTime)
-            if times.count == partitions.count { watermarks[table] = times.min() }
+            if times.count == partitions.count { watermarks[RelationID(table)] = times.min() }
         }
         var shares = [[String: [TopicRecord]]](repeating: [:], count: workerCount)
         for record in records { shares[record.partition % workerCount][record.table, default: []].append(record) }
@@ -198,7 +198,7 @@ final class PipelineHarness {
     }
 
     /// Processes one epoch of rows that are decoded already: per worker, its batches in their order.
-    func run(batches: [[(OperatorID, Delta)]], watermarks: [String: Int64]) {
+    func run(batches: [[(OperatorID, Delta)]], watermarks: [RelationID: Int64]) {
         run(pushes: batches.map { $0.map { Push(source: $0, rows: $1) } }, watermarks: watermarks)
     }
 
@@ -209,7 +209,7 @@ final class PipelineHarness {
         var whole: Delta?
     }
 
-    private func run(pushes: [[Push]], watermarks: [String: Int64]) {
+    private func run(pushes: [[Push]], watermarks: [RelationID: Int64]) {
         epoch += 1
         var pending = pushes
         let changed = Set(pushes.joined().map(\.source))
@@ -284,7 +284,7 @@ final class PipelineHarness {
     /// Notes which node is a table's source: the deployment's first.
     private func note(_ deployment: Deployment) {
         for node in deployment.graph.nodes {
-            if case .source(let table) = node.kind { sourceNodes[table] = node.id }
+            if case .source(let table) = node.kind { sourceNodes[table.rawValue] = node.id }
         }
     }
 }

@@ -369,7 +369,7 @@ struct QueryTests {
 
     // MARK: running
 
-    private static var scans: [String: [Delta]] {
+    private static var scans: [RelationID: [Delta]] {
         let base: Int64 = 1_704_067_200_000_000
         let rows: [[Datum]] = [
             [.bigint(1), .text("a"), .integer(10), .timestamp(base + 1_000_000)],
@@ -418,7 +418,7 @@ struct QueryTests {
         }
     }
 
-    private func run(_ sql: String, _ scans: [String: [Delta]]) throws -> (rows: [[String]], types: [DataType]) {
+    private func run(_ sql: String, _ scans: [RelationID: [Delta]]) throws -> (rows: [[String]], types: [DataType]) {
         var pipeline = Pipeline()
         guard case .query(let plan, let relations) = try pipeline.run(Self.data + sql).last else { return ([], []) }
         let result = try QueryRunner.run(plan, scans: scans.filter { relations.contains($0.key) })

@@ -23,7 +23,8 @@ struct Pipeline {
                 catalog.apply(deployment)
                 check.check(deployment.graph.nodes)
                 #expect(check.problems.isEmpty, "\(statement.text)")
-            case .drop(let names): catalog.remove(Set(names))
+            case .drop(let ids): catalog.remove(Set(ids))
+            case .change(let operations, _): for operation in operations { catalog.apply(operation) }
             case .query(let plan, _):
                 var query = GraphCheck()
                 query.check(plan.graph.nodes)

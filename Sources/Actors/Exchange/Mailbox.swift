@@ -11,7 +11,7 @@ package enum WorkerMessage: Sendable {
     /// A read that a source reader requested has ended.
     case fetched(lane: LaneID, TopicPartition, FetchResult)
     /// Relations that are no longer wanted, and the operators that end with them. A step may still be working for them.
-    case giveUp(Set<String>, Set<OperatorID>)
+    case giveUp(Set<RelationID>, Set<OperatorID>)
 
     /// The message's lane. nil if it concerns all lanes.
     var lane: LaneID? {

@@ -10,34 +10,34 @@ extension Lane {
     private var shardTables: [StateTable] {
         let places = worker.outletPlaces
         var tables: [StateTable] = []
-        func add(_ shards: [String: ViewShard], _ kind: ShardSet.Kind, _ place: (String) -> StatePlace) {
+        func add(_ shards: [RelationID: ViewShard], _ kind: ShardSet.Kind, _ place: (RelationID) -> StatePlace) {
             for (name, shard) in shards.sorted(by: { $0.key < $1.key }) {
                 let place = place(name)
-                tables.append(shard.assumeIsolated { $0.stateTable("\(kind.rawValue)/\(name)", place: place) })
+                tables.append(shard.assumeIsolated { $0.stateTable("\(kind.rawValue)/\(name.rawValue)", place: place) })
             }
         }
         add(shards.views, .views) { places[$0] ?? .unmovable }
-        let derived = Set(worker.derivedViews.map { Self.table(ofView: $0.name) })
+        let derived = Set(worker.derivedViews.map { Self.table(ofView: $0.id) })
         for index in tables.indices { tables[index].isDerived = derived.contains(tables[index].name) }
         // Where an error lies does not matter to those who read them: they add up those of all workers.
         add(shards.errors, .errors) { _ in .anywhere }
         add(shards.deadLetters, .deadLetters) { _ in .anywhere }
         for (name, shard) in shards.sinks.sorted(by: { $0.key < $1.key }) {
-            tables.append(shard.changeTable("sinks/\(name)", place: places[name] ?? .unmovable))
+            tables.append(shard.changeTable("sinks/\(name.rawValue)", place: places[name] ?? .unmovable))
         }
         for (name, totals) in sinks.sorted(by: { $0.key < $1.key }) {
-            tables.append(totals.stateTable(name: "totals/\(name)"))
+            tables.append(totals.stateTable(name: "totals/\(name.rawValue)"))
         }
         return tables
     }
 
-    private static func table(ofView name: String) -> String { "\(ShardSet.Kind.views.rawValue)/\(name)" }
+    private static func table(ofView name: RelationID) -> String { "\(ShardSet.Kind.views.rawValue)/\(name.rawValue)" }
 
     /// Begins to write what is kept now, between two steps.
     func beginSnapshot(_ order: SnapshotOrder, to queue: SnapshotQueue) {
         var tables = stateTables
         let needed = worker.derivedViews.filter { ($0.isOfGroups ? order.derives : order.derivesTops) != true }
-        let names = Set(needed.map { Self.table(ofView: $0.name) })
+        let names = Set(needed.map { Self.table(ofView: $0.id) })
         for index in tables.indices where names.contains(tables[index].name) { tables[index].isDerived = false }
         snapshot?.state.giveUp()
         snapshot = nil

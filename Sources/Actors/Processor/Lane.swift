@@ -15,14 +15,14 @@ final class Lane {
     var feeds: [TopicPartition: any SourceFeed] = [:]
     var shards = ShardSet()
     private let shardClock: ShardClock = ShardClock()
-    var sinks: [String: BlackholeOutlet] = [:]
+    var sinks: [RelationID: BlackholeOutlet] = [:]
     /// Shards of views that were set aside. Queries see their last rows until the views are built again.
-    private var lastRows: [String: ViewShard] = [:]
+    private var lastRows: [RelationID: ViewShard] = [:]
 
     /// nil unless it has copies of other lanes' views.
     var copies: LaneSetup.Copies?
     /// The bytes that single views may keep on a node, as the last step has them.
-    private(set) var memoryLimits: [String: Int] = [:]
+    private(set) var memoryLimits: [RelationID: Int] = [:]
 
     private var running: Running?
     /// Where the last finished step ended, and the feed that is pushing rows now.
@@ -35,14 +35,14 @@ final class Lane {
     /// Whether a source has failed. The lane then does nothing more.
     private var hasFailed = false
     /// Views that outgrew this node's memory, and the bytes that they kept here.
-    private var overgrown: [String: Int] = [:]
+    private var overgrown: [RelationID: Int] = [:]
     /// Views that have worked on the step for longer than they may, and when to look for such again, in nanoseconds.
-    private var slow: Set<String> = []
+    private var slow: Set<RelationID> = []
     private var looksForSlowAt = Int64.max
     /// Of the worker's thread, when the step began.
     private var processorTime: Int64 = 0
     /// Relations that were given up but still hold memory.
-    private var abandoned: Set<String> = []
+    private var abandoned: Set<RelationID> = []
     /// Messages for other workers, in order, and the bytes of their rows.
     private var waiting: [OutboundMessage] = []
     private var waitingBytes = 0
@@ -162,10 +162,11 @@ final class Lane {
 
     private func apply(_ seed: StepPlan.Seed) {
         guard let shard = shards.views[seed.view] else {
-            preconditionFailure("no shard of view \(seed.view) to seed from")
+            preconditionFailure("no shard of view \(seed.view.rawValue) to seed from")
         }
         guard let rows = shard.assumeIsolated({ $0.seed(asOf: seed.epoch) }) else {
-            preconditionFailure("view \(seed.view) has forgotten epoch \(seed.epoch), which it is to seed from")
+            preconditionFailure(
+                "view \(seed.view.rawValue) has forgotten epoch \(seed.epoch), which it is to seed from")
         }
         guard seed.isNegated == true else { return worker.seed(rows, output: seed.output, into: seed.consumers) }
         worker.seed(rows.map { $0.negated() }, output: seed.output, into: worker.withExchanges(seed.consumers))
@@ -196,7 +197,7 @@ final class Lane {
     }
 
     /// Removes the operators, shards and sinks of relations. Operators that other relations share stay.
-    func remove(_ names: Set<String>, nodes: Set<OperatorID>) {
+    func remove(_ names: Set<RelationID>, nodes: Set<OperatorID>) {
         // They would keep the memory of what goes.
         if !nodes.isEmpty { undos = [] }
         worker.remove(nodes)
@@ -212,7 +213,7 @@ final class Lane {
     }
 
     /// How many bytes each of the lane's views keeps on this worker.
-    var bytesByView: [String: Int] {
+    var bytesByView: [RelationID: Int] {
         let operators = worker.bytesByRelation
         var bytes = operators.filter { shards.views[$0.key] != nil || sinks[$0.key] != nil }
         for (name, shard) in shards.views {
@@ -224,7 +225,7 @@ final class Lane {
     }
 
     /// How many bytes the last rows of each view that was set aside take.
-    var bytesOfLastRows: [String: Int] { lastRows.mapValues { $0.assumeIsolated { $0.usedBytes } } }
+    var bytesOfLastRows: [RelationID: Int] { lastRows.mapValues { $0.assumeIsolated { $0.usedBytes } } }
 
     /// What operators and shards keep on this worker.
     var bytes: Int {
@@ -233,12 +234,12 @@ final class Lane {
     }
 
     /// The last rows of these views must make room for others.
-    func releaseLastRows(of names: Set<String>) {
+    func releaseLastRows(of names: Set<RelationID>) {
         for name in names { lastRows.removeValue(forKey: name)?.assumeIsolated { $0.release() } }
     }
 
     /// This node has no memory for these views. The step continues without them, and its report names them.
-    func outgrow(_ names: [String: Int]) {
+    func outgrow(_ names: [RelationID: Int]) {
         let new = names.filter { overgrown[$0.key] == nil }
         guard !new.isEmpty else { return }
         overgrown.merge(new) { $1 }
@@ -263,7 +264,7 @@ final class Lane {
         let times = worker.timeByRelation.filter {
             $0.value >= limit * 1_000 && shards.views[$0.key] != nil && !before.contains($0.key)
         }
-        var new: Set<String> = []
+        var new: Set<RelationID> = []
         for (name, _) in times.sorted(by: { ($1.value, $0.key) < ($0.value, $1.key) }) {
             let gone = worker.dependents(of: new.union([name]))
             let isRead = gone.contains { sinks[$0] != nil || shards.sinks[$0] != nil }
@@ -286,7 +287,7 @@ final class Lane {
 
     /// Stops work for these relations and their readers: see ``Worker/giveUp(_:only:)``. It may be called from within the
     /// work of an operator.
-    func giveUp(_ names: Set<String>, only nodes: Set<OperatorID>? = nil) {
+    func giveUp(_ names: Set<RelationID>, only nodes: Set<OperatorID>? = nil) {
         abandoned.formUnion(worker.giveUp(names, only: nodes))
     }
 

@@ -5,17 +5,17 @@ final class LaneOutlets: OutletProvider {
     private let worker: Int
     private let executor: WorkerExecutor
     private(set) var shards = ShardSet()
-    private(set) var sinks: [String: BlackholeOutlet] = [:]
+    private(set) var sinks: [RelationID: BlackholeOutlet] = [:]
     /// Views that keep no rows.
-    private let copies: Set<String>
+    private let copies: Set<RelationID>
     /// The shards that sinks go on with.
-    private let inherited: [String: ViewShard]
+    private let inherited: [RelationID: ViewShard]
 
     private final class Nowhere: Outlet {
         func consume(_ delta: Delta) {}
     }
 
-    init(worker: Int, executor: WorkerExecutor, copies: Set<String>, inherited: [String: ViewShard]) {
+    init(worker: Int, executor: WorkerExecutor, copies: Set<RelationID>, inherited: [RelationID: ViewShard]) {
         self.worker = worker
         self.executor = executor
         self.copies = copies
@@ -23,43 +23,43 @@ final class LaneOutlets: OutletProvider {
     }
 
     func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet {
-        if copies.contains(view.name) { return Nowhere() }
-        let shard = ViewShard(name: view.name, worker: worker, types: types, key: view.key, executor: executor)
-        shards.views[view.name] = shard
+        if copies.contains(view.id) { return Nowhere() }
+        let shard = ViewShard(id: view.id, worker: worker, types: types, key: view.key, executor: executor)
+        shards.views[view.id] = shard
         return ShardOutlet(shard)
     }
 
     func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet {
         guard sink.connector == BlackholeConnector.description.name else {
             let shard =
-                inherited[sink.name]
-                ?? ViewShard(name: sink.name, worker: worker, types: types, key: [], executor: executor)
-            shards.sinks[sink.name] = shard
+                inherited[sink.id]
+                ?? ViewShard(id: sink.id, worker: worker, types: types, key: [], executor: executor)
+            shards.sinks[sink.id] = shard
             return ShardOutlet(shard)
         }
         let outlet = BlackholeOutlet()
-        sinks[sink.name] = outlet
+        sinks[sink.id] = outlet
         return outlet
     }
 
-    func errorOutlet(owner: String) -> any Outlet {
+    func errorOutlet(owner: RelationID) -> any Outlet {
         if let shard = shards.errors[owner] { return ShardOutlet(shard) }
         let shard = ViewShard(
-            name: owner + ".dead", worker: worker, types: TableSchema.rowErrorColumns.map(\.type), key: [],
+            id: owner.deadLetters, worker: worker, types: TableSchema.rowErrorColumns.map(\.type), key: [],
             executor: executor)
         shards.errors[owner] = shard
         return ShardOutlet(shard)
     }
 
-    func deadLetters(of table: String) -> ViewShard {
+    func deadLetters(of table: RelationID) -> ViewShard {
         let shard = ViewShard(
-            name: table, worker: worker, types: TableSchema.deadLetterColumns.map(\.type), key: [], executor: executor)
+            id: table, worker: worker, types: TableSchema.deadLetterColumns.map(\.type), key: [], executor: executor)
         shards.deadLetters[table] = shard
         return shard
     }
 
     /// What was created since the last call.
-    func take() -> (shards: ShardSet, sinks: [String: BlackholeOutlet]) {
+    func take() -> (shards: ShardSet, sinks: [RelationID: BlackholeOutlet]) {
         defer {
             shards = ShardSet()
             sinks = [:]

@@ -16,18 +16,18 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     /// The snapshot whose state all operators and shards begin with. nil if they begin empty.
     package var baseline: Baseline?
     /// Sinks that go on with the changes that another lane has left, and that lane.
-    package var inherited: [String: LaneID]?
+    package var inherited: [RelationID: LaneID]?
 
     /// Views that a lane computes only to feed its own relations.
     package struct Copies: Hashable, Sendable, Codable {
         /// Those that keep no rows here.
-        package var views: Set<String>
+        package var views: Set<RelationID>
         /// The relation that answers for the memory of all copies.
-        package var payer: String
+        package var payer: RelationID
         /// nil unless the lane only finds out what a sink has written.
         package var departure: Departure?
 
-        package init(views: Set<String>, payer: String, departure: Departure? = nil) {
+        package init(views: Set<RelationID>, payer: RelationID, departure: Departure? = nil) {
             (self.views, self.payer, self.departure) = (views, payer, departure)
         }
     }
@@ -35,19 +35,19 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     /// A sink leaves an input. After the lane's last step (``StepPlan/departs``), the sink's changes take back all rows
     /// of that input, and wait for the next one (``LaneSetup/inherited``). Rows that both inputs have cancel each other.
     package struct Departure: Hashable, Sendable, Codable {
-        package var sink: String
+        package var sink: RelationID
         /// Whether the shard must remember the rows. If not, the lane's last step takes them back from views.
         package var remembersRows: Bool
 
-        package init(sink: String, remembersRows: Bool) { (self.sink, self.remembersRows) = (sink, remembersRows) }
+        package init(sink: RelationID, remembersRows: Bool) { (self.sink, self.remembersRows) = (sink, remembersRows) }
     }
 
     package struct Baseline: Hashable, Sendable, Codable {
         package var epoch: Int64
         /// See ``SnapshotSource/cuts``.
-        package var cuts: [String: [Int64]]
+        package var cuts: [RelationID: [Int64]]
 
-        package init(epoch: Int64, cuts: [String: [Int64]]) { (self.epoch, self.cuts) = (epoch, cuts) }
+        package init(epoch: Int64, cuts: [RelationID: [Int64]]) { (self.epoch, self.cuts) = (epoch, cuts) }
     }
 
     package struct Source: Hashable, Sendable, Codable {
@@ -92,13 +92,13 @@ package struct LaneSetup: Hashable, Sendable, Codable {
 /// The shards that a worker has created, by their content.
 package struct ShardSet: Sendable {
     /// Materialized views, by name.
-    package var views: [String: ViewShard] = [:]
+    package var views: [RelationID: ViewShard] = [:]
     /// Row errors, by the relation whose operators met them.
-    package var errors: [String: ViewShard] = [:]
+    package var errors: [RelationID: ViewShard] = [:]
     /// Refused records, by table.
-    package var deadLetters: [String: ViewShard] = [:]
+    package var deadLetters: [RelationID: ViewShard] = [:]
     /// Changes that sinks have not written yet.
-    package var sinks: [String: ViewShard] = [:]
+    package var sinks: [RelationID: ViewShard] = [:]
 
     package init() {}
 
@@ -108,7 +108,7 @@ package struct ShardSet: Sendable {
     }
 
     /// The shard of a relation. nil if it has none.
-    package func shard(_ kind: Kind, of name: String) -> ViewShard? {
+    package func shard(_ kind: Kind, of name: RelationID) -> ViewShard? {
         switch kind {
         case .views: views[name]
         case .errors: errors[name]
@@ -129,7 +129,7 @@ package struct ShardSet: Sendable {
         sinks.merge(other.sinks) { $1 }
     }
 
-    package mutating func remove(_ names: Set<String>) {
+    package mutating func remove(_ names: Set<RelationID>) {
         for name in names {
             views[name] = nil
             errors[name] = nil

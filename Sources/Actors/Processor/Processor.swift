@@ -255,14 +255,14 @@ package actor Processor {
         if isClosed { return ShardSet() }
         let lane = lane(id)
         precondition(!lane.isRunning, "installing into lane \(id.rawValue) within a step")
-        var inherited: [String: ViewShard] = [:]
+        var inherited: [RelationID: ViewShard] = [:]
         for (sink, former) in setup.inherited ?? [:] {
             inherited[sink] = departed.removeValue(forKey: former)
-            if inherited[sink] == nil { throw GraphError("no lane has left changes for sink \(sink)") }
+            if inherited[sink] == nil { throw GraphError("no lane has left changes for sink \(sink.label)") }
         }
         // What is left of the same sinks comes from builds that were given up.
-        let names = Set(setup.nodes.compactMap { if case .sink(let sink) = $0.kind { sink.name } else { nil } })
-        departed = departed.filter { !names.contains($0.value.name) }
+        let names = Set(setup.nodes.compactMap { if case .sink(let sink) = $0.kind { sink.id } else { nil } })
+        departed = departed.filter { !names.contains($0.value.id) }
         lane.copies = setup.copies
         let outlets = LaneOutlets(
             worker: index, executor: executor, copies: setup.copies?.views ?? [], inherited: inherited)
@@ -270,7 +270,7 @@ package actor Processor {
         for source in setup.sources {
             // New feeds may have records to read that earlier epochs have covered.
             lane.worker.wake(source.tables.map(\.node))
-            let dead = source.tables.map { $0.keepsDeadLetters ? outlets.deadLetters(of: $0.schema.name) : nil }
+            let dead = source.tables.map { $0.keepsDeadLetters ? outlets.deadLetters(of: $0.schema.id) : nil }
             for partition in 0..<source.partitionCount where lane.owns(partition) {
                 let tables = zip(source.tables, dead).map { table, dead in
                     SourceTable(
@@ -281,7 +281,7 @@ package actor Processor {
                 let key = TopicPartition(source.name, partition)
                 (feed as? StoredFeed)?.suspects = (setup.suspects ?? []).filter { $0.partition == key }.map(\.offsets)
                 if let existing = lane.feeds[key] {
-                    existing.adopt(Set(tables.map(\.schema.name)), from: feed)
+                    existing.adopt(Set(tables.map(\.schema.id)), from: feed)
                 } else {
                     lane.feeds[key] = feed
                 }
@@ -332,18 +332,18 @@ package actor Processor {
     }
 
     /// Removes the operators, shards and sinks of relations, and stops reading for removed tables.
-    func remove(_ names: Set<String>, nodes: Set<OperatorID>, from id: LaneID) {
+    func remove(_ names: Set<RelationID>, nodes: Set<OperatorID>, from id: LaneID) {
         guard let lane = lanes.first(where: { $0.id == id }) else { return }
         precondition(!lane.isRunning, "removing from lane \(id.rawValue) within a step")
         lane.remove(names, nodes: nodes)
-        departed = departed.filter { !names.contains($0.value.name) }
+        departed = departed.filter { !names.contains($0.value.id) }
         for (partition, feed) in lane.feeds where !feed.remove(names) { lane.feeds[partition] = nil }
     }
 
     /// Moves operators with their state, shards and sinks from another lane to the main lane, and closes the other
     /// lane. Both lanes must have reached the same frontier. The feeds of `tables` continue in the main lane. Other
     /// feeds end.
-    func adopt(_ nodes: Set<OperatorID>, tables: Set<String>, from id: LaneID) {
+    func adopt(_ nodes: Set<OperatorID>, tables: Set<RelationID>, from id: LaneID) {
         if isClosed { return }
         let main = lane(.main)
         let other = lane(id)
@@ -376,7 +376,7 @@ package actor Processor {
 
     // MARK: Status
 
-    package func sinkTotals() -> [String: SinkTotals] {
+    package func sinkTotals() -> [RelationID: SinkTotals] {
         guard let lane = lanes.first(where: { $0.id == .main }) else { return [:] }
         return lane.sinks.mapValues { SinkTotals(rows: $0.rowCount, checksum: $0.checksum) }
     }

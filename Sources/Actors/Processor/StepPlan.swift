@@ -27,7 +27,7 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var bounds: [TopicPartition: SourceBound]
     /// For each table, the lowest of its partitions' highest accepted event times at the end of the previous step.
     /// Missing while a partition has none.
-    package var watermarks: [String: Int64]
+    package var watermarks: [RelationID: Int64]
     /// The last tick below the frontier, in microseconds since 1970. nil means no change.
     package var clock: Int64?
     package var seeds: [Seed]
@@ -39,25 +39,25 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var viewTime: Int64?
     /// In a replay: sinks whose changes up to the end of this step are kept apart from later ones, with the epoch that
     /// ends there.
-    package var cuts: [String: Int64]?
+    package var cuts: [RelationID: Int64]?
     /// What the workers keep at the end of the step goes to a snapshot; nil for no.
     package var snapshot: SnapshotOrder?
     /// The source nodes that have new records. Operators that nothing reaches take no part in the step, and send no
     /// barriers. nil: all take part.
     package var changed: Set<OperatorID>?
     /// The bytes that single views may keep on a node. nil if none has a limit of its own.
-    package var memoryLimits: [String: Int]?
+    package var memoryLimits: [RelationID: Int]?
     /// Whether this is the last step of a ``LaneSetup/Departure``. nil if not.
     package var departs: Bool?
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {
-        package var names: Set<String>
+        package var names: Set<RelationID>
         package var nodes: Set<OperatorID>
         /// The last epoch with correct rows. nil if there is none.
         package var epoch: Int64?
 
-        package init(names: Set<String>, nodes: Set<OperatorID>, epoch: Int64?) {
+        package init(names: Set<RelationID>, nodes: Set<OperatorID>, epoch: Int64?) {
             self.names = names
             self.nodes = nodes
             self.epoch = epoch
@@ -66,7 +66,7 @@ package struct StepPlan: Hashable, Sendable, Codable {
 
     /// Feeds a view's rows to operators that were installed after it.
     package struct Seed: Hashable, Sendable, Codable {
-        package var view: String
+        package var view: RelationID
         package var output: OperatorID
         package var consumers: Set<OperatorID>
         /// The version of the view's rows.
@@ -74,7 +74,7 @@ package struct StepPlan: Hashable, Sendable, Codable {
         /// Whether the rows are taken back instead. nil if not.
         package var isNegated: Bool?
 
-        package init(view: String, output: OperatorID, consumers: Set<OperatorID>, epoch: Int64) {
+        package init(view: RelationID, output: OperatorID, consumers: Set<OperatorID>, epoch: Int64) {
             self.view = view
             self.output = output
             self.consumers = consumers
@@ -84,7 +84,7 @@ package struct StepPlan: Hashable, Sendable, Codable {
 
     package init(
         lane: LaneID, step: Int64, epoch: Int64, bounds: [TopicPartition: SourceBound],
-        watermarks: [String: Int64] = [:], clock: Int64? = nil,
+        watermarks: [RelationID: Int64] = [:], clock: Int64? = nil,
         seeds: [Seed] = [], forgetBefore: Int64 = ViewShard.replayEpoch, setAside: [SetAside]? = nil
     ) {
         self.lane = lane
@@ -122,9 +122,9 @@ package struct StepReport: Hashable, Sendable, Codable {
     package var failures: [TopicPartition: SourceFailure]
     /// Views that outgrew the node's memory, and the bytes that they kept there. nil if there are none. The step is not
     /// correct for them.
-    package var overgrown: [String: Int]?
+    package var overgrown: [RelationID: Int]?
     /// Views that have worked for longer than the step's plan allows; nil for none. Their rows are not the step's.
-    package var slow: Set<String>?
+    package var slow: Set<RelationID>?
 
     package init(
         worker: Int, sources: [SourceReport], bytesRead: [TopicPartition: Int],
@@ -145,7 +145,7 @@ package struct SourceFailure: Hashable, Sendable, Codable {
 }
 
 package struct SourceReport: Hashable, Sendable, Codable {
-    package var table: String
+    package var table: RelationID
     package var partition: TopicPartition
     /// The offset of the next record.
     package var position: Int64
@@ -157,7 +157,8 @@ package struct SourceReport: Hashable, Sendable, Codable {
     package var unknownFields: [String: Int64]?
 
     package init(
-        table: String, partition: TopicPartition, position: Int64, counters: SourceCounters, highestEventTime: Int64?
+        table: RelationID, partition: TopicPartition, position: Int64, counters: SourceCounters,
+        highestEventTime: Int64?
     ) {
         self.table = table
         self.partition = partition

@@ -1,3 +1,4 @@
+package import Dataflow
 internal import FoundationEssentials
 internal import Glibc
 package import Log
@@ -6,7 +7,7 @@ internal import Synchronization
 /// What a worker was doing when a fault in the code ended its process.
 package struct Trap: Hashable, Sendable, Codable {
     /// The relations that need the rows of the operator that was at work.
-    package var relations: [String]
+    package var relations: [RelationID]
     /// The step's epoch, and the frontiers at which it began and was to end, as tokens.
     package var epoch: Int64
     package var from: String
@@ -21,7 +22,7 @@ package struct Trap: Hashable, Sendable, Codable {
         package var offsets: Range<Int64>
     }
 
-    package init(relations: [String], epoch: Int64, from: Frontier, to: Frontier, time: Int64) {
+    package init(relations: [RelationID], epoch: Int64, from: Frontier, to: Frontier, time: Int64) {
         (self.relations, self.epoch, self.from, self.to, self.time) = (relations, epoch, from.token, to.token, time)
     }
 

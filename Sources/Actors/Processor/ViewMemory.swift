@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 internal import Synchronization
 
 /// How much memory the views of this node may use together, and how much each uses.
@@ -21,31 +21,31 @@ package final class ViewMemory: Sendable {
     /// What a worker must release.
     package struct Verdict: Equatable {
         /// Views to give up, and the bytes that they used on this node.
-        package var overgrown: [String: Int] = [:]
+        package var overgrown: [RelationID: Int] = [:]
         /// Views whose last rows must make room.
-        package var lastRows: Set<String> = []
+        package var lastRows: Set<RelationID> = []
 
-        package init(overgrown: [String: Int] = [:], lastRows: Set<String> = []) {
+        package init(overgrown: [RelationID: Int] = [:], lastRows: Set<RelationID> = []) {
             self.overgrown = overgrown
             self.lastRows = lastRows
         }
     }
 
     private struct State {
-        var used: [Place: [String: Int]] = [:]
-        var lastRows: [Place: [String: Int]] = [:]
+        var used: [Place: [RelationID: Int]] = [:]
+        var lastRows: [Place: [RelationID: Int]] = [:]
         /// The views that were given up, and the bytes that each used.
-        var overgrown: [String: Int] = [:]
+        var overgrown: [RelationID: Int] = [:]
         /// The views whose last rows were released.
-        var released: Set<String> = []
+        var released: Set<RelationID> = []
         /// The last views that came, the newest last.
         var arrivals: [Arrival] = []
     }
 
     /// Views that came together, and how many bytes the others used then.
     private struct Arrival {
-        var views: Set<String>
-        var others: [String: Int]
+        var views: Set<RelationID>
+        var others: [RelationID: Int]
     }
 
     /// Views that came before so many others are no newcomers.
@@ -59,7 +59,7 @@ package final class ViewMemory: Sendable {
     /// Records how many bytes of each view a worker keeps, and how many of the last rows of views that were set aside.
     /// `limits` has the bytes that single views may use on a node.
     package func note(
-        _ used: [String: Int], lastRows: [String: Int] = [:], limits: [String: Int] = [:], at place: Place
+        _ used: [RelationID: Int], lastRows: [RelationID: Int] = [:], limits: [RelationID: Int] = [:], at place: Place
     ) -> Verdict {
         state.withLock { state in
             state.used[place] = used
@@ -88,7 +88,7 @@ package final class ViewMemory: Sendable {
 
     /// A view that is still being built. Otherwise the newest one that frees enough, and uses more than any other has
     /// gained since it came: so a view that grows beyond all bounds takes no later ones with it. Otherwise the largest.
-    private static func firstToGo(of views: [String: Int], toFree excess: Int, _ state: State) -> String? {
+    private static func firstToGo(of views: [RelationID: Int], toFree excess: Int, _ state: State) -> RelationID? {
         let building = Set(state.used.filter { $0.key.lane != .main }.values.flatMap(\.keys))
         if let view = largest(views.filter { building.contains($0.key) }) { return view }
         for arrival in state.arrivals.reversed() {
@@ -101,15 +101,15 @@ package final class ViewMemory: Sendable {
     }
 
     private static func sums(
-        _ parts: [Place: [String: Int]], without names: some Sequence<String>
-    ) -> [String: Int] {
-        var sums: [String: Int] = [:]
+        _ parts: [Place: [RelationID: Int]], without names: some Sequence<RelationID>
+    ) -> [RelationID: Int] {
+        var sums: [RelationID: Int] = [:]
         for part in parts.values { sums.merge(part, uniquingKeysWith: +) }
         for name in names { sums[name] = nil }
         return sums
     }
 
-    private static func largest(_ bytes: [String: Int]) -> String? {
+    private static func largest(_ bytes: [RelationID: Int]) -> RelationID? {
         bytes.max { ($0.value, $1.key) < ($1.value, $0.key) }?.key
     }
 
@@ -122,7 +122,7 @@ package final class ViewMemory: Sendable {
     }
 
     /// The views are new, or are built again. Each worker says so.
-    package func admit(_ views: Set<String>) {
+    package func admit(_ views: Set<RelationID>) {
         guard !views.isEmpty else { return }
         state.withLock { state in
             for name in views { state.overgrown[name] = nil }

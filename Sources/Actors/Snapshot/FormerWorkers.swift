@@ -7,7 +7,7 @@ package final class FormerWorkers: Sendable {
     // and then these are only read.
     struct State: @unchecked Sendable {
         let worker: Worker
-        let views: [String: ViewShard.Rows]
+        let views: [RelationID: ViewShard.Rows]
         let undos: [StateUndo]
         /// Memory for copies of the views. nil if no query reads them: then the new worker takes the tables themselves.
         let spare: SpareMemory?

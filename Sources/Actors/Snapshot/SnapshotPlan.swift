@@ -30,10 +30,10 @@ package struct SnapshotPart: Hashable, Sendable, Codable {
 /// Upsert tables that begin with their rows of a snapshot in a lane, because their first records were deleted.
 package struct SnapshotRows: Hashable, Sendable, Codable {
     package var epoch: Int64
-    package var tables: Set<String>
+    package var tables: Set<RelationID>
     package var lane: LaneID
 
-    package init(epoch: Int64, tables: Set<String>, lane: LaneID) {
+    package init(epoch: Int64, tables: Set<RelationID>, lane: LaneID) {
         (self.epoch, self.tables, self.lane) = (epoch, tables, lane)
     }
 }
@@ -48,7 +48,7 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     /// The files of each former worker, the newest first.
     package var files: [[String]]
     /// Per sink where its last batch began and ended, as far as that is not after `epoch`.
-    package var cuts: [String: [Int64]]
+    package var cuts: [RelationID: [Int64]]
     /// nil if the main lane takes everything.
     package var only: SnapshotRows?
     /// The nodes that were spread when it was written (``StateMove``), in order. nil for none.
@@ -62,7 +62,7 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     var name: String { files.first?.first ?? "" }
 
     package init(
-        epoch: Int64, clock: Int64?, owners: [Int32], files: [[String]], cuts: [String: [Int64]] = [:]
+        epoch: Int64, clock: Int64?, owners: [Int32], files: [[String]], cuts: [RelationID: [Int64]] = [:]
     ) {
         (self.epoch, self.clock, self.owners) = (epoch, clock, owners)
         (self.files, self.cuts) = (files, cuts)

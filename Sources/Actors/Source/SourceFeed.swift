@@ -42,9 +42,9 @@ protocol SourceFeed: AnyObject {
     /// The error of reading ahead, even if no bound needed the records yet.
     var failure: String? { get }
     /// Takes over tables from another feed of the partition. That feed must have the same position or a later one.
-    func adopt(_ tables: Set<String>, from other: any SourceFeed)
+    func adopt(_ tables: Set<RelationID>, from other: any SourceFeed)
     /// Stops reading for these tables. Returns whether any are left.
-    func remove(_ tables: Set<String>) -> Bool
+    func remove(_ tables: Set<RelationID>) -> Bool
     /// Moves the feed to another lane. A pending read for the old lane is dropped.
     func move(to lane: LaneID)
 }

@@ -39,7 +39,7 @@ extension ViewShard {
         }
         guard slowScans < SlowScan.most else {
             throw QueryError(
-                code: .tooManyConnections, message: "too many long queries are reading \"\(name)\"; try again soon")
+                code: .tooManyConnections, message: "too many long queries are reading \"\(id.label)\"; try again soon")
         }
         slowScans += 1
         defer { slowScans -= 1 }

@@ -6,7 +6,7 @@ package import Dataflow
 /// It lives on its worker's executor. So the dataflow's outlets reach it without a hop (``ShardOutlet``), and queries
 /// run as jobs between two steps. A shard of dead letters is like any other, but has no graph behind it.
 package actor ViewShard {
-    package nonisolated let name: String
+    package nonisolated let id: RelationID
     package nonisolated let worker: Int
     nonisolated let executor: WorkerExecutor
     private var table: ViewTable
@@ -23,8 +23,8 @@ package actor ViewShard {
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
-    init(name: String, worker: Int, types: [DataType], key: [Int], executor: WorkerExecutor) {
-        self.name = name
+    init(id: RelationID, worker: Int, types: [DataType], key: [Int], executor: WorkerExecutor) {
+        self.id = id
         self.worker = worker
         self.executor = executor
         table = ViewTable(types: types, key: key)
@@ -258,7 +258,7 @@ package actor ViewShard {
     package var size: Size { Size(rows: table.rowCount, bytes: table.byteCount + (given?.byteCount ?? 0)) }
 
     /// The sizes of shards of the same worker. So a status of thousands of views takes one hop.
-    package func sizes(of shards: [String: ViewShard]) -> [String: Size] {
+    package func sizes(of shards: [RelationID: ViewShard]) -> [RelationID: Size] {
         shards.mapValues { $0.assumeIsolated { $0.size } }
     }
 

@@ -35,6 +35,9 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to build relations from an older snapshot, and sinks from what they have written.
     package static let resumedBuilds: Int = 7
 
+    /// What a node must speak to read a change as a list of operations, and ids that are not names.
+    package static let operations: Int = 7
+
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.
     package static var used: WireVersions {

@@ -1,5 +1,6 @@
 internal import Actors
 internal import Cluster
+internal import Dataflow
 internal import FoundationEssentials
 internal import Log
 
@@ -10,7 +11,7 @@ package enum ControlCodec {
 
     /// The kinds of records in the control topic. The last one belongs to the epochs' topic.
     package enum Kind: String, Codable, CaseIterable {
-        case deploy, drop, suspend, resume, snapshot, trim, trap, state
+        case change, deploy, drop, suspend, resume, snapshot, trim, trap, state
         case found, join, admit, leave, remove, lead, assign, place, drain, moveLead, rebalance
         case epoch
     }
@@ -28,9 +29,7 @@ package enum ControlCodec {
 
     package static func encode(_ record: ControlRecord) throws(CoordinationError) -> [UInt8] {
         switch record {
-        case .deploy(let body):
-            try encode(Envelope(version: body.wire, kind: Kind.deploy.rawValue, body: body))
-        case .drop(let body): try encode(Envelope(version: version, kind: Kind.drop.rawValue, body: body))
+        case .change(let change): try encode(change)
         case .suspend(let body): try encode(Envelope(version: version, kind: Kind.suspend.rawValue, body: body))
         case .resume(let body): try encode(Envelope(version: version, kind: Kind.resume.rawValue, body: body))
         case .snapshot(let body): try encode(Envelope(version: version, kind: Kind.snapshot.rawValue, body: body))
@@ -42,6 +41,16 @@ package enum ControlCodec {
             try encode(
                 Envelope(
                     version: max(body.wire ?? 1, body.suspended == nil ? 1 : 2), kind: Kind.state.rawValue, body: body))
+        }
+    }
+
+    private static func encode(_ change: ControlRecord.Change) throws(CoordinationError) -> [UInt8] {
+        if change.wire >= WireVersions.operations {
+            try encode(Envelope(version: change.wire, kind: Kind.change.rawValue, body: change))
+        } else if change.operations.onlyCreate {
+            try encode(Envelope(version: change.wire, kind: Kind.deploy.rawValue, body: EarlierChange.Deploy(change)))
+        } else {
+            try encode(Envelope(version: version, kind: Kind.drop.rawValue, body: EarlierChange.Drop(change)))
         }
     }
 
@@ -95,11 +104,12 @@ package enum ControlCodec {
     /// nil for a kind that is not known.
     private static func record(_ header: Header, _ data: Data) throws -> ControlRecord? {
         switch Kind(rawValue: header.kind) {
-        case .deploy:
-            var deploy: ControlRecord.Deploy = try body(data)
-            deploy.wire = header.version
-            return .deploy(deploy)
-        case .drop: return .drop(try body(data))
+        case .change, .deploy:
+            var change: ControlRecord.Change =
+                header.kind == Kind.change.rawValue ? try body(data) : try (body(data) as EarlierChange.Deploy).change
+            change.wire = max(change.wire, header.version)
+            return .change(change)
+        case .drop: return .change(try (body(data) as EarlierChange.Drop).change)
         case .suspend: return .suspend(try body(data))
         case .resume: return .resume(try body(data))
         case .snapshot: return .snapshot(try body(data))

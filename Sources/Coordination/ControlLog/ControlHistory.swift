@@ -28,7 +28,7 @@ package struct ControlHistory: Sendable {
 
     /// Folds the next record and describes it.
     package mutating func add(_ entry: ControlEntry, offset: Int64, appendTime: Int64) -> Entry {
-        let before = state.cluster
+        let (before, catalog): (ClusterState, Catalog) = (state.cluster, state.catalog)
         let verdict = state.apply(entry, offset: offset, appendTime: appendTime)
         var line = Entry(offset: offset, time: appendTime, kind: "", who: "", what: "", why: "", refusal: nil)
         switch entry {
@@ -39,9 +39,9 @@ package struct ControlHistory: Sendable {
             line.kind = "malformed"
             line.what = message
         case .record(let record):
-            describe(record, before: before, offset: offset, into: &line)
+            describe(record, before: before, catalog, offset: offset, into: &line)
         case .extended(let record):
-            describe(.cluster(record), before: before, offset: offset, into: &line)
+            describe(.cluster(record), before: before, catalog, offset: offset, into: &line)
         }
         switch verdict {
         case .accepted: break
@@ -51,27 +51,33 @@ package struct ControlHistory: Sendable {
         return line
     }
 
-    private func describe(_ record: ControlRecord, before: ClusterState, offset: Int64, into line: inout Entry) {
+    private func describe(_ operation: CatalogOperation, withVerb: Bool, _ catalog: Catalog) -> String {
+        switch operation {
+        case .create(let deployment): (withVerb ? "create " : "") + deployment.relation.name
+        case .drop(let ids): (withVerb ? "drop " : "") + ids.map(catalog.name(of:)).joined(separator: ", ")
+        case .bind(let id, let name, _): "rename \(catalog.name(of: id)) to \(name)"
+        }
+    }
+
+    private func describe(
+        _ record: ControlRecord, before: ClusterState, _ catalog: Catalog, offset: Int64, into line: inout Entry
+    ) {
         switch record {
-        case .deploy(let deploy):
-            line.kind = "deploy"
-            line.who = name(deploy.author, before)
-            line.what = deploy.deployments.map(\.relation.name).joined(separator: ", ")
-            line.why = why(askedOf: deploy.askedOf, before)
-        case .drop(let drop):
-            line.kind = "drop"
-            line.who = name(drop.author, before)
-            line.what = drop.names.joined(separator: ", ")
-            line.why = why(askedOf: drop.askedOf, before)
+        case .change(let change):
+            line.kind = change.operations.onlyCreate ? "deploy" : change.operations.onlyDrop ? "drop" : "change"
+            line.who = name(change.author, before)
+            line.what = change.operations.map { describe($0, withVerb: line.kind == "change", catalog) }
+                .joined(separator: ", ")
+            line.why = why(askedOf: change.askedOf, before)
         case .suspend(let suspend):
             line.kind = "suspend"
             line.who = name(suspend.author, before)
-            line.what = suspend.views.keys.sorted().joined(separator: ", ")
+            line.what = catalog.names(of: suspend.views.keys).joined(separator: ", ")
             line.why = suspend.reason
         case .resume(let resume):
             line.kind = "resume"
             line.who = name(resume.author, before)
-            line.what = resume.names.joined(separator: ", ")
+            line.what = catalog.names(of: resume.views).joined(separator: ", ")
             line.why = why(askedOf: resume.askedOf, before)
         case .snapshot(let snapshot):
             line.kind = "snapshot"
@@ -88,7 +94,7 @@ package struct ControlHistory: Sendable {
                 .map { "\($0.key) below \($0.value)" }.joined(separator: ", ")
         case .trap(let trap):
             line.kind = "trap"
-            line.what = "\(trap.relations.joined(separator: ", ")) at \(trap.place)"
+            line.what = "\(catalog.names(of: trap.relations).joined(separator: ", ")) at \(trap.place)"
         case .state(let folded):
             line.kind = "state"
             line.what = "the fold at version \(folded.version)"
@@ -140,7 +146,8 @@ package struct ControlHistory: Sendable {
             line.why = move.reason
         case .place(let place):
             line.kind = "place"
-            line.what = place.tasks.map { "\($0.task) on \($0.node)" }.joined(separator: ", ")
+            line.what = place.tasks.map { "\(state.catalog.name(of: RelationID($0.task))) on \($0.node)" }.joined(
+                separator: ", ")
             line.why = place.reason
         case .rebalance(let rebalance):
             line.kind = "rebalance"

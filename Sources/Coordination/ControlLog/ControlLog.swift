@@ -43,7 +43,10 @@ internal import Logging
         guard let file = context.configuration.trap else { return }
         context.logger.error(
             "a fault in Dataprism ended this node's last process; please report it",
-            metadata: ["views": "\(file.trap.relations.joined(separator: ", "))", "at": "\(file.trap.place)"])
+            metadata: [
+                "views": "\(state.catalog.names(of: file.trap.relations).joined(separator: ", "))",
+                "at": "\(file.trap.place)",
+            ])
         do throws(CoordinationError) {
             _ = try await decide(.trap(file.trap))
         } catch {
@@ -230,7 +233,7 @@ internal import Logging
         guard let record = entry.record else { return }
         if isFollowing, case .cluster(let record) = record { tell(record, before: before.cluster) }
         if isFollowing, case .suspend(let suspend) = record {
-            let names = suspend.views.keys.sorted().joined(separator: ", ")
+            let names = state.catalog.names(of: suspend.views.keys).joined(separator: ", ")
             context.logger.error("a view is suspended", metadata: ["view": "\(names)", "reason": "\(suspend.reason)"])
         }
         accepted.send(Accepted(record: record, offset: offset, before: before))

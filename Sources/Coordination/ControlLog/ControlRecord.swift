@@ -10,8 +10,7 @@ package import Log
 /// wins on every node. The encoding is a stored format: kinds and keys are never renamed, and unknown kinds are skipped
 /// and reported.
 package enum ControlRecord: Hashable, Sendable {
-    case deploy(Deploy)
-    case drop(Drop)
+    case change(Change)
     case suspend(Suspend)
     case resume(Resume)
     case snapshot(Snapshot)
@@ -22,16 +21,15 @@ package enum ControlRecord: Hashable, Sendable {
     /// The whole state before this record. Earlier records may then be trimmed.
     case state(FoldedState)
 
-    /// Relations that are created together, at one epoch boundary.
-    package struct Deploy: Hashable, Sendable, Codable {
+    /// A change of the catalog. It is accepted whole or not at all, and takes effect at one epoch.
+    package struct Change: Hashable, Sendable, Codable {
         /// The catalog version at which this was decided.
         package var after: Int64
         /// The life that appended the record. nil only in logs that no node has joined.
         package var author: Incarnation?
         /// The node that the client asked, as its life. nil if that is the author.
         package var askedOf: Incarnation?
-        /// In order. Each may read those before it.
-        package var deployments: [Deployment]
+        package var operations: [CatalogOperation]
         /// Where reading of the new tables' topics begins, as a frontier's token. Partitions that it does not name
         /// begin at 0.
         package var start: String
@@ -41,55 +39,39 @@ package enum ControlRecord: Hashable, Sendable {
         package var files: [String: [String]]
         /// The version of the record. Nodes with a lower version skip it. So it counts only while none of them is a
         /// member.
-        package var wire = 1
+        package var wire: Int = 1
 
         private enum CodingKeys: String, CodingKey {
-            case after, author, askedOf, deployments, start, partitions, files
+            case after, author, askedOf, operations, start, partitions, files
         }
 
         package init(
-            after: Int64, deployments: [Deployment], start: Frontier, partitions: [String: Int],
+            after: Int64, operations: [CatalogOperation], start: Frontier = Frontier(), partitions: [String: Int] = [:],
             files: [String: [String]] = [:], author: Incarnation? = nil, askedOf: Incarnation? = nil
         ) {
             self.after = after
             self.author = author
             self.askedOf = askedOf
-            self.deployments = deployments
+            self.operations = operations
             self.start = start.token
             self.partitions = partitions
             self.files = files
-        }
-    }
-
-    package struct Drop: Hashable, Sendable, Codable {
-        package var after: Int64
-        /// See ``Deploy/author``.
-        package var author: Incarnation?
-        /// See ``Deploy/askedOf``.
-        package var askedOf: Incarnation?
-        /// Dependents first.
-        package var names: [String]
-
-        package init(after: Int64, names: [String], author: Incarnation? = nil, askedOf: Incarnation? = nil) {
-            self.after = after
-            self.author = author
-            self.askedOf = askedOf
-            self.names = names
+            if !operations.fitEarlierRecords { wire = WireVersions.operations }
         }
     }
 
     /// Views that a node has no memory for. They stay in the catalog, but neither they nor their readers have
     /// operators.
     package struct Suspend: Hashable, Sendable, Codable {
-        /// See ``Deploy/author``.
+        /// See ``Change/author``.
         package var author: Incarnation?
-        /// Each view's place in the order of creation, by name. So a later view with the same name is not affected.
-        package var views: [String: Int64]
+        /// Each view's place in the order of creation. It tells views apart whose ids have no number.
+        package var views: [RelationID: Int64]
         /// The last epoch with correct rows. nil if there is none.
         package var epoch: Int64?
         package var reason: String
 
-        package init(views: [String: Int64], epoch: Int64?, reason: String, author: Incarnation? = nil) {
+        package init(views: [RelationID: Int64], epoch: Int64?, reason: String, author: Incarnation? = nil) {
             self.author = author
             self.views = views
             self.epoch = epoch
@@ -99,16 +81,21 @@ package enum ControlRecord: Hashable, Sendable {
 
     /// Suspended views that are built again.
     package struct Resume: Hashable, Sendable, Codable {
-        /// See ``Deploy/author``.
+        /// See ``Change/author``.
         package var author: Incarnation?
-        /// See ``Deploy/askedOf``.
+        /// See ``Change/askedOf``.
         package var askedOf: Incarnation?
-        package var names: [String]
+        package var views: [RelationID]
 
-        package init(names: [String], author: Incarnation? = nil, askedOf: Incarnation? = nil) {
+        private enum CodingKeys: String, CodingKey {
+            case author, askedOf
+            case views = "names"
+        }
+
+        package init(views: [RelationID], author: Incarnation? = nil, askedOf: Incarnation? = nil) {
             self.author = author
             self.askedOf = askedOf
-            self.names = names
+            self.views = views
         }
     }
 }

@@ -4,23 +4,23 @@ package import Dataflow
 /// Who reads what.
 extension ControlState {
     /// Nodes of a relation.
-    package func nodes(of name: String) -> [GraphNode] { nodes.filter { $0.owner == name } }
+    package func nodes(of name: RelationID) -> [GraphNode] { nodes.filter { $0.owner == name } }
 
     /// Relations without operators: suspended views and everything that reads them.
-    package var idle: Set<String> { suspended.isEmpty ? [] : dependents(of: Set(suspended.keys)) }
+    package var idle: Set<RelationID> { suspended.isEmpty ? [] : dependents(of: Set(suspended.keys)) }
 
     /// These relations and everything that reads them, directly or indirectly.
-    func dependents(of names: Set<String>) -> Set<String> {
+    func dependents(of names: Set<RelationID>) -> Set<RelationID> {
         var found = names
         // A relation's readers were created after it.
         for relation in catalog.ordered where relation.dependencies.contains(where: found.contains) {
-            found.insert(relation.name)
+            found.insert(relation.id)
         }
         return found
     }
 
     /// The operators that only these relations need, in order.
-    func nodes(onlyFor names: Set<String>) -> [GraphNode] {
+    func nodes(onlyFor names: Set<RelationID>) -> [GraphNode] {
         guard !names.isEmpty else { return [] }
         var rest = catalog
         rest.remove(names)
@@ -38,11 +38,11 @@ extension ControlState {
     }
 
     /// Relations whose rows depend on the time.
-    var clockReaders: Set<String> { readers { if case .temporal = $0.kind { true } else { false } } }
+    var clockReaders: Set<RelationID> { readers { if case .temporal = $0.kind { true } else { false } } }
 
     /// The views and sinks that get rows through such operators, and everything that reads them.
-    func readers(of isWanted: (GraphNode) -> Bool) -> Set<String> {
-        var readers: Set<String> = []
+    func readers(of isWanted: (GraphNode) -> Bool) -> Set<RelationID> {
+        var readers: Set<RelationID> = []
         var feeding: Set<OperatorID> = []
         for node in nodes {
             guard isWanted(node) || node.inputs.contains(where: feeding.contains) else { continue }
@@ -56,19 +56,19 @@ extension ControlState {
     }
 
     /// Why a relation is not kept up to date. nil unless it is suspended or reads a suspended view.
-    package func suspension(of name: String) -> String? {
+    package func suspension(of name: RelationID) -> String? {
         guard !suspended.isEmpty, idle.contains(name) else { return nil }
         let source = suspended.keys.sorted().first { $0 == name || dependents(of: [$0]).contains(name) } ?? name
         let reason = suspended[source]?.reason ?? ""
-        let subject =
-            source == name ? "\"\(name)\" is suspended" : "\"\(name)\" reads \"\(source)\", which is suspended"
-        return "\(subject): \(reason). ALTER MATERIALIZED VIEW \(source) RESUME builds it again"
+        let (own, other): (String, String) = (catalog.name(of: name), catalog.name(of: source))
+        let subject = source == name ? "\"\(own)\" is suspended" : "\"\(own)\" reads \"\(other)\", which is suspended"
+        return "\(subject): \(reason). ALTER MATERIALIZED VIEW \(other) RESUME builds it again"
     }
 
     /// The tables that a relation reads, directly or indirectly, in order of name.
-    func tables(under name: String) -> [TableSchema] {
+    func tables(under name: RelationID) -> [TableSchema] {
         var found: [TableSchema] = []
-        var seen: Set<String> = [name]
+        var seen: Set<RelationID> = [name]
         var open = [name]
         while let next = open.popLast() {
             guard let relation = catalog[next] else { continue }
@@ -80,7 +80,7 @@ extension ControlState {
 
     /// Whether any relation reads a table of this topic. A generator's virtual topic is read only then.
     package func hasConsumers(_ topic: Topic) -> Bool {
-        let names = Set(topic.tables.map(\.schema.name))
+        let names = Set(topic.tables.map(\.schema.id))
         let own = Set(nodes.filter { names.contains($0.owner) }.map(\.id))
         return nodes.contains { !names.contains($0.owner) && $0.inputs.contains { own.contains($0) } }
     }
@@ -92,13 +92,13 @@ extension ControlState {
     }
 
     /// The maintained views and sinks that read a table of the topic, directly or indirectly, in order of creation.
-    package func readers(ofTopic name: String) -> [String] {
-        var reached = Set((topics[name]?.tables ?? []).map(\.schema.name))
-        var readers: [String] = []
+    package func readers(ofTopic name: String) -> [RelationID] {
+        var reached = Set((topics[name]?.tables ?? []).map(\.schema.id))
+        var readers: [RelationID] = []
         let owners = Set(nodes.map(\.owner))
         for relation in catalog.ordered where relation.dependencies.contains(where: { reached.contains($0) }) {
-            reached.insert(relation.name)
-            if owners.contains(relation.name) { readers.append(relation.name) }
+            reached.insert(relation.id)
+            if owners.contains(relation.id) { readers.append(relation.id) }
         }
         return readers
     }

@@ -32,10 +32,12 @@ package struct ControlState: Sendable {
     package private(set) var topics: [String: Topic] = [:]
     /// The same in order of name.
     package private(set) var orderedTopics: [Topic] = []
-    /// Views that outgrew the memory of a node, by name. Neither they nor their readers have operators: see ``idle``.
-    package private(set) var suspended: [String: Suspension] = [:]
+    /// Views that outgrew the memory of a node. Neither they nor their readers have operators: see ``idle``.
+    package private(set) var suspended: [RelationID: Suspension] = [:]
     /// For each view, the last trap in its operators, or two at the same records. After two, the next driver suspends it.
-    package private(set) var traps: [String: [Trap]] = [:]
+    package private(set) var traps: [RelationID: [Trap]] = [:]
+    /// The last changes that gave a name to a relation that had to be built first. A folded state lacks them.
+    package private(set) var switches: [NameSwitch] = []
     /// The snapshots that are kept, the newest last.
     package private(set) var snapshots: [SnapshotManifest] = []
     /// The offset of the last accepted folded state, if there is one.
@@ -43,7 +45,7 @@ package struct ControlState: Sendable {
     /// Records below this offset are no longer needed: an accepted folded state replaces them, and a second one follows
     /// it. So a reader that is between the two can go on.
     package private(set) var trimmable: Int64?
-    /// The version that a node must speak to read all relations (``ControlRecord/Deploy/wire``).
+    /// The version that a node must speak to read all relations (``ControlRecord/Change/wire``).
     package private(set) var wire = 1
     /// Whether this build has understood every record in full. If not, this fold may lack decisions of a later release.
     /// Then it must not replace the records.
@@ -114,8 +116,7 @@ package struct ControlState: Sendable {
         if case .extended = entry { isComplete = false }
         let verdict: Verdict =
             switch entry {
-            case .record(.deploy(let deploy)): self.deploy(deploy, offset: offset, appendTime: appendTime)
-            case .record(.drop(let drop)): self.drop(drop)
+            case .record(.change(let change)): self.change(change, offset: offset, appendTime: appendTime)
             case .record(.suspend(let suspend)): self.suspend(suspend)
             case .record(.resume(let resume)): self.resume(resume)
             case .record(.snapshot(let snapshot)): self.snapshot(snapshot)
@@ -149,7 +150,7 @@ package struct ControlState: Sendable {
     private mutating func skip(_ kind: String, _ version: Int) -> Verdict {
         isComplete = false
         let reason = "kind \(kind) of version \(version) is not known, or has something in it that is not"
-        let isChange = [ControlCodec.Kind.deploy.rawValue, ControlCodec.Kind.drop.rawValue].contains(kind)
+        let isChange = [.change, .deploy, .drop].contains(ControlCodec.Kind(rawValue: kind))
         return isChange && member(below: version) == nil ? miss(reason) : .rejected(reason)
     }
 
@@ -179,7 +180,7 @@ package struct ControlState: Sendable {
         hash.mix(offset)
         if let record = entry.record {
             switch record {
-            case .deploy, .drop:
+            case .change:
                 catalogVersion = offset
                 orderTopics()
                 hash.mix(Int64(catalog.nextOperator))
@@ -187,7 +188,7 @@ package struct ControlState: Sendable {
                     hash.mix(relation.name)
                     hash.mix(relation.sequence)
                 }
-            case .suspend, .resume: for name in suspended.keys.sorted() { hash.mix(name) }
+            case .suspend, .resume: for id in suspended.keys.sorted() { hash.mix(id.rawValue) }
             case .trap(let trap): hash.mix(trap.time)
             case .snapshot: for snapshot in snapshots { hash.mix(snapshot.epoch) }
             case .trim(let trim):
@@ -265,26 +266,38 @@ package struct ControlState: Sendable {
         return .accepted
     }
 
-    // MARK: Deploy
+    // MARK: Changes of the catalog
 
-    private mutating func deploy(_ deploy: ControlRecord.Deploy, offset: Int64, appendTime: Int64) -> Verdict {
-        if let refusal = refusal(author: deploy.author) ?? stale(deploy.after) { return refusal }
-        if let member = member(below: deploy.wire) {
+    private mutating func change(_ change: ControlRecord.Change, offset: Int64, appendTime: Int64) -> Verdict {
+        if let refusal = refusal(author: change.author) ?? stale(change.after) { return refusal }
+        if let member = member(below: change.wire) {
             return .rejected("\(member) runs a build that cannot read this statement: upgrade that node first")
         }
-        guard !deploy.deployments.isEmpty else { return .rejected("nothing to deploy") }
-        guard let start = Frontier(token: deploy.start) else { return .rejected("start is not a frontier") }
+        guard !change.operations.isEmpty, !change.operations.contains(.drop([])) else {
+            return .rejected("nothing to change")
+        }
+        guard let start = Frontier(token: change.start) else { return .rejected("start is not a frontier") }
         // Nobody appends what its own build does not know.
-        if let reason = Self.unknown(deploy) { return miss(reason) }
+        if let reason = Self.unknown(change) { return miss(reason) }
+        if let used: Deployment = change.operations.deployments.first(where: { catalog[$0.relation.id] != nil }) {
+            return .rejected("relation \"\(used.relation.name)\" exists already")
+        }
         var next = self
-        next.wire = max(wire, deploy.wire)
-        for (index, deployment) in deploy.deployments.enumerated() {
-            // One record may create up to 65 536 relations, in order.
+        next.wire = max(wire, change.wire)
+        for (index, operation) in change.operations.enumerated() {
+            // One record may have up to 65 536 operations.
             let sequence = offset << 16 + Int64(index)
-            if let reason = next.add(deployment, deploy, sequence, start: start, offset: offset, appendTime: appendTime)
-            {
-                return .rejected(reason)
-            }
+            let reason: String? =
+                switch operation {
+                case .create(let deployment):
+                    next.add(deployment, change, sequence, start: start, offset: offset, appendTime: appendTime)
+                case .drop(let ids): next.drop(ids)
+                case .bind(let id, let name, _): next.bind(id, to: name, operation)
+                }
+            if let reason { return .rejected(reason) }
+        }
+        if let made: NameSwitch = NameSwitch(change.operations, version: offset, before: catalog, after: next.catalog) {
+            next.switches = switches.suffix(NameSwitch.keptMax - 1) + [made]
         }
         self = next
         return .accepted
@@ -293,24 +306,25 @@ package struct ControlState: Sendable {
     /// Whether this build understands the record in full.
     package static func understands(_ entry: ControlEntry) -> Bool {
         guard case .record(let record) = entry else { return false }
-        guard case .deploy(let deploy) = record else { return true }
-        return unknown(deploy) == nil
+        guard case .change(let change) = record else { return true }
+        return unknown(change) == nil
     }
 
-    private static func unknown(_ deploy: ControlRecord.Deploy) -> String? {
-        unknown(deploy.deployments.map(\.relation), deploy.deployments.flatMap(\.graph.nodes))
+    private static func unknown(_ change: ControlRecord.Change) -> String? {
+        let deployments: [Deployment] = change.operations.deployments
+        return unknown(deployments.map(\.relation), deployments.flatMap(\.graph.nodes))
     }
 
     /// The function, connector or option that this build does not know. nil if it can run all of these.
     private static func unknown(_ relations: [Relation], _ nodes: [GraphNode]) -> String? {
         for node in nodes {
-            if let key = node.missingFunction { return "function \(key) of \"\(node.owner)\" is not known" }
+            if let key = node.missingFunction { return "function \(key) of \"\(node.owner.label)\" is not known" }
             guard case .sink(let sink) = node.kind else { continue }
             guard let known = ConnectorRegistry[sink.connector]?.description.sink else {
                 return "sink connector \"\(sink.connector)\" is not known"
             }
             for key in sink.options.keys.sorted() where !known.options.contains(where: { $0.key == key }) {
-                return "option \"\(key)\" of \"\(sink.name)\" is not known to the connector \"\(sink.connector)\""
+                return "option \"\(key)\" of \"\(sink.id.label)\" is not known to the connector \"\(sink.connector)\""
             }
         }
         for relation in relations {
@@ -329,18 +343,20 @@ package struct ControlState: Sendable {
 
     /// Adds one deployment. Returns the reason if it does not fit.
     private mutating func add(
-        _ deployment: Deployment, _ deploy: ControlRecord.Deploy, _ sequence: Int64, start: Frontier, offset: Int64,
+        _ deployment: Deployment, _ change: ControlRecord.Change, _ sequence: Int64, start: Frontier, offset: Int64,
         appendTime: Int64
     ) -> String? {
         var relation = deployment.relation
         let name = relation.name
-        guard catalog[name] == nil else { return "relation \"\(name)\" exists already" }
+        guard catalog[named: name] == nil, catalog[relation.id] == nil else {
+            return "relation \"\(name)\" exists already"
+        }
         for dependency in relation.dependencies where catalog[dependency] == nil {
-            return "\"\(name)\" reads relation \"\(dependency)\", which does not exist"
+            return "\"\(name)\" reads relation \"\(dependency.label)\", which does not exist"
         }
         if let reason = unfit(deployment) { return reason }
         if case .table(let schema) = relation.kind {
-            if let reason = add(schema, of: deployment, deploy, start: start, offset: offset, appendTime: appendTime) {
+            if let reason = add(schema, of: deployment, change, start: start, offset: offset, appendTime: appendTime) {
                 return reason
             }
         }
@@ -362,8 +378,8 @@ package struct ControlState: Sendable {
             guard node.id.rawValue >= catalog.nextOperator, own.insert(node.id).inserted else {
                 return "operator \(node.id.rawValue) of \"\(name)\" was used before"
             }
-            guard node.owner == name else {
-                return "operator \(node.id.rawValue) of \"\(name)\" is owned by \(node.owner)"
+            guard node.owner == deployment.relation.id else {
+                return "operator \(node.id.rawValue) of \"\(name)\" is owned by \(node.owner.label)"
             }
             for input in node.inputs where !own.contains(input) && !isOffered(input) {
                 return "operator \(node.id.rawValue) of \"\(name)\" reads \(input.rawValue), which no relation offers"
@@ -376,24 +392,24 @@ package struct ControlState: Sendable {
     }
 
     private mutating func add(
-        _ schema: TableSchema, of deployment: Deployment, _ deploy: ControlRecord.Deploy, start: Frontier,
+        _ schema: TableSchema, of deployment: Deployment, _ change: ControlRecord.Change, start: Frontier,
         offset: Int64,
         appendTime: Int64
     ) -> String? {
         let source = deployment.graph.nodes.first { node in
-            if case .source(let table) = node.kind { return table == schema.name }
+            if case .source(let table) = node.kind { return table == schema.id }
             return false
         }
         guard let source else { return "table \"\(schema.name)\" has no source operator" }
         let plan: TopicPlan
-        let files = topics[schema.topic]?.files ?? deploy.files[schema.topic] ?? []
+        let files = topics[schema.topic]?.files ?? change.files[schema.topic] ?? []
         do throws(OptionError) {
             plan = try TopicPlan(schema).found(files)
         } catch {
             return error.description
         }
         if topics[schema.topic] == nil {
-            guard let partitionCount = deploy.partitions[schema.topic], partitionCount > 0 else {
+            guard let partitionCount = change.partitions[schema.topic], partitionCount > 0 else {
                 return "topic \"\(schema.topic)\" has no number of partitions"
             }
             let frontierName = plan.origin.isStored ? schema.topic : "\(schema.topic)@\(offset)"
@@ -426,28 +442,30 @@ package struct ControlState: Sendable {
         return nil
     }
 
-    // MARK: Drop
-
-    private mutating func drop(_ drop: ControlRecord.Drop) -> Verdict {
-        if let refusal = refusal(author: drop.author) ?? stale(drop.after) { return refusal }
-        guard !drop.names.isEmpty else { return .rejected("nothing to drop") }
-        let (names, readers) = (Set(drop.names), catalog.readers())
-        for name in drop.names {
-            guard catalog[name] != nil else { return .rejected("relation \"\(name)\" does not exist") }
-            for reader in readers[name] ?? [] where !names.contains(reader) {
-                return .rejected("\"\(reader)\" depends on \"\(name)\"")
+    /// Returns the reason if the relations cannot go.
+    private mutating func drop(_ dropped: [RelationID]) -> String? {
+        let (ids, readers) = (Set(dropped), catalog.readers())
+        for id in dropped {
+            guard catalog[id] != nil else { return "relation \"\(id.label)\" does not exist" }
+            for reader in readers[id] ?? [] where !ids.contains(reader) {
+                return "\"\(catalog.name(of: reader))\" depends on \"\(catalog.name(of: id))\""
             }
         }
-        catalog.remove(names)
-        for name in drop.names {
-            traps[name] = nil
-            suspended[name] = nil
-        }
+        catalog.remove(ids)
+        for id in ids { (traps[id], suspended[id]) = (nil, nil) }
         for (name, var topic) in topics {
-            topic.tables.removeAll { names.contains($0.schema.name) }
+            topic.tables.removeAll { ids.contains($0.schema.id) }
             topics[name] = topic.tables.isEmpty ? nil : topic
         }
-        return .accepted
+        return nil
+    }
+
+    /// Returns the reason if the relation cannot have the name.
+    private mutating func bind(_ id: RelationID, to name: String, _ operation: CatalogOperation) -> String? {
+        guard catalog[id] != nil else { return "relation \"\(id.label)\" does not exist" }
+        guard catalog[named: name] == nil else { return "relation \"\(name)\" exists already" }
+        catalog.apply(operation)
+        return nil
     }
 
     // MARK: Suspend
@@ -455,12 +473,13 @@ package struct ControlState: Sendable {
     private mutating func suspend(_ suspend: ControlRecord.Suspend) -> Verdict {
         if let refusal = refusal(author: suspend.author) { return refusal }
         guard !suspend.views.isEmpty else { return .rejected("nothing to suspend") }
-        for (name, sequence) in suspend.views {
-            guard let relation = catalog[name], relation.sequence == sequence else {
+        for (id, sequence) in suspend.views {
+            let name: String = catalog.name(of: id)
+            guard let relation = catalog[id], relation.sequence == sequence else {
                 return .rejected("view \"\(name)\" no longer exists")
             }
             if case .table = relation.kind { return .rejected("\"\(name)\" is a table") }
-            guard suspended[name] == nil else { return .rejected("view \"\(name)\" is suspended already") }
+            guard suspended[id] == nil else { return .rejected("view \"\(name)\" is suspended already") }
         }
         for name in suspend.views.keys { suspended[name] = Suspension(epoch: suspend.epoch, reason: suspend.reason) }
         for name in suspend.views.keys { traps[name] = nil }
@@ -469,11 +488,11 @@ package struct ControlState: Sendable {
 
     private mutating func resume(_ resume: ControlRecord.Resume) -> Verdict {
         if let refusal = refusal(author: resume.author) { return refusal }
-        guard !resume.names.isEmpty else { return .rejected("nothing to resume") }
-        for name in resume.names where suspended[name] == nil {
-            return .rejected("\"\(name)\" is not suspended")
+        guard !resume.views.isEmpty else { return .rejected("nothing to resume") }
+        for name in resume.views where suspended[name] == nil {
+            return .rejected("\"\(catalog.name(of: name))\" is not suspended")
         }
-        for name in resume.names { suspended[name] = nil }
+        for name in resume.views { suspended[name] = nil }
         return .accepted
     }
 
@@ -546,9 +565,10 @@ package struct ControlState: Sendable {
                 return tooOld("records \(frontier[partition]) to \(end - 1) of \(partition) were deleted")
             }
         }
-        let missing = Set(catalog.ordered.filter { !manifest.has($0) }.map(\.name))
+        let missing = Set(catalog.ordered.filter { !manifest.has($0) }.map(\.id))
         if let table = cutTable(neededFor: dependents(of: missing)) {
-            return tooOld("it lacks relations that read \"\(table)\", whose first records were deleted")
+            return tooOld(
+                "it lacks relations that read \"\(catalog.name(of: table))\", whose first records were deleted")
         }
         snapshots = (snapshots + [manifest]).sorted { $0.epoch < $1.epoch }
         return .accepted
@@ -559,6 +579,8 @@ package struct ControlState: Sendable {
     package var readsPackedSnapshots: Bool { member(below: WireVersions.packedSnapshots) == nil }
     package var derivesViews: Bool { member(below: WireVersions.derivedViews) == nil }
     package var derivesTops: Bool { member(below: WireVersions.derivedTops) == nil }
+    /// Whether all members read any list of operations.
+    package var readsOperations: Bool { member(below: WireVersions.operations) == nil }
 
     /// Records may be deleted if every start that is possible from now on begins behind them.
     private mutating func trim(_ trim: ControlRecord.Trim) -> Verdict {
@@ -580,8 +602,8 @@ package struct ControlState: Sendable {
             guard var topic = topics[partition.topic] else { continue }
             let (number, end) = (partition.partition, max(topic.trimmed[partition.partition] ?? 0, below[partition]))
             for (index, table) in topic.tables.enumerated() where end > topic.start(of: table)[number] ?? 0 {
-                catalog.cut(table.schema.name, upTo: trim.time ?? 0)
-                guard let time = trim.highest?[table.schema.name]?[number] else { continue }
+                catalog.cut(table.schema.id, upTo: trim.time ?? 0)
+                guard let time = trim.highest?[table.schema.id]?[number] else { continue }
                 topic.tables[index].highest = (table.highest ?? [:]).merging([number: time]) { $1 }
             }
             topic.trimmed[number] = end
@@ -598,9 +620,9 @@ package struct ControlState: Sendable {
     }
 
     /// Why these relations need records below an offset. nil if they do not.
-    func need(of partition: TopicPartition, below offset: Int64, by readers: [String]) -> String? {
+    func need(of partition: TopicPartition, below offset: Int64, by readers: [RelationID]) -> String? {
         guard !readers.isEmpty else { return nil }
-        let names = readers.map { "\"\($0)\"" }.joined(separator: ", ")
+        let names = readers.map { "\"\(catalog.name(of: $0))\"" }.joined(separator: ", ")
         guard let oldest = snapshots.first else {
             return "\(names) would need its records for a replay, because there is no snapshot"
         }
@@ -608,7 +630,7 @@ package struct ControlState: Sendable {
             for name in readers {
                 if let relation = catalog[name], !snapshot.has(relation) {
                     return
-                        "\"\(name)\" would need its records: the snapshot of epoch \(snapshot.epoch) does not have it; make snapshots until that one is no longer kept"
+                        "\"\(relation.name)\" would need its records: the snapshot of epoch \(snapshot.epoch) does not have it; make snapshots until that one is no longer kept"
                 }
             }
         }

@@ -17,13 +17,13 @@ package struct FoldedState: Hashable, Sendable, Codable {
     package var topics: [Topic]
     package var cluster: ClusterState
     /// nil if no view is suspended.
-    package var suspended: [String: ControlState.Suspension]?
+    package var suspended: [RelationID: ControlState.Suspension]?
     /// See ``ControlState/wire``. nil stands for 1.
     package var wire: Int?
     /// See ``ControlState/snapshots``; nil if none is kept.
     package var snapshots: [SnapshotManifest]?
     /// See ``ControlState/traps``; nil for none.
-    package var traps: [String: [Trap]]?
+    package var traps: [RelationID: [Trap]]?
 
     /// A ``ControlState/Topic`` without the parts that follow from its tables' options.
     package struct Topic: Hashable, Sendable, Codable {

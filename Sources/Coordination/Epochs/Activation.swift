@@ -6,16 +6,19 @@ internal import Log
 /// An accepted control record that has not changed the graph yet.
 package struct Activation: Sendable {
     enum Change: Sendable {
-        case deploy(ControlRecord.Deploy)
-        case drop(ControlRecord.Drop)
+        case deploy([RelationID], [GraphNode])
+        case drop([RelationID])
         /// These relations existed before but have no operators. They are to be installed.
-        case build([String], [GraphNode])
+        case build([RelationID], [GraphNode])
     }
 
-    package let version: Int64
-    let change: Change
+    package internal(set) var version: Int64
+    var change: Change
     /// The nodes that a drop removes.
-    let removed: Set<OperatorID>
+    var removed: [GraphNode] = []
+    /// For a change that creates relations and also drops or renames others: those that it drops. They go on until the
+    /// new ones have their rows.
+    var replaced: [RelationID]?
     /// The catalog right after the record.
     let catalog: Catalog
 
@@ -24,50 +27,53 @@ package struct Activation: Sendable {
         self.version = version
         catalog = after.catalog
         switch record {
-        case .deploy(let deploy):
-            change = .deploy(deploy)
-            removed = []
-        case .drop(let drop):
-            change = .drop(drop)
+        case .change(let made):
+            // What it creates and drops again never runs.
+            let created: [RelationID] = made.operations.deployments.map(\.relation.id).filter {
+                after.catalog[$0] != nil
+            }
+            let dropped: [RelationID] = made.operations.dropped.filter { before.catalog[$0] != nil }
+            guard !created.isEmpty || !dropped.isEmpty else { return nil }
             // Nodes that other relations share stay.
-            removed = Set(before.nodes.map(\.id)).subtracting(after.nodes.map(\.id))
+            if !dropped.isEmpty {
+                let kept: Set<OperatorID> = Set(after.nodes.map(\.id))
+                removed = before.nodes.filter { !kept.contains($0.id) }
+            }
+            let first: Int = after.nodes.lastIndex { $0.id.rawValue < before.catalog.nextOperator }.map { $0 + 1 } ?? 0
+            change = created.isEmpty ? .drop(dropped) : .deploy(created, Array(after.nodes[first...]))
+            if !created.isEmpty, !made.operations.onlyCreate { replaced = dropped }
         case .resume:
             let names = before.idle.subtracting(after.idle)
             guard !names.isEmpty else { return nil }
             change = .build(names.sorted(), after.missing(names, beside: after.idle))
-            removed = []
         case .cluster, .state, .suspend, .snapshot, .trim, .trap:
             return nil
         }
     }
 
     /// Relations to build that no record asks for.
-    init(building names: Set<String>, _ nodes: [GraphNode], version: Int64, fold: ControlState) {
+    init(building names: Set<RelationID>, _ nodes: [GraphNode], version: Int64, fold: ControlState) {
         self.version = version
         catalog = fold.catalog
         change = .build(names.sorted(), nodes)
-        removed = []
     }
 
     /// Whether it installs the operator.
     func brings(_ id: OperatorID) -> Bool {
         switch change {
-        case .deploy(let deploy): deploy.deployments.contains { $0.graph.nodes.contains { $0.id == id } }
-        case .build(_, let nodes): nodes.contains { $0.id == id }
+        case .deploy(_, let nodes), .build(_, let nodes): nodes.contains { $0.id == id }
         case .drop: false
         }
     }
 
-    var names: [String] {
+    var names: [RelationID] {
         switch change {
-        case .deploy(let deploy): deploy.deployments.map(\.relation.name)
-        case .drop(let drop): drop.names
-        case .build(let names, _): names
+        case .deploy(let names, _), .drop(let names), .build(let names, _): names
         }
     }
 
     /// The tables that it creates.
-    var tables: Set<String> {
+    var tables: Set<RelationID> {
         if case .drop = change { return [] }
         return Set(names.filter { if case .table = catalog[$0]?.kind { true } else { false } })
     }
@@ -86,15 +92,15 @@ struct Build: Sendable {
     }
 
     let version: Int64
-    let names: Set<String>
+    let names: Set<RelationID>
     /// The relations' own operators and tables. The main lane takes them over.
     let nodes: Set<OperatorID>
     /// Operators of other relations that they will read in the main lane.
     let shared: Set<OperatorID>
-    let tables: Set<String>
+    let tables: Set<RelationID>
     /// The frontier names of the topics that it reads.
     let topics: [String]
-    let seeds: [String: Seed]
+    let seeds: [RelationID: Seed]
     /// Where each partition is read from.
     let start: [TopicPartition: Int64]
     var position: [TopicPartition: Int64]
@@ -111,8 +117,9 @@ struct Build: Sendable {
     var isEnding = false
 
     init(
-        version: Int64, names: Set<String>, nodes: Set<OperatorID>, shared: Set<OperatorID>, tables: Set<String>,
-        topics: [String], seeds: [String: Seed], start: [TopicPartition: Int64]
+        version: Int64, names: Set<RelationID>, nodes: Set<OperatorID>, shared: Set<OperatorID>,
+        tables: Set<RelationID>,
+        topics: [String], seeds: [RelationID: Seed], start: [TopicPartition: Int64]
     ) {
         self.version = version
         self.names = names
@@ -143,7 +150,7 @@ struct Build: Sendable {
 
 extension ControlState {
     /// The operators to install for `names`, if `others` have none either.
-    func missing(_ names: Set<String>, beside others: Set<String>) -> [GraphNode] {
+    func missing(_ names: Set<RelationID>, beside others: Set<RelationID>) -> [GraphNode] {
         let absent = Set(nodes(onlyFor: others).map(\.id))
         return nodes(onlyFor: names.union(others)).filter { !absent.contains($0.id) }
     }

@@ -11,11 +11,11 @@ extension EpochDriver {
     /// A lane did a step without views that outgrew their memory. The step counts once the control log says that they
     /// are suspended. Returns false if there are no such views.
     mutating func suspend(_ lane: LaneID, _ stepReports: [StepReport], _ turn: inout Turn) -> Bool {
-        var bytes: [String: Int] = [:]
+        var bytes: [RelationID: Int] = [:]
         for report in stepReports { bytes.merge(report.overgrown ?? [:], uniquingKeysWith: max) }
         guard !bytes.isEmpty else { return false }
         let idle = turn.fold.idle
-        var views: [String: Int64] = [:]
+        var views: [RelationID: Int64] = [:]
         for name in bytes.keys where !idle.contains(name) { views[name] = turn.fold.catalog[name]?.sequence }
         guard !views.isEmpty else { return false }
         let most = views.keys.compactMap { bytes[$0] }.max() ?? 0
@@ -40,7 +40,7 @@ extension EpochDriver {
     }
 
     /// The main lane has the relation, or is given it at the end of a replay.
-    func isInstalled(_ name: String) -> Bool {
+    func isInstalled(_ name: RelationID) -> Bool {
         activeSince[name] != nil || start?.relations.contains(name) == true
     }
 
@@ -53,7 +53,7 @@ extension EpochDriver {
     }
 
     /// Has relations leave the main lane with its next step, and gives up what builds them or is to be fed their rows.
-    mutating func setAside(_ names: Set<String>, _ turn: inout Turn) {
+    mutating func setAside(_ names: Set<RelationID>, _ turn: inout Turn) {
         for (lane, build) in builds
         where !build.names.isDisjoint(with: names) || build.seeds.keys.contains(where: names.contains) {
             builds[lane]?.isOvergrown = true
@@ -67,12 +67,16 @@ extension EpochDriver {
         }
         start?.relations.removeAll(where: names.contains)
         // Workers have also given up what only relations would share that are still to come: these bring it again.
-        let gone = nodes.intersection(turn.fold.missing(names, beside: coming).map(\.id))
+        var gone = nodes.intersection(turn.fold.missing(names, beside: coming).map(\.id))
         guard !gone.isEmpty else { return }
+        let replaced: (views: Set<RelationID>, nodes: Set<OperatorID>) = replaced(behind: gone)
+        for id in replaced.views { activeSince[id] = nil }
+        gone.formUnion(replaced.nodes)
         nodes.subtract(gone)
         for (lane, build) in builds where !build.shared.isDisjoint(with: gone) { builds[lane]?.isOvergrown = true }
         forgetSeeds(of: names, gone)
-        asides.append(StepPlan.SetAside(names: names, nodes: gone, epoch: isLive ? committed.epoch : nil))
+        asides.append(
+            StepPlan.SetAside(names: names.union(replaced.views), nodes: gone, epoch: isLive ? committed.epoch : nil))
         isForced = true
         turn.effects.append(.hurry)
     }
@@ -84,7 +88,7 @@ extension EpochDriver {
     }
 
     /// Builds existing relations that have no operators. The other relations in `beside` have none either.
-    mutating func build(again names: Set<String>, beside others: Set<String>, _ fold: ControlState) {
+    mutating func build(again names: Set<RelationID>, beside others: Set<RelationID>, _ fold: ControlState) {
         guard !names.isEmpty else { return }
         lastRebuild -= 1
         changes.append(
@@ -92,11 +96,11 @@ extension EpochDriver {
     }
 
     /// The same, each by itself: one that is slow holds up none of the others.
-    mutating func buildEach(of names: Set<String>, beside others: Set<String>, _ fold: ControlState) {
+    mutating func buildEach(of names: Set<RelationID>, beside others: Set<RelationID>, _ fold: ControlState) {
         var absent = others.union(names).union(fold.idle)
-        for relation in fold.catalog.ordered where names.contains(relation.name) {
-            absent.remove(relation.name)
-            build(again: [relation.name], beside: absent, fold)
+        for relation in fold.catalog.ordered where names.contains(relation.id) {
+            absent.remove(relation.id)
+            build(again: [relation.id], beside: absent, fold)
         }
     }
 
@@ -111,7 +115,7 @@ extension EpochDriver {
     }
 
     /// Relations that the main lane does not have yet.
-    private var coming: Set<String> {
+    private var coming: Set<RelationID> {
         var names = Set(builds.values.flatMap(\.names)).union(pauses.flatMap(\.views.keys))
         for change in changes { if case .drop = change.change {} else { names.formUnion(change.names) } }
         switch phase {
@@ -123,7 +127,7 @@ extension EpochDriver {
     }
 
     /// Relations other than tables that have no rows yet.
-    func unfinished(_ fold: ControlState) -> [String]? {
+    func unfinished(_ fold: ControlState) -> [RelationID]? {
         let names = coming.filter { name in
             switch fold.catalog[name]?.kind {
             case .materializedView, .sink: true

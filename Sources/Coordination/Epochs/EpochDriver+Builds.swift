@@ -10,10 +10,10 @@ extension EpochDriver {
         var setup = LaneSetup(nodes: [], sources: [])
         // Views that are fed in later are replaced by sources without records at first.
         for node in activation.catalog.nodes {
-            if case .view(let view) = node.kind, inputs.views[view.name]?.output == node.id {
+            if case .view(let view) = node.kind, inputs.views[view.id]?.output == node.id {
                 setup.nodes.append(
                     GraphNode(
-                        id: node.id, kind: .source(table: view.name), inputs: [], types: node.types, owner: node.owner))
+                        id: node.id, kind: .source(table: view.id), inputs: [], types: node.types, owner: node.owner))
             } else if inputs.tables.contains(node.owner) || inputs.shared.contains(node.id) {
                 setup.nodes.append(node)
             }
@@ -25,7 +25,7 @@ extension EpochDriver {
         forgetMoves(of: new)
         let touched = inputs.tables.union(activation.tables)
         for topic in turn.fold.orderedTopics {
-            let tables = topic.tables.filter { touched.contains($0.schema.name) }
+            let tables = topic.tables.filter { touched.contains($0.schema.id) }
             guard !tables.isEmpty else { continue }
             setup.sources.append(LaneSetup.Source(topic, tables: tables, keeping: activation.tables))
         }

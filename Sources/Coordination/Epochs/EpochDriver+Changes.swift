@@ -17,9 +17,9 @@ extension EpochDriver {
     /// What new operators read from relations that existed before.
     struct Inputs: Sendable {
         /// Tables whose records must be replayed, unless none has been read yet.
-        var tables: Set<String> = []
+        var tables: Set<RelationID> = []
         /// Views whose rows must be fed in.
-        var views: [String: Build.Seed] = [:]
+        var views: [RelationID: Build.Seed] = [:]
         /// Operators of other views between the tables and the new operators.
         var shared: Set<OperatorID> = []
     }
@@ -41,6 +41,9 @@ extension EpochDriver {
             if case .drop = change.change { finish(change.version, nil, &turn) }
             return
         }
+        // They may read what goes now.
+        if !change.removed.isEmpty { dropReplaced(of: Array(switching.keys)) }
+        if change.replaced != nil { switching[change.version] = change }
         changes.append(change)
         turn.effects.append(.hurry)
     }
@@ -61,9 +64,9 @@ extension EpochDriver {
             let change = changes[position]
             let outcome =
                 switch change.change {
-                case .deploy(let deploy): install(deploy.deployments.flatMap(\.graph.nodes), change, &turn)
+                case .deploy(_, let nodes): install(nodes, change, &turn)
                 case .build(_, let nodes): install(again: nodes, change, &turn)
-                case .drop(let drop): apply(drop, change, &turn)
+                case .drop: drop(change, &turn)
                 }
             switch outcome {
             case .waits: position += 1
@@ -111,6 +114,7 @@ extension EpochDriver {
     /// The change has taken effect, or never will.
     mutating func finish(_ version: Int64, _ error: CoordinationError?, _ turn: inout Turn) {
         guard pending.remove(version) != nil else { return }
+        endSwitch(version, &turn)
         turn.effects.append(.finish(version: version, error))
     }
 
@@ -133,7 +137,7 @@ extension EpochDriver {
 
     /// The relations' operators are in the main lane. Their rows are correct from the next epoch on, those of tables at
     /// once.
-    mutating func activate(_ names: Set<String>, atNextEpoch: Bool) {
+    mutating func activate(_ names: Set<RelationID>, atNextEpoch: Bool) {
         for name in names {
             activeSince[name] = atNextEpoch ? clock.epoch + 1 : clock.epoch
             stale[name] = nil
@@ -146,7 +150,7 @@ extension EpochDriver {
         }
     }
 
-    mutating func seed(_ views: [String: Build.Seed]) {
+    mutating func seed(_ views: [RelationID: Build.Seed]) {
         for (name, view) in views.sorted(by: { $0.key < $1.key }) {
             seeds.append(
                 StepPlan.Seed(view: name, output: view.output, consumers: view.consumers, epoch: clock.epoch))
@@ -208,7 +212,7 @@ extension EpochDriver {
         var sources: [LaneSetup.Source] = []
         for topic in turn.fold.orderedTopics where turn.fold.isRead(topic) {
             let isNew = !readTopics.contains(topic.frontierName)
-            let tables = topic.tables.filter { isNew || newTables.contains($0.schema.name) }
+            let tables = topic.tables.filter { isNew || newTables.contains($0.schema.id) }
             guard !tables.isEmpty else { continue }
             sources.append(LaneSetup.Source(topic, tables: tables))
             readTopics.insert(topic.frontierName)
@@ -220,7 +224,7 @@ extension EpochDriver {
     }
 
     /// Without the table's deleted records, the rows of these relations would be wrong.
-    mutating func refuse(_ activation: Activation, without table: String, _ turn: inout Turn) {
+    mutating func refuse(_ activation: Activation, without table: RelationID, _ turn: inout Turn) {
         let error = CoordinationError(.sourceFailed, turn.fold.cutReason(table))
         for name in activation.names { failedBuilds[name] = error.message }
         turn.effects.append(.buildFailed(activation.names.sorted(), error))
@@ -234,9 +238,9 @@ extension EpochDriver {
     }
 
     /// Whether records of the topic have been read that one of `tables` must see.
-    private func mustReplay(_ topic: ControlState.Topic, _ tables: Set<String>) -> Bool {
+    private func mustReplay(_ topic: ControlState.Topic, _ tables: Set<RelationID>) -> Bool {
         topic.tables.contains { table in
-            tables.contains(table.schema.name)
+            tables.contains(table.schema.id)
                 && topic.partitions.contains { clock.frontier[$0] > (table.start[$0.partition] ?? 0) }
         }
     }
@@ -244,10 +248,8 @@ extension EpochDriver {
     // MARK: Drop
 
     /// Removes relations. If one of them is being built together with others that stay, it waits.
-    mutating func apply(
-        _ drop: ControlRecord.Drop, _ activation: Activation, _ turn: inout Turn
-    ) -> Outcome {
-        let names = Set(drop.names)
+    mutating func drop(_ activation: Activation, _ turn: inout Turn) -> Outcome {
+        let names = Set(activation.names)
         for other in changes {
             guard case .build(let own, _) = other.change, names.isSuperset(of: own) else { continue }
             changes.removeAll { $0.version == other.version }
@@ -262,7 +264,8 @@ extension EpochDriver {
             // A waiting deployment comes first.
             if !names.isDisjoint(with: other.names) { return .waits }
         }
-        nodes.subtract(activation.removed)
+        let removed: Set<OperatorID> = Set(activation.removed.map(\.id))
+        nodes.subtract(removed)
         for name in names {
             activeSince[name] = nil
             failedBuilds[name] = nil
@@ -270,17 +273,17 @@ extension EpochDriver {
         }
         start?.relations.removeAll(where: names.contains)
         forgetPauses(of: names)
-        forgetSeeds(of: names, activation.removed)
+        forgetSeeds(of: names, removed)
         reports.remove(names)
         let gone = readTopics.subtracting(turn.fold.orderedTopics.map(\.frontierName))
         for name in gone { stoppedSources[name] = nil }
         readTopics.subtract(gone)
         phase = .changing(.dropping(activation))
-        turn.effects.append(.command(.remove(names, nodes: activation.removed, topics: gone), .main))
+        turn.effects.append(.command(.remove(names, nodes: removed, topics: gone), .main))
         return .begun
     }
 
-    mutating func forgetSeeds(of names: Set<String>, _ gone: Set<OperatorID>) {
+    mutating func forgetSeeds(of names: Set<RelationID>, _ gone: Set<OperatorID>) {
         seeds = seeds.compactMap { seed in
             guard !names.contains(seed.view) else { return nil }
             var seed = seed
@@ -299,7 +302,7 @@ extension EpochDriver.Inputs {
                     preconditionFailure("the fold accepts no operator \(input.rawValue) that is not there")
                 }
                 if case .view(let view) = source.kind {
-                    views[view.name, default: Build.Seed(output: input)].consumers.insert(node.id)
+                    views[view.id, default: Build.Seed(output: input)].consumers.insert(node.id)
                 } else {
                     share(source, catalog)
                 }
@@ -326,13 +329,13 @@ extension EpochDriver.Inputs {
 
 extension LaneSetup.Source {
     /// A source for `tables` of a topic. It keeps dead letters for those in `keeping`, or for all.
-    init(_ topic: ControlState.Topic, tables: [ControlState.Topic.Table], keeping: Set<String>? = nil) {
+    init(_ topic: ControlState.Topic, tables: [ControlState.Topic.Table], keeping: Set<RelationID>? = nil) {
         self.init(
             topic: topic.plan, name: topic.frontierName, partitionCount: topic.partitionCount,
             tables: tables.map { table in
                 var read = LaneSetup.Table(
                     schema: table.schema, node: table.node, start: topic.start(of: table),
-                    keepsDeadLetters: keeping?.contains(table.schema.name) ?? true)
+                    keepsDeadLetters: keeping?.contains(table.schema.id) ?? true)
                 read.known = topic.known(of: table)
                 return read
             })

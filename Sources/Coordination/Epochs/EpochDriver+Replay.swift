@@ -17,7 +17,7 @@ extension EpochDriver {
         var stops: [Stop]
         /// Changes that take effect with the replay, because they had not before.
         var versions: Set<Int64>
-        var relations: [String]
+        var relations: [RelationID]
     }
 
     /// An epoch at which the changes for sinks are cut.
@@ -26,10 +26,10 @@ extension EpochDriver {
         var frontier: Frontier
         /// The last tick below the frontier.
         var clock: Int64?
-        var sinks: [String]
+        var sinks: [RelationID]
 
         /// The stops in order of their epochs.
-        static func all(_ sinks: [String: SinkRecord]) -> [Stop] {
+        static func all(_ sinks: [RelationID: SinkRecord]) -> [Stop] {
             var stops: [Int64: Stop] = [:]
             for (name, record) in sinks.sorted(by: { $0.key < $1.key }) {
                 for point in [record.from, record.to] {
@@ -148,7 +148,7 @@ extension EpochDriver {
     /// Between two steps of a replay, relations can be removed. Nothing else changes.
     private mutating func continueReplay(_ replay: Replay, _ turn: inout Turn) {
         for change in changes {
-            guard case .drop(let drop) = change.change, case .begun = apply(drop, change, &turn) else { continue }
+            guard case .drop = change.change, case .begun = drop(change, &turn) else { continue }
             interrupted = replay
             return
         }

@@ -11,7 +11,7 @@ internal import Log
 extension EpochDriver {
     /// Views that wait until they are built again, with the numbers of their creation.
     struct Pause: Sendable {
-        var views: [String: Int64]
+        var views: [RelationID: Int64]
         var end: Instant
     }
 
@@ -43,7 +43,7 @@ extension EpochDriver {
 
     /// The main lane has done a step without views that would have held it up.
     mutating func setSlowAside(_ stepReports: [StepReport], _ turn: inout Turn) {
-        var slow: Set<String> = []
+        var slow: Set<RelationID> = []
         for report in stepReports { slow.formUnion(report.slow ?? []) }
         guard !slow.isEmpty else { return }
         let names = turn.fold.dependents(of: slow.filter { turn.fold.catalog[$0] != nil })
@@ -56,7 +56,7 @@ extension EpochDriver {
         if pause == 0 {
             buildEach(of: installed, beside: names, turn.fold)
         } else {
-            var views: [String: Int64] = [:]
+            var views: [RelationID: Int64] = [:]
             for name in installed { views[name] = turn.fold.catalog[name]?.sequence }
             pauses.append(Pause(views: views, end: turn.now + pause))
         }
@@ -71,7 +71,7 @@ extension EpochDriver {
     private static let pauseMax: Int64 = 600_000_000
 
     /// A view was too slow once more. Returns how many microseconds it pauses.
-    private mutating func setBack(_ name: String, _ now: Instant) -> Int64 {
+    private mutating func setBack(_ name: RelationID, _ now: Instant) -> Int64 {
         var count = setbacks[name]?.count ?? 0
         if let since = setbacks[name]?.since, now - since >= Self.pauseMax { count = 0 }
         setbacks[name] = Setback(count: count + 1)
@@ -79,7 +79,7 @@ extension EpochDriver {
     }
 
     /// The main lane has these relations again.
-    mutating func keepUp(_ names: some Sequence<String>, _ now: Instant) {
+    mutating func keepUp(_ names: some Sequence<RelationID>, _ now: Instant) {
         for name in names { setbacks[name]?.since = now }
     }
 
@@ -96,7 +96,7 @@ extension EpochDriver {
     }
 
     /// The relations are gone, or suspended.
-    mutating func forgetPauses(of names: Set<String>) {
+    mutating func forgetPauses(of names: Set<RelationID>) {
         for name in names {
             setbacks[name] = nil
             for index in pauses.indices { pauses[index].views[name] = nil }

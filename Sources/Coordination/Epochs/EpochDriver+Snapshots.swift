@@ -41,8 +41,8 @@ extension EpochDriver {
         // Names in changes may stand for relations that the main lane does not have yet.
         let changing = Set(changes.flatMap(\.names))
         let without = turn.fold.catalog.ordered.filter { relation in
-            changing.contains(relation.name) || activeSince[relation.name].map { $0 <= committed.epoch } != true
-                || lostReason(relation.name, turn.fold) != nil
+            changing.contains(relation.id) || activeSince[relation.id].map { $0 <= committed.epoch } != true
+                || lostReason(relation.id, turn.fold) != nil
         }
         let manifest = SnapshotManifest(
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,
@@ -60,7 +60,7 @@ extension EpochDriver {
     /// The relations that the main lane does not begin with, besides idle ones.
     mutating func beginning(
         from snapshot: SnapshotStart?, _ last: EpochRecord?, _ fold: ControlState
-    ) -> Set<String> {
+    ) -> Set<RelationID> {
         guard let snapshot else {
             return fold.dependents(of: Set(last?.building ?? []).filter { fold.catalog[$0] != nil })
         }
@@ -79,7 +79,7 @@ extension LaneSetup.Source {
             var table = table
             var known: [Int: SourceReport] = [:]
             for partition in 0..<partitionCount {
-                guard let report = reports[table.schema.name, TopicPartition(name, partition)] else { continue }
+                guard let report = reports[table.schema.id, TopicPartition(name, partition)] else { continue }
                 known[partition] = report
                 table.start[partition] = max(report.position, table.start[partition] ?? 0)
             }

@@ -66,31 +66,31 @@ protocol SourceFaults {
     /// By frontier name.
     var stoppedSources: [String: StoppedSource] { get }
     /// The reason, by relation.
-    var failedBuilds: [String: String] { get }
+    var failedBuilds: [RelationID: String] { get }
 }
 
 extension EpochDriver: SourceFaults {}
 
 extension SourceFaults {
     /// The stopped virtual tables that a relation reads, directly or indirectly, with the reason.
-    func stoppedTables(under name: String, _ fold: ControlState) -> [(table: String, source: StoppedSource)] {
+    func stoppedTables(under name: RelationID, _ fold: ControlState) -> [(table: RelationID, source: StoppedSource)] {
         guard !stoppedSources.isEmpty else { return [] }
         return fold.tables(under: name).compactMap { schema in
-            fold.topics[schema.topic].flatMap { stoppedSources[$0.frontierName] }.map { (schema.name, $0) }
+            fold.topics[schema.topic].flatMap { stoppedSources[$0.frontierName] }.map { (schema.id, $0) }
         }
     }
 
     /// Why a relation cannot answer. nil if it can.
-    func lostReason(_ name: String, _ fold: ControlState) -> String? {
+    func lostReason(_ name: RelationID, _ fold: ControlState) -> String? {
         if let message = failedBuilds[name] { return message }
         guard let lost = stoppedTables(under: name, fold).first(where: { $0.source.isLost }) else { return nil }
-        return "its source \"\(lost.table)\" has stopped: \(lost.source.message)"
+        return "its source \"\(fold.catalog.name(of: lost.table))\" has stopped: \(lost.source.message)"
     }
 
     /// Refuses a relation that cannot answer.
-    func checkNotLost(_ name: String, _ fold: ControlState) throws(CoordinationError) {
+    func checkNotLost(_ name: RelationID, _ fold: ControlState) throws(CoordinationError) {
         guard let reason = lostReason(name, fold) else { return }
-        throw CoordinationError(.sourceFailed, "\"\(name)\" cannot be queried: \(reason)")
+        throw CoordinationError(.sourceFailed, "\"\(fold.catalog.name(of: name))\" cannot be queried: \(reason)")
     }
 
     /// Refuses new relations that would read sources that cannot be read again.
@@ -107,7 +107,8 @@ extension SourceFaults {
             }
             for name in deployment.relation.dependencies {
                 if let reason = lostReason(name, fold) {
-                    throw CoordinationError(.sourceFailed, "\"\(name)\" cannot be read: \(reason)")
+                    throw CoordinationError(
+                        .sourceFailed, "\"\(fold.catalog.name(of: name))\" cannot be read: \(reason)")
                 }
                 guard let relation = fold.catalog[name] else { continue }
                 // A stale view's rows are correct as far as they go. A table would have to be read again from its
@@ -115,7 +116,8 @@ extension SourceFaults {
                 if case .materializedView = relation.kind { continue }
                 if let stopped = stoppedTables(under: name, fold).first {
                     throw CoordinationError(
-                        .sourceFailed, "\"\(stopped.table)\" cannot be read again: \(stopped.source.message)")
+                        .sourceFailed,
+                        "\"\(fold.catalog.name(of: stopped.table))\" cannot be read again: \(stopped.source.message)")
                 }
             }
         }
@@ -125,13 +127,13 @@ extension SourceFaults {
 /// The newest report of each partition and table.
 package struct SourceReports: Sendable {
     private struct Key: Hashable {
-        var table: String
+        var table: RelationID
         var partition: TopicPartition
     }
 
     private var reports: [Key: SourceReport] = [:]
 
-    subscript(table: String, partition: TopicPartition) -> SourceReport? {
+    subscript(table: RelationID, partition: TopicPartition) -> SourceReport? {
         reports[Key(table: table, partition: partition)]
     }
 
@@ -146,29 +148,29 @@ package struct SourceReports: Sendable {
         }
     }
 
-    mutating func remove(_ tables: Set<String>) { reports = reports.filter { !tables.contains($0.key.table) } }
+    mutating func remove(_ tables: Set<RelationID>) { reports = reports.filter { !tables.contains($0.key.table) } }
 
     /// Takes over another lane's reports of `tables`, and of partitions that have none here.
-    mutating func merge(_ other: SourceReports, tables: Set<String>) {
+    mutating func merge(_ other: SourceReports, tables: Set<RelationID>) {
         for (key, report) in other.reports where tables.contains(key.table) || reports[key] == nil {
             reports[key] = report
         }
     }
 
     /// For each table, the lowest of its partitions' highest event times. Missing while a partition has none.
-    func watermarks(_ fold: ControlState) -> [String: Int64] {
-        var watermarks: [String: Int64] = [:]
+    func watermarks(_ fold: ControlState) -> [RelationID: Int64] {
+        var watermarks: [RelationID: Int64] = [:]
         for topic in fold.orderedTopics {
             for table in topic.tables where table.schema.eventTime != nil {
                 var lowest: Int64? = .max
                 for partition in topic.partitions {
-                    guard let highest = self[table.schema.name, partition]?.highestEventTime, let known = lowest else {
+                    guard let highest = self[table.schema.id, partition]?.highestEventTime, let known = lowest else {
                         lowest = nil
                         break
                     }
                     lowest = min(known, highest)
                 }
-                if let lowest { watermarks[table.schema.name] = lowest }
+                if let lowest { watermarks[table.schema.id] = lowest }
             }
         }
         return watermarks

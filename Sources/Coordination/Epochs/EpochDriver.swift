@@ -91,9 +91,9 @@ package struct EpochDriver: Sendable {
         /// End the wait of a ``look(_:)``, because there is something to do between two epochs.
         case hurry
         case sourceStopped(topic: String, StoppedSource)
-        case buildFailed([String], CoordinationError)
+        case buildFailed([RelationID], CoordinationError)
         /// Views that held up the others are built again beside them, after so many microseconds.
-        case heldUp(by: [String], pause: Int64)
+        case heldUp(by: [RelationID], pause: Int64)
         /// Gossip considers the node alive, but it does not answer.
         case unreported(NodeID)
         /// The generation cannot continue. No effects follow.
@@ -108,9 +108,9 @@ package struct EpochDriver: Sendable {
         case restore(SnapshotSource)
         case run(StepPlan)
         /// The main lane takes over what another lane has built, and that lane ends.
-        case adopt(Set<OperatorID>, tables: Set<String>, from: LaneID)
+        case adopt(Set<OperatorID>, tables: Set<RelationID>, from: LaneID)
         /// Remove relations, and close these topics.
-        case remove(Set<String>, nodes: Set<OperatorID>, topics: Set<String>)
+        case remove(Set<RelationID>, nodes: Set<OperatorID>, topics: Set<String>)
         /// Give up the lane.
         case close(LaneID)
     }
@@ -143,12 +143,12 @@ package struct EpochDriver: Sendable {
         /// The last tick below that epoch's frontier.
         package var clock: Int64?
         /// For each sink, the last batch that it wrote.
-        package var sinks: [String: SinkRecord]
+        package var sinks: [RelationID: SinkRecord]
         /// What the generation begins with. nil to replay everything.
         package var snapshot: SnapshotStart?
 
         package init(
-            term: Int64, last: EpochRecord?, clock: Int64?, sinks: [String: SinkRecord] = [:],
+            term: Int64, last: EpochRecord?, clock: Int64?, sinks: [RelationID: SinkRecord] = [:],
             snapshot: SnapshotStart? = nil
         ) {
             self.snapshot = snapshot
@@ -264,12 +264,14 @@ package struct EpochDriver: Sendable {
     var start: Start?
     /// Accepted changes that have not reached the graph, in order.
     var changes: [Activation] = []
+    /// Changes whose names switch once their new relations have rows, by version.
+    var switching: [Int64: Activation] = [:]
     /// Versions that have not taken effect, including those of earlier generations.
     package var pending: Set<Int64>
     /// The operators in the main lane.
     var nodes: Set<OperatorID> = []
     /// Relations with operators in the main lane, and the epoch from which their rows are correct.
-    var activeSince: [String: Int64] = [:] {
+    var activeSince: [RelationID: Int64] = [:] {
         didSet { activeVersion += 1 }
     }
     private var activeVersion: Int64 = 0
@@ -281,13 +283,13 @@ package struct EpochDriver: Sendable {
     var builds: [LaneID: Build] = [:]
     var nextLane = 1
     /// Relations that could not be built, and why.
-    var failedBuilds: [String: String] = [:]
+    var failedBuilds: [RelationID: String] = [:]
     /// The relations that leave the main lane with its next step.
     var asides: [StepPlan.SetAside] = []
     /// For views that are no longer kept up to date, the last epoch with correct rows.
-    var stale: [String: CommitNotice.Stale] = [:]
+    var stale: [RelationID: CommitNotice.Stale] = [:]
     /// Views that were too slow, and those of them that wait until they are built again.
-    var setbacks: [String: Setback] = [:]
+    var setbacks: [RelationID: Setback] = [:]
     var pauses: [Pause] = []
     /// Steps that do not count until the control log records their suspended views.
     var held: [LaneID: [StepReport]] = [:]
@@ -445,11 +447,11 @@ package struct EpochDriver: Sendable {
         start = Start(
             last: opening.last, stops: Stop.all(opening.sinks).filter { $0.epoch > origin?.manifest.epoch ?? .min },
             versions: pending,
-            relations: turn.fold.catalog.ordered.map(\.name).filter { !absent.contains($0) })
+            relations: turn.fold.catalog.ordered.map(\.id).filter { !absent.contains($0) })
         buildEach(of: building, beside: idle, turn.fold)
         var sources: [LaneSetup.Source] = []
         for topic in turn.fold.orderedTopics where turn.fold.isRead(topic) {
-            let tables = topic.tables.filter { !absent.contains($0.schema.name) }
+            let tables = topic.tables.filter { !absent.contains($0.schema.id) }
             var source = LaneSetup.Source(topic, tables: tables)
             if origin != nil { source.start(behind: reports) }
             guard !source.tables.isEmpty else { continue }
@@ -505,7 +507,9 @@ package struct EpochDriver: Sendable {
         plan.viewTime = viewTime(upTo: frontier.offsets, after: committed.frontier, turn.fold)
         plan.snapshot = beginSnapshot(turn)
         // While a change waits, the lane may still feed a table that the fold no longer has.
-        if sparesUnchanged, changes.isEmpty { plan.changed = changedSources(upTo: frontier, turn.fold) }
+        if sparesUnchanged, changes.isEmpty, switching.isEmpty {
+            plan.changed = changedSources(upTo: frontier, turn.fold)
+        }
         seeds = []
         isForced = false
         phase = .running(Running(record: record))
@@ -542,7 +546,7 @@ package struct EpochDriver: Sendable {
 
     /// The news for queries and other nodes.
     package func notice(_ fold: ControlState) -> CommitNotice {
-        var progress: [String: Progress] = [:]
+        var progress: [RelationID: Progress] = [:]
         for build in builds.values {
             for name in build.names { progress[name] = build.progress(to: clock.frontier) }
         }
@@ -551,6 +555,7 @@ package struct EpochDriver: Sendable {
             frontier: committed.frontier.token, clock: committed.clock, activeSince: activeSince, isReady: isCaughtUp,
             replay: replayTotal, builds: progress, stale: stale.isEmpty ? nil : stale)
         notice.activeVersion = activeVersion
+        notice.switching = switching.isEmpty ? nil : Set(switching.keys)
         return notice
     }
 }

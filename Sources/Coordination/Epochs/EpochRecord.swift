@@ -1,3 +1,4 @@
+package import Dataflow
 package import Log
 
 /// A record of `_dataprism.epochs`: epoch *e* covers the records below *F(e)*, for ever.
@@ -15,7 +16,7 @@ package struct EpochRecord: Hashable, Sendable, Codable {
     package var term: Int64
     /// Relations that are being built. After a restart they are built aside again, so that they do not hold up others.
     /// nil if there are none.
-    package var building: [String]?
+    package var building: [RelationID]?
 
     package init(epoch: Int64, frontier: Frontier, controlVersion: Int64, generation: Int64, term: Int64) {
         self.epoch = epoch
@@ -49,7 +50,7 @@ extension EpochRecord {
             controlVersion: try values.decode(Int64.self, forKey: .controlVersion),
             generation: try values.decode(Int64.self, forKey: .generation),
             term: try values.decode(Int64.self, forKey: .term))
-        building = try values.decodeIfPresent([String].self, forKey: .building)
+        building = try values.decodeIfPresent([RelationID].self, forKey: .building)
     }
 
     package func encode(to encoder: any Encoder) throws {

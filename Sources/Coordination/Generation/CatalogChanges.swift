@@ -1,42 +1,7 @@
 internal import Actors
-package import Cluster
-package import Dataflow
+internal import Cluster
+internal import Dataflow
 internal import Log
-
-/// A change of the catalog that the driver must decide.
-package struct ChangeRequest: Sendable, Hashable, Codable {
-    package var after: Int64
-    package var deployments: [Deployment]
-    package var drops: [String]
-    /// Suspended views to build again. nil if there are none.
-    package var resumes: [String]?
-    /// Whether a snapshot is wanted instead of a change. nil if not.
-    package var snapshot: Bool?
-    /// Whether it only tells that the newest snapshot is damaged. nil if not.
-    package var isDamaged: Bool?
-    /// The node that the client asked, as its life. nil if that is the driver itself.
-    package var askedOf: Incarnation?
-
-    package init(after: Int64, deployments: [Deployment] = [], drops: [String] = [], askedOf: Incarnation? = nil) {
-        self.after = after
-        self.askedOf = askedOf
-        self.deployments = deployments
-        self.drops = drops
-    }
-}
-
-/// The result of a decided change.
-package struct ChangeAnswer: Sendable, Hashable, Codable {
-    /// The version that the change created.
-    package var version: Int64
-    /// What has been committed since.
-    package var notice: CommitNotice
-
-    package init(version: Int64, notice: CommitNotice) {
-        self.version = version
-        self.notice = notice
-    }
-}
 
 /// Changes of the catalog. The driver decides them, whichever node is asked. Each change is awaited until it has taken
 /// effect.
@@ -77,32 +42,23 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
         for version in waiters.keys.sorted() { finish(version, error) }
     }
 
-    func change(_ request: ChangeRequest) async throws(CoordinationError) -> ChangeAnswer {
+    /// Does what another node asks of the driver.
+    func answer(_ request: DriverRequest) async throws(CoordinationError) -> ChangeAnswer {
         guard generation.leads else { throw served.catchingUp }
-        if request.isDamaged == true {
-            generation.requestWholeSnapshot()
-            // Without input, no snapshot would come by itself and replace the damaged one.
-            if generation.progress.isCaughtUp { generation.requestSnapshot() }
-        }
-        let version =
-            if request.isDamaged == true {
-                state.version
-            } else if request.snapshot == true {
-                try await snapshots.make()
-            } else if request.resumes != nil {
-                try await resume(request)
-            } else {
-                request.drops.isEmpty ? try await deploy(request) : try await drop(request)
-            }
-        return ChangeAnswer(version: version, notice: generation.notice)
+        return ChangeAnswer(version: try await decide(request), notice: generation.notice)
     }
 
-    /// Lets the driver decide a change. nil if this node is the driver.
-    private func forward(_ request: ChangeRequest) async throws(CoordinationError) -> Int64? {
-        guard let cluster = context.cluster else { return nil }
+    /// Lets the driver decide, wherever it is. Returns the new catalog version, or the epoch of a snapshot.
+    @discardableResult
+    func ask(_ request: DriverRequest) async throws(CoordinationError) -> Int64 {
+        if request == .replaceSnapshot, !state.readsPackedSnapshots {
+            throw CoordinationError(.refused, "a node runs an older build")
+        }
+        guard let cluster = context.cluster, !generation.leads else { return try await decide(request) }
         guard let driver = seat.gate?.driver else { throw served.catchingUp }
-        guard !generation.leads else { return nil }
-        if !request.deployments.isEmpty { try await checkReads(driver, record(of: request)) }
+        if case .change(let change) = request, !change.operations.onlyDrop {
+            try await checkReads(driver, record(of: change))
+        }
         let answer = try await cluster.actors.callPort(
             of: driver, within: context.configuration.changeLimit, unanswered: .indefinite
         ) { try await $0.change(request) }
@@ -115,79 +71,63 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
         return answer.version
     }
 
-    func deploy(_ request: ChangeRequest) async throws(CoordinationError) -> Int64 {
-        if let version = try await forward(request) { return version }
-        try checkReady()
-        try checkVersion(request.after)
-        try checkCount(request.deployments.count)
-        var deploy = record(of: request)
-        try await resolveTopics(of: &deploy)
-        try generation.progress.checkReadable(request.deployments, state)
-        for name in request.deployments.flatMap(\.relation.dependencies) {
-            if let reason = state.suspension(of: name) { throw CoordinationError(.refused, reason) }
-        }
-        try control.trial(.deploy(deploy))
-        try tryInstalling(request.deployments)
-        try await checkMembersRead(deploy)
-        return try await decide(.deploy(deploy))
-    }
-
-    func drop(_ request: ChangeRequest) async throws(CoordinationError) -> Int64 {
-        if let version = try await forward(request) { return version }
-        // Drops are also accepted during a replay, because the dropped relation may be what makes it long.
+    private func decide(_ request: DriverRequest) async throws(CoordinationError) -> Int64 {
+        if request == .snapshot { return try await snapshots.make() }
         guard generation.leads else { throw served.catchingUp }
+        switch request {
+        case .change(let change): return try await decide(change)
+        case .resume(let views, let askedOf): return try await resume(views, askedOf: askedOf)
+        case .snapshot, .replaceSnapshot:
+            generation.requestWholeSnapshot()
+            // Without input, no snapshot would come by itself and replace the damaged one.
+            if generation.progress.isCaughtUp { generation.requestSnapshot() }
+            return state.version
+        }
+    }
+
+    private func decide(_ request: ChangeRequest) async throws(CoordinationError) -> Int64 {
+        let deployments: [Deployment] = request.operations.deployments
+        // Drops are also accepted during a replay, because the dropped relation may be what makes it long.
+        if !deployments.isEmpty { try checkReady() }
         try checkVersion(request.after)
-        let (author, askedOf) = authors(of: request)
-        let record = ControlRecord.drop(
-            .init(after: request.after, names: request.drops, author: author, askedOf: askedOf))
-        try control.trial(record)
-        return try await decide(record)
-    }
-
-    /// Makes a snapshot now. Returns its epoch.
-    func makeSnapshot() async throws(CoordinationError) -> Int64 {
-        var request = ChangeRequest(after: -1, askedOf: seat.own?.incarnation)
-        request.snapshot = true
-        if let epoch = try await forward(request) { return epoch }
-        return try await snapshots.make()
-    }
-
-    /// Tells the driver, so that its next snapshot is whole.
-    func reportDamagedSnapshot() async throws(CoordinationError) {
-        guard state.readsPackedSnapshots else { throw CoordinationError(.refused, "a node runs an older build") }
-        var request = ChangeRequest(after: -1, askedOf: seat.own?.incarnation)
-        request.isDamaged = true
-        if try await forward(request) == nil { _ = try await change(request) }
+        var change: ControlRecord.Change = record(of: request)
+        if !deployments.isEmpty {
+            try checkCount(deployments.count - request.operations.dropped.count)
+            try await resolveTopics(of: &change)
+            try generation.progress.checkReadable(deployments, state)
+            for id in deployments.flatMap(\.relation.dependencies) {
+                if let reason = state.suspension(of: id) { throw CoordinationError(.refused, reason) }
+            }
+        }
+        try control.trial(.change(change))
+        if !deployments.isEmpty {
+            try tryInstalling(deployments)
+            try await checkMembersRead(change)
+        }
+        return try await append(.change(change))
     }
 
     /// Builds suspended views again.
-    func resume(_ request: ChangeRequest) async throws(CoordinationError) -> Int64 {
-        if let version = try await forward(request) { return version }
-        guard generation.leads else { throw served.catchingUp }
-        let (author, askedOf) = authors(of: request)
-        let record = ControlRecord.resume(.init(names: request.resumes ?? [], author: author, askedOf: askedOf))
+    private func resume(_ views: [RelationID], askedOf: Incarnation?) async throws(CoordinationError) -> Int64 {
+        let record = ControlRecord.resume(.init(views: views, author: seat.own?.incarnation, askedOf: other(askedOf)))
         let resumed = try control.trial(record)
-        if let table = resumed.cutTable(neededFor: Set(request.resumes ?? [])) {
+        if let table = resumed.cutTable(neededFor: Set(views)) {
             throw CoordinationError(.refused, resumed.cutReason(table))
         }
-        return try await decide(record)
+        return try await append(record)
     }
 
-    /// The record that creates what is asked for, but for its topics.
-    private func record(of request: ChangeRequest) -> ControlRecord.Deploy {
-        let (author, askedOf) = authors(of: request)
-        var deploy = ControlRecord.Deploy(
-            after: request.after, deployments: request.deployments, start: Frontier(), partitions: [:], author: author,
-            askedOf: askedOf)
-        deploy.wire = WireVersions.relations
-        return deploy
+    /// The record that makes the change, but for its topics.
+    private func record(of request: ChangeRequest) -> ControlRecord.Change {
+        var change: ControlRecord.Change = ControlRecord.Change(
+            after: request.after, operations: request.operations, author: seat.own?.incarnation,
+            askedOf: other(request.askedOf))
+        if !request.operations.onlyDrop { change.wire = max(change.wire, WireVersions.relations) }
+        return change
     }
 
-    /// Who appends the record, and which node was asked if that is another one.
-    private func authors(of request: ChangeRequest) -> (author: Incarnation?, askedOf: Incarnation?) {
-        let author = seat.own?.incarnation
-        return (author, request.askedOf == author ? nil : request.askedOf)
-    }
+    /// The node that was asked. nil if it is this one.
+    private func other(_ askedOf: Incarnation?) -> Incarnation? { askedOf == seat.own?.incarnation ? nil : askedOf }
 
     /// Checks that changes can be decided here.
     private func checkReady() throws(CoordinationError) {
@@ -212,11 +152,12 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
     }
 
     /// Finds the topics of new tables, and creates stored ones. Also fixes their partitions and where reading starts.
-    private func resolveTopics(of deploy: inout ControlRecord.Deploy) async throws(CoordinationError) {
+    private func resolveTopics(of deploy: inout ControlRecord.Change) async throws(CoordinationError) {
         var start = Frontier()
         // Read once: a statement may create many tables.
         var existing: [String: Int]?
-        for deployment in deploy.deployments {
+        let dropped: Set<RelationID> = Set(deploy.operations.dropped)
+        for deployment in deploy.operations.deployments {
             guard case .table(let schema) = deployment.relation.kind else { continue }
             guard !schema.topic.hasPrefix(PlatformTopic.prefix) else {
                 throw CoordinationError(.refused, "topic names that begin with \(PlatformTopic.prefix) are reserved")
@@ -231,7 +172,7 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
             } catch {
                 throw CoordinationError(.refused, error.description)
             }
-            if let topic = state.topics[schema.topic] {
+            if let topic = state.topics[schema.topic], !dropped.isSuperset(of: topic.tables.map(\.schema.id)) {
                 deploy.partitions[schema.topic] = topic.partitionCount
                 if topic.plan.origin.isStored { start = try await earliest(topic.partitions, into: start) }
                 continue
@@ -323,7 +264,7 @@ package struct ChangeAnswer: Sendable, Hashable, Codable {
     }
 
     /// Appends the record, reads it back, and waits until it has taken effect.
-    private func decide(_ record: ControlRecord) async throws(CoordinationError) -> Int64 {
+    private func append(_ record: ControlRecord) async throws(CoordinationError) -> Int64 {
         let offset = try await control.decide(record)
         try await activation(of: offset)
         return offset
@@ -354,5 +295,5 @@ private final class TrialOutlets: OutletProvider {
 
     func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet { Nowhere() }
     func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { Nowhere() }
-    func errorOutlet(owner: String) -> any Outlet { Nowhere() }
+    func errorOutlet(owner: RelationID) -> any Outlet { Nowhere() }
 }

@@ -133,11 +133,12 @@ internal import Synchronization
 
     /// Stops work for relations that are no longer wanted, even within a step.
     private func noteEnd(of record: ControlRecord, _ before: ControlState) {
-        let names: Set<String>
+        let names: Set<RelationID>
         switch record {
-        case .drop(let drop): names = Set(drop.names)
+        // Queries read what a change replaces until the new relations have their rows.
+        case .change(let change) where change.operations.deployments.isEmpty: names = Set(change.operations.dropped)
         case .suspend(let suspend): names = Set(suspend.views.keys)
-        case .deploy, .resume, .snapshot, .trim, .trap, .cluster, .state: return
+        case .change, .resume, .snapshot, .trim, .trap, .cluster, .state: return
         }
         guard let pool = part?.member.pool else { return }
         // Operators that others share stay, even if these others are still being built.

@@ -19,8 +19,8 @@ struct EpochProgress: Sendable, SourceFaults {
     /// Versions of the catalog that have not taken effect.
     let pending: Set<Int64>
     /// Relations in the main lane, and the epoch from which their rows are correct.
-    let activeSince: [String: Int64]
-    let failedBuilds: [String: String]
+    let activeSince: [RelationID: Int64]
+    let failedBuilds: [RelationID: String]
 
     /// The frontier names of the topics that epochs read.
     let readTopics: Set<String>
@@ -67,7 +67,7 @@ struct EpochProgress: Sendable, SourceFaults {
     }
 
     /// nil if the relation is not being built.
-    func progress(ofBuild name: String) -> Progress? {
+    func progress(ofBuild name: RelationID) -> Progress? {
         builds.values.first { $0.names.contains(name) }?.progress(to: begun.frontier)
     }
 }

@@ -20,12 +20,15 @@ extension Generations {
         case .buildFailed(let names, let error):
             context.logger.error(
                 "relations cannot be built",
-                metadata: ["names": "\(names.joined(separator: ", "))", "error": "\(error.message)"])
+                metadata: [
+                    "names": "\(control.state.catalog.names(of: names).joined(separator: ", "))",
+                    "error": "\(error.message)",
+                ])
         case .heldUp(let names, let pause):
             let time = pause == 0 ? "now" : "in \(pause / 1_000_000) s"
             context.logger.warning(
                 "views take too long over their new rows: \(time) they are built again beside the others, and show their last rows until then",
-                metadata: ["views": "\(names.joined(separator: ", "))"])
+                metadata: ["views": "\(control.state.catalog.names(of: names).joined(separator: ", "))"])
         case .unreported(let other): seat.feed(.unreported(other))
         case .end(let error):
             context.logger.debug("the generation's epochs have ended", metadata: ["reason": "\(error.message)"])

@@ -270,11 +270,7 @@ internal import Synchronization
     func publish(_ notice: CommitNotice) {
         guard let part = current.part else { return }
         if notice.isReady {
-            served.serve(
-                Serving(
-                    group: part.group, epoch: notice.epoch, frontier: current.progress.committed.frontier,
-                    clock: notice.clock,
-                    activeSince: notice.activeSince, stale: notice.stale ?? [:]))
+            served.serve(Serving(notice, frontier: current.progress.committed.frontier, in: part.group))
         }
         board.post(notice)
     }

@@ -1,6 +1,6 @@
 internal import Actors
 internal import Cluster
-internal import Dataflow
+package import Dataflow
 internal import Log
 
 /// A node's *part* in one generation: its workers, their edges to other nodes, and whether the node drives the epochs.
@@ -30,23 +30,32 @@ struct Serving: Sendable {
     /// The last tick below the frontier, in microseconds since 1970; nil before the first.
     var clock: Int64?
     /// The epoch from which each relation's rows are correct.
-    var activeSince: [String: Int64]
+    var activeSince: [RelationID: Int64]
     /// For views that are no longer kept up to date, the last epoch with correct rows.
-    var stale: [String: CommitNotice.Stale] = [:]
+    var stale: [RelationID: CommitNotice.Stale]
+    /// The control version that the driver knew, and the changes up to it whose names have not switched yet.
+    var controlVersion: Int64
+    var switching: Set<Int64>
 
-    func isActive(_ name: String) -> Bool { activeSince[name].map { $0 <= epoch } ?? false }
+    init(_ notice: CommitNotice, frontier: Frontier, in group: WorkerGroup) {
+        (self.group, self.frontier) = (group, frontier)
+        (epoch, clock, activeSince, stale) = (notice.epoch, notice.clock, notice.activeSince, notice.stale ?? [:])
+        (controlVersion, switching) = (notice.controlVersion, notice.switching ?? [])
+    }
+
+    func isActive(_ name: RelationID) -> Bool { activeSince[name].map { $0 <= epoch } ?? false }
 }
 
 /// The driver's news to the other nodes when an epoch is committed, or during a replay.
 package struct CommitNotice: Sendable, Codable, Hashable {
     package var generation: Int64
-    /// The control version that the names in `activeSince` belong to.
+    /// The control version that the ids in `activeSince` belong to.
     package var controlVersion: Int64
     package var epoch: Int64
     /// As a token.
     package var frontier: String
     package var clock: Int64?
-    package var activeSince: [String: Int64]
+    package var activeSince: [RelationID: Int64]
     /// Changes whenever `activeSince` does, within a generation.
     package var activeVersion: Int64?
     /// Set if `activeSince` is left out, because the receiver has been told that version.
@@ -54,10 +63,12 @@ package struct CommitNotice: Sendable, Codable, Hashable {
     /// Whether queries may see the epoch. Until then, the generation catches up with what was committed before.
     package var isReady: Bool
     package var replay: Progress
-    /// The progress of views that are being built, by name.
-    package var builds: [String: Progress]
+    /// The progress of views that are being built.
+    package var builds: [RelationID: Progress]
     /// Views that are no longer kept up to date but still have their last rows. nil if there are none.
-    package var stale: [String: Stale]?
+    package var stale: [RelationID: Stale]?
+    /// The versions of changes whose names have not switched yet (``NameSwitch``). nil if there are none.
+    package var switching: Set<Int64>?
 
     /// The last epoch in which a view's rows are correct.
     package struct Stale: Sendable, Codable, Hashable {
@@ -69,8 +80,8 @@ package struct CommitNotice: Sendable, Codable, Hashable {
 
     package init(
         generation: Int64, controlVersion: Int64, epoch: Int64, frontier: String, clock: Int64?,
-        activeSince: [String: Int64], isReady: Bool, replay: Progress, builds: [String: Progress],
-        stale: [String: Stale]? = nil
+        activeSince: [RelationID: Int64], isReady: Bool, replay: Progress, builds: [RelationID: Progress],
+        stale: [RelationID: Stale]? = nil
     ) {
         self.generation = generation
         self.controlVersion = controlVersion

@@ -49,7 +49,7 @@ internal import Logging
             case .kafka: continue
             case .stored:
                 for table in topic.tables where ConnectorRegistry.hasTask(table.schema) {
-                    guard let connector = connectors.running[table.schema.name] else { continue }
+                    guard let connector = connectors.running[table.schema.id] else { continue }
                     if let failure = await connector.failure {
                         throw CoordinationError(
                             .sourceFailed, "source \"\(table.schema.name)\" cannot be read: \(failure.message)")

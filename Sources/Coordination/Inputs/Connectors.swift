@@ -12,11 +12,11 @@ internal import Logging
     private let generation: CurrentGeneration
     private let served: Served
     /// By the table that each feeds.
-    private(set) var running: [String: Connector] = [:]
+    private(set) var running: [RelationID: Connector] = [:]
     /// Why a connector of this node cannot start, by table.
-    private(set) var failures: [String: String] = [:]
+    private(set) var failures: [RelationID: String] = [:]
     /// Tables whose connectors on this node have nothing more to read, with the reason.
-    private(set) var idle: [String: String] = [:]
+    private(set) var idle: [RelationID: String] = [:]
     /// Rings when other connectors must run.
     private nonisolated let bell = Doorbell()
 
@@ -38,13 +38,13 @@ internal import Logging
 
     /// Starts the connectors of active tables, and stops those of dropped tables.
     private func update() {
-        var wanted: [String: (table: ControlState.Topic.Table, topic: ControlState.Topic)] = [:]
+        var wanted: [RelationID: (table: ControlState.Topic.Table, topic: ControlState.Topic)] = [:]
         for topic in state.orderedTopics {
             for table in topic.tables
-            where ConnectorRegistry.hasTask(table.schema) && served.serving?.activeSince[table.schema.name] != nil
-                && seat.runsTask(of: table.schema.name)
+            where ConnectorRegistry.hasTask(table.schema) && served.serving?.activeSince[table.schema.id] != nil
+                && seat.runsTask(of: table.schema.id)
             {
-                wanted[table.schema.name] = (table, topic)
+                wanted[table.schema.id] = (table, topic)
             }
         }
         failures = failures.filter { wanted[$0.key] != nil }
@@ -67,25 +67,28 @@ internal import Logging
                 failures[name] = nil
             } catch {
                 failures[name] = "\(error)"
-                context.logger.error("the connector cannot start", metadata: ["table": "\(name)", "error": "\(error)"])
+                context.logger.error(
+                    "the connector cannot start",
+                    metadata: ["table": "\(state.catalog.name(of: name))", "error": "\(error)"])
             }
         }
         bell.ring()
     }
 
-    private func noteFailure(of table: String, _ error: ConnectorError?) {
+    private func noteFailure(of table: RelationID, _ error: ConnectorError?) {
         idle[table] = error?.message
         guard let error else { return }
         context.logger.error(
-            "a source has nothing to read", metadata: ["table": "\(table)", "error": "\(error.message)"])
+            "a source has nothing to read",
+            metadata: ["table": "\(state.catalog.name(of: table))", "error": "\(error.message)"])
     }
 
-    /// The tables under a relation that get no more records. They make the relation stale.
-    func staleTables(under name: String) -> [String] {
+    /// The names of the tables under a relation that get no more records. They make the relation stale.
+    func staleTables(under name: RelationID) -> [String] {
         let epochs = generation.progress
         guard !epochs.stoppedSources.isEmpty || !idle.isEmpty else { return [] }
         let stopped = epochs.stoppedTables(under: name, state).map(\.table)
-        return Set(stopped + state.tables(under: name).map(\.name).filter { idle[$0] != nil }).sorted()
+        return state.catalog.names(of: Set(stopped + state.tables(under: name).map(\.id).filter { idle[$0] != nil }))
     }
 
     /// Runs the connectors, each in its own task, until the task is cancelled.

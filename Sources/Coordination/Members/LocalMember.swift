@@ -36,7 +36,7 @@ package actor LocalMember: Member {
     }
 
     package func rows(
-        _ kind: ShardSet.Kind, of name: String, asOf epoch: Int64
+        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64
     ) async throws(CoordinationError) -> [Delta] {
         var rows: [Delta] = []
         // A view that was just dropped has no shards. That must not look like a view without rows.
@@ -55,7 +55,7 @@ package actor LocalMember: Member {
         return rows
     }
 
-    func rows(of view: String, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
+    func rows(of view: RelationID, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
         guard pool.local.contains(key.worker), let shard = shards[key.worker - pool.local.lowerBound].views[view] else {
             throw Self.dropped(view)
         }
@@ -65,17 +65,17 @@ package actor LocalMember: Member {
         return rows
     }
 
-    private static func tooLarge(_ name: String, _ error: QueryError) -> CoordinationError {
-        CoordinationError(.tooLarge, "the rows of \"\(name)\" cannot be read: \(error.message)")
+    private static func tooLarge(_ name: RelationID, _ error: QueryError) -> CoordinationError {
+        CoordinationError(.tooLarge, "the rows of \"\(name.label)\" cannot be read: \(error.message)")
     }
 
     package func changes(
-        of sink: String, after epoch: Int64, upTo end: Int64
+        of sink: RelationID, after epoch: Int64, upTo end: Int64
     ) async throws(CoordinationError) -> [Delta] {
         var changes: [Delta] = []
         for shard in shards.compactMap({ $0.shard(.sinks, of: sink) }) {
             guard let found = await shard.take(after: epoch, upTo: end) else {
-                throw CoordinationError(.superseded, "epoch \(end) of sink \"\(sink)\" is no longer kept")
+                throw CoordinationError(.superseded, "epoch \(end) of sink \"\(sink.label)\" is no longer kept")
             }
             changes += found
         }
@@ -83,7 +83,7 @@ package actor LocalMember: Member {
     }
 
     package func rows(
-        _ kind: ShardSet.Kind, of name: String, asOf epoch: Int64, through fragment: QueryFragment
+        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64, through fragment: QueryFragment
     ) async throws(CoordinationError) -> FragmentRows {
         let found = shards.compactMap { $0.shard(kind, of: name) }
         guard kind != .views || found.count == shards.count else { throw Self.dropped(name) }
@@ -112,16 +112,16 @@ package actor LocalMember: Member {
         return .success(rows)
     }
 
-    private static func dropped(_ name: String) -> CoordinationError {
-        CoordinationError(.superseded, "view \(name) is no longer here")
+    private static func dropped(_ name: RelationID) -> CoordinationError {
+        CoordinationError(.superseded, "view \(name.label) is no longer here")
     }
 
     /// Why shards do not have the rows of an epoch.
-    private static func missing(_ name: String, _ epoch: Int64, in shards: [ViewShard]) async -> CoordinationError {
+    private static func missing(_ name: RelationID, _ epoch: Int64, in shards: [ViewShard]) async -> CoordinationError {
         for shard in shards where await shard.isReleased {
-            return CoordinationError(.notReady, "the last rows of \"\(name)\" had to make room for other views")
+            return CoordinationError(.notReady, "the last rows of \"\(name.label)\" had to make room for other views")
         }
-        return CoordinationError(.superseded, "epoch \(epoch) of \(name) is no longer kept")
+        return CoordinationError(.superseded, "epoch \(epoch) of \(name.label) is no longer kept")
     }
 
     package func facts() async -> MemberFacts {

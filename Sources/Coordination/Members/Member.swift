@@ -8,16 +8,16 @@ package import Dataflow
 protocol Member: Sendable {
     func perform<Command: MemberCommand>(_ command: Command) async throws(CoordinationError) -> Command.Answer
     /// The rows that the node's shards of a relation hold at an epoch, consolidated per worker.
-    func rows(_ kind: ShardSet.Kind, of name: String, asOf epoch: Int64) async throws(CoordinationError) -> [Delta]
+    func rows(_ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64) async throws(CoordinationError) -> [Delta]
     /// The net change of a sink's input between two epochs, from the node's workers. See
     /// ``ViewShard/take(after:upTo:)``.
-    func changes(of sink: String, after epoch: Int64, upTo end: Int64) async throws(CoordinationError) -> [Delta]
+    func changes(of sink: RelationID, after epoch: Int64, upTo end: Int64) async throws(CoordinationError) -> [Delta]
     /// Runs a query's fragment on these rows, where they are. An error of the query is returned as its answer.
     func rows(
-        _ kind: ShardSet.Kind, of name: String, asOf epoch: Int64, through fragment: QueryFragment
+        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64, through fragment: QueryFragment
     ) async throws(CoordinationError) -> FragmentRows
     /// The rows of a view that have a key, and maybe others.
-    func rows(of view: String, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta]
+    func rows(of view: RelationID, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta]
     func facts() async throws(CoordinationError) -> MemberFacts
 }
 
@@ -26,8 +26,8 @@ package typealias FragmentRows = Result<[Delta], QueryError>
 /// A member's report about its part.
 package struct MemberFacts: Sendable, Hashable, Codable {
     /// The rows and bytes of views, by name.
-    package var views: [String: ViewShard.Size] = [:]
-    package var sinks: [String: SinkTotals] = [:]
+    package var views: [RelationID: ViewShard.Size] = [:]
+    package var sinks: [RelationID: SinkTotals] = [:]
     package var workers: [WorkerLoad] = []
     /// How many members these facts come from.
     package var members = 0

@@ -86,7 +86,7 @@ extension MemberPort {
 struct AdoptLane: MemberCommand {
     let lane: LaneID
     let nodes: Set<OperatorID>
-    let tables: Set<String>
+    let tables: Set<RelationID>
 
     func perform(by member: isolated LocalMember) async {
         await member.pool.adopt(nodes, tables: tables, from: lane)
@@ -101,7 +101,7 @@ struct AdoptLane: MemberCommand {
 
 extension MemberPort {
     package distributed func adopt(
-        _ generation: Int64, _ nodes: Set<OperatorID>, tables: Set<String>, from lane: LaneID
+        _ generation: Int64, _ nodes: Set<OperatorID>, tables: Set<RelationID>, from lane: LaneID
     ) async throws {
         try await perform(AdoptLane(lane: lane, nodes: nodes, tables: tables), generation)
     }
@@ -179,7 +179,7 @@ extension MemberPort {
 
 struct RemoveNodes: MemberCommand {
     /// Of relations.
-    let names: Set<String>
+    let names: Set<RelationID>
     let nodes: Set<OperatorID>
 
     func perform(by member: isolated LocalMember) async {
@@ -193,7 +193,8 @@ struct RemoveNodes: MemberCommand {
 }
 
 extension MemberPort {
-    package distributed func remove(_ generation: Int64, _ names: Set<String>, nodes: Set<OperatorID>) async throws {
+    package distributed func remove(_ generation: Int64, _ names: Set<RelationID>, nodes: Set<OperatorID>) async throws
+    {
         try await perform(RemoveNodes(names: names, nodes: nodes), generation)
     }
 }

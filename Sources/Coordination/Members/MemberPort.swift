@@ -46,7 +46,7 @@ package distributed actor MemberPort {
                     isReady: false, replay: none, builds: [:]))
         }
         await table.method("member.change", of: Self.self) {
-            _ = try await $0.change(ChangeRequest(after: 0, deployments: [], drops: []))
+            _ = try await $0.change(.snapshot)
         }
         await table.method("member.status", of: Self.self) { _ = try await $0.status() }
         await table.method("member.report", of: Self.self) { _ = try await $0.report() }
@@ -91,8 +91,8 @@ package distributed actor MemberPort {
     }
 
     /// Decides a change of the catalog. This node must be the driver.
-    package distributed func change(_ request: ChangeRequest) async throws -> ChangeAnswer {
-        try await changes.change(request)
+    package distributed func change(_ request: DriverRequest) async throws -> ChangeAnswer {
+        try await changes.answer(request)
     }
 
     package distributed func status() async -> PipelineStatus { await reports.pipeline() }

@@ -62,12 +62,12 @@ internal import Logging
     var holdsLease: Bool { seat?.node.holdsLease(now: context.now) ?? true }
 
     /// Whether this node runs a table's connector task.
-    func runsTask(of table: String) -> Bool {
+    func runsTask(of table: RelationID) -> Bool {
         guard let seat else { return true }
         guard let own = seat.own, let assignment = control.state.cluster.assignment,
             assignment.generation == seat.adopted?.generation
         else { return false }
-        return assignment.tasks(of: own).contains(table)
+        return assignment.tasks(of: own).contains(table.rawValue)
     }
 
     // MARK: Running
@@ -247,7 +247,7 @@ internal import Logging
     /// The tables whose connectors have a task.
     private var tasks: [String] {
         control.state.orderedTopics.flatMap(\.tables).filter { ConnectorRegistry.hasTask($0.schema) }
-            .map(\.schema.name).sorted()
+            .map(\.schema.id.rawValue).sorted()
     }
 
     /// Puts this life and its generation on all later log lines.

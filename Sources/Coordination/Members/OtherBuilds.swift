@@ -12,12 +12,12 @@ extension CatalogChanges {
 
     /// - Throws: `refused` with the name of a member that cannot read the change, or `notReady` if a member of another
     ///   build does not answer.
-    func checkMembersRead(_ deploy: ControlRecord.Deploy) async throws(CoordinationError) {
+    func checkMembersRead(_ change: ControlRecord.Change) async throws(CoordinationError) {
         let own = context.cluster?.description
         for life in state.cluster.lives where life.node != seat.own {
             let isOwnBuild = life.description.build == own?.build && life.description.wire == own?.wire
             do throws(CoordinationError) {
-                try await checkReads(life.node, deploy, patience: isOwnBuild ? .zero : Self.patience)
+                try await checkReads(life.node, change, patience: isOwnBuild ? .zero : Self.patience)
             } catch {
                 // A node of this build can read it, even if it is out of reach.
                 guard isOwnBuild, error.code == .notReady else { throw error }
@@ -27,15 +27,15 @@ extension CatalogChanges {
 
     /// - Throws: `refused` if the member's build cannot read the change, or `notReady` if it does not answer.
     func checkReads(
-        _ member: NodeID, _ deploy: ControlRecord.Deploy, patience: Duration = .zero
+        _ member: NodeID, _ change: ControlRecord.Change, patience: Duration = .zero
     ) async throws(CoordinationError) {
         guard let cluster = context.cluster else { return }
-        let text = String(decoding: try ControlCodec.encode(.deploy(deploy)), as: UTF8.self)
+        let text = String(decoding: try ControlCodec.encode(.change(change)), as: UTF8.self)
         let end = ContinuousClock.now + patience
         // A node that has left need not read it.
         while let life = state.cluster.life(member.incarnation) {
             do throws(CoordinationError) {
-                var reads = life.description.wire.highest >= deploy.wire
+                var reads = life.description.wire.highest >= change.wire
                 if reads {
                     reads = try await cluster.actors.callPort(of: member, within: Self.askLimit) {
                         try await $0.understands(text)

@@ -34,15 +34,16 @@ struct RemoteMember: Member {
         try await call(within: Command.limit) { try await command.call($0, generation) }
     }
 
-    func rows(_ kind: ShardSet.Kind, of name: String, asOf epoch: Int64) async throws(CoordinationError) -> [Delta] {
+    func rows(_ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64) async throws(CoordinationError) -> [Delta]
+    {
         try await rows(RowsRequest(generation: generation, kind: kind, name: name, epoch: epoch))
     }
 
-    func changes(of sink: String, after epoch: Int64, upTo end: Int64) async throws(CoordinationError) -> [Delta] {
+    func changes(of sink: RelationID, after epoch: Int64, upTo end: Int64) async throws(CoordinationError) -> [Delta] {
         try await rows(RowsRequest(generation: generation, kind: .sinks, name: sink, epoch: end, after: epoch))
     }
 
-    func rows(of view: String, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
+    func rows(of view: RelationID, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
         var request = RowsRequest(generation: generation, kind: .views, name: view, epoch: epoch)
         request.key = key
         return try await rows(request)
@@ -53,18 +54,18 @@ struct RemoteMember: Member {
         do throws(DeltaCodecError) {
             return try DeltaCodec.decodeAll(bytes)
         } catch {
-            throw CoordinationError(.superseded, "rows of \"\(request.name)\" from \(node): \(error)")
+            throw CoordinationError(.superseded, "rows of \"\(request.name.label)\" from \(node): \(error)")
         }
     }
 
     func rows(
-        _ kind: ShardSet.Kind, of name: String, asOf epoch: Int64, through fragment: QueryFragment
+        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64, through fragment: QueryFragment
     ) async throws(CoordinationError) -> FragmentRows {
         let request = FragmentRequest(
             generation: generation, shards: kind, name: name, epoch: epoch, fragment: fragment)
         do throws(CoordinationError) {
             let bytes = try await seat.fetchRows(try request.encoded(), node, Self.scanLimit)
-            return try FragmentAnswer.decode(bytes, from: "\(name) on \(node)")
+            return try FragmentAnswer.decode(bytes, from: "\(name.label) on \(node)")
         } catch {
             guard error.code == .refused else { throw error }
             // A node of an earlier release sends its rows unprocessed.

@@ -7,7 +7,7 @@ package import Dataflow
 package struct RowsRequest: Sendable, Hashable, Codable {
     package var generation: Int64
     package var kind: ShardSet.Kind
-    package var name: String
+    package var name: RelationID
     package var epoch: Int64
     /// For a sink: send the changes after this epoch.
     package var after: Int64?
@@ -21,7 +21,7 @@ package struct RowsRequest: Sendable, Hashable, Codable {
         var values: [Datum]
     }
 
-    package init(generation: Int64, kind: ShardSet.Kind, name: String, epoch: Int64, after: Int64? = nil) {
+    package init(generation: Int64, kind: ShardSet.Kind, name: RelationID, epoch: Int64, after: Int64? = nil) {
         self.after = after
         self.generation = generation
         self.kind = kind
@@ -31,11 +31,11 @@ package struct RowsRequest: Sendable, Hashable, Codable {
 
     package func encoded() throws(CoordinationError) -> [UInt8] { try Self.encode(self, name) }
 
-    fileprivate static func encode(_ request: some Encodable, _ name: String) throws(CoordinationError) -> [UInt8] {
+    fileprivate static func encode(_ request: some Encodable, _ name: RelationID) throws(CoordinationError) -> [UInt8] {
         do {
             return try CBOREncoder().encode(request)
         } catch {
-            throw CoordinationError(.refused, "the rows of \"\(name)\" cannot be asked for: \(error)")
+            throw CoordinationError(.refused, "the rows of \"\(name.label)\" cannot be asked for: \(error)")
         }
     }
 
@@ -53,11 +53,11 @@ package struct RowsRequest: Sendable, Hashable, Codable {
 package struct FragmentRequest: Sendable, Hashable, Codable {
     package var generation: Int64
     package var shards: ShardSet.Kind
-    package var name: String
+    package var name: RelationID
     package var epoch: Int64
     package var fragment: QueryFragment
 
-    package init(generation: Int64, shards: ShardSet.Kind, name: String, epoch: Int64, fragment: QueryFragment) {
+    package init(generation: Int64, shards: ShardSet.Kind, name: RelationID, epoch: Int64, fragment: QueryFragment) {
         self.generation = generation
         self.shards = shards
         self.name = name

@@ -14,7 +14,7 @@ internal import Logging
     /// The logs of all sinks, by number: a later sink may get the same name. They are opened when the generation begins,
     /// so that no earlier driver can continue. Each sink's task takes its own.
     private var logs: [Int64: SinkLog] = [:]
-    private var running: [String: SinkTask] = [:]
+    private var running: [RelationID: SinkTask] = [:]
     /// Why a sink's task cannot start, by its number.
     private var failures: [Int64: String] = [:]
     /// When this node first saw each sink, by its number, in nanoseconds of the monotonic clock. Until its task starts,
@@ -25,7 +25,7 @@ internal import Logging
     /// Sinks for which a snapshot was requested, by number.
     private var waiting: Set<Int64> = []
     /// Rung at each commit, by sink.
-    private var bells: [String: Doorbell] = [:]
+    private var bells: [RelationID: Doorbell] = [:]
     /// Rings when other sinks must run.
     private nonisolated let bell = Doorbell()
 
@@ -49,18 +49,20 @@ internal import Logging
         state.catalog.ordered.compactMap { SinkDefinition($0, state.catalog) }
     }
 
-    var names: [String] { sinks.map(\.name) }
+    var names: [String] { sinks.map { state.catalog.name(of: $0.relation) } }
 
-    func connector(of name: String) -> String? { sinks.first { $0.name == name }?.connector }
+    func connector(of name: String) -> String? {
+        sinks.first { $0.relation == state.catalog[named: name]?.id }?.connector
+    }
 
     /// Takes over all sinks. Returns the last batch of each.
-    func open() async throws(CoordinationError) -> [String: SinkRecord] {
+    func open() async throws(CoordinationError) -> [RelationID: SinkRecord] {
         (logs, begun, waiting) = ([:], [:], [])
-        var records: [String: SinkRecord] = [:]
+        var records: [RelationID: SinkRecord] = [:]
         for sink in sinks {
             let log = try await open(sink)
             logs[sink.id] = log
-            records[sink.name] = log.last
+            records[sink.relation] = log.last
             if log.last != nil { begun[sink.id] = 0 }
         }
         return records
@@ -74,12 +76,12 @@ internal import Logging
     /// snapshot shows what it has written.
     private func isRebuilt(_ sink: SinkDefinition) -> Bool {
         let epochs = generation.progress
-        guard let began = begun[sink.id], let since = epochs.activeSince[sink.name] else { return false }
+        guard let began = begun[sink.id], let since = epochs.activeSince[sink.relation] else { return false }
         return since > max(began, epochs.inherited?.epoch ?? 0)
     }
 
     /// Those sinks by their places in the order of creation. No snapshot may count them as its own.
-    var rebuilt: [Int64] { sinks.filter(isRebuilt).compactMap { state.catalog[$0.name]?.sequence } }
+    var rebuilt: [Int64] { sinks.filter(isRebuilt).compactMap { state.catalog[$0.relation]?.sequence } }
 
     /// An epoch was committed.
     func committed() {
@@ -99,16 +101,16 @@ internal import Logging
                 due = Dictionary(uniqueKeysWithValues: sinks.map { ($0.id, behindSince($0)) })
                 (logs, failures) = (logs.filter { due[$0.key] != nil }, failures.filter { due[$0.key] != nil })
                 let wanted = sinks.filter { sink in
-                    epochs.isCaughtUp && epochs.activeSince[sink.name].map { $0 <= epochs.committed.epoch } == true
+                    epochs.isCaughtUp && epochs.activeSince[sink.relation].map { $0 <= epochs.committed.epoch } == true
                 }
                 for (name, task) in running where !wanted.contains(where: { $0.id == task.sink.id }) {
                     task.stop()
                     running[name] = nil
                     bells[name] = nil
                 }
-                for sink in wanted where running[sink.name] == nil {
+                for sink in wanted where running[sink.relation] == nil {
                     guard let task = await start(sink, part) else { continue }
-                    running[sink.name] = task
+                    running[sink.relation] = task
                     group.addTask {
                         await task.run()
                         guard await task.isFenced else { return }
@@ -139,7 +141,7 @@ internal import Logging
             // Opening it fences whoever writes it now. And what a later driver has written says nothing about this one.
             if log == nil, await drives(part) { log = try await open(sink) }
             guard let log, await drives(part) else { return nil }
-            guard let since = generation.progress.activeSince[sink.name] else { return nil }
+            guard let since = generation.progress.activeSince[sink.relation] else { return nil }
             begun[sink.id] = log.last == nil ? nil : begun[sink.id] ?? 0
             if let last = log.last, isRebuilt(sink) { throw ConnectorError(advice(forRebuilt: sink, last)) }
             if log.last == nil, waitsForSnapshot(sink) {
@@ -148,12 +150,12 @@ internal import Logging
             }
             begun[sink.id] = since
             let bell = Doorbell()
-            bells[sink.name] = bell
+            bells[sink.relation] = bell
             failures[sink.id] = nil
             return SinkTask(
                 sink, target: target, log: log,
                 feed: CommittedChanges(
-                    sink: sink.name, since: since, control: control, generation: generation, served: served,
+                    sink: sink.relation, since: since, control: control, generation: generation, served: served,
                     group: part.group, bell: bell),
                 interval: sink.interval)
         } catch {
@@ -172,7 +174,9 @@ internal import Logging
 
     private func advice(forRebuilt sink: SinkDefinition, _ last: SinkRecord) -> String {
         let now = generation.progress.committed.clock ?? .max
-        if state.clockReaders.contains(sink.name), [last.from, last.to].contains(where: { $0?.clock ?? .min > now }) {
+        if state.clockReaders.contains(sink.relation),
+            [last.from, last.to].contains(where: { $0?.clock ?? .min > now })
+        {
             return "it has written rows by a clock that was ahead; drop the sink and create it again"
         }
         let driver = context.cluster == nil ? "the node" : "the coordinator"
@@ -184,7 +188,7 @@ internal import Logging
     /// Where records were deleted, only a snapshot can show what a sink has written. So it begins once one has it.
     private func waitsForSnapshot(_ sink: SinkDefinition) -> Bool {
         guard state.hasCutTables, context.configuration.snapshots?.interval != nil,
-            let relation = state.catalog[sink.name], state.snapshots.last?.has(relation) != true
+            let relation = state.catalog[sink.relation], state.snapshots.last?.has(relation) != true
         else { return false }
         if waiting.insert(sink.id).inserted { generation.requestSnapshot() }
         return true
@@ -201,7 +205,9 @@ internal import Logging
             }
             var isWritten = true
             let epoch = generation.progress.committed.epoch
-            for name in names where isWritten { isWritten = await running[name]?.isComplete(upTo: epoch) == true }
+            for name in sinks.map(\.relation) where isWritten {
+                isWritten = await running[name]?.isComplete(upTo: epoch) == true
+            }
             if isWritten { return true }
             do {
                 try await Task.sleep(for: .milliseconds(20))
@@ -221,13 +227,13 @@ internal import Logging
         for sink in sinks {
             var status = ConnectorStatus(connector: sink.connector, state: .starting)
             status.lag = (MonotonicClock.nanoseconds - behindSince(sink)) / 1_000
-            if let task = running[sink.name] {
+            if let task = running[sink.relation] {
                 status = await task.status
             } else if let failure = failures[sink.id] {
                 status.state = .stopped
                 status.lastError = failure
-            } else if let reason = state.suspension(of: sink.name)
-                ?? generation.progress.lostReason(sink.name, state)
+            } else if let reason = state.suspension(of: sink.relation)
+                ?? generation.progress.lostReason(sink.relation, state)
             {
                 (status.state, status.lastError) = (.waiting, reason)
             } else if waiting.contains(sink.id) {
@@ -236,7 +242,7 @@ internal import Logging
                 )
             }
             status.node = seat.own?.name.text
-            found[sink.name] = status
+            found[state.catalog.name(of: sink.relation)] = status
         }
         return found
     }
@@ -253,7 +259,7 @@ private struct NoPoster: Poster {
 
 /// The committed changes of one sink in one generation.
 private struct CommittedChanges: SinkFeed {
-    let sink: String
+    let sink: RelationID
     /// The epoch from which the main lane has the sink.
     let since: Int64
     let control: ControlLog

@@ -18,14 +18,16 @@ extension Coordinator {
 
 extension Reads {
     fileprivate func find(_ lookUp: LookUp, after: Frontier) async -> FoundRow? {
-        let name = lookUp.view
+        guard let relation = served.catalog[named: lookUp.view] else { return nil }
+        let name: RelationID = relation.id
         guard served.phase != .stopped, let serving = served.serving, serving.isActive(name),
             serving.stale[name] == nil,
             serving.frontier.covers(after), connectors.staleTables(under: name).isEmpty,
-            let relation = control.state.catalog[name], let output = relation.node,
+            let output = relation.node,
             let (key, shown) = lookUp.resolve(relation)
         else { return nil }
         if !places.knows(output) { places = ViewPlaces(control.state.nodes) }
+        guard places.knows(output) else { return nil }
         let values = zip(key, relation.key).map { Column.repeating($0, type: relation.columns[$1].type, count: 1) }
         guard let vnode = places.vnode(of: output, key: relation.key, values) else { return nil }
         let worker = Int(serving.group.placement.owners[vnode])

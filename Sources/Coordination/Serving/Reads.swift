@@ -11,7 +11,7 @@ package struct ViewRead: Sendable {
     package var clock: Int64?
     /// For each relation, the consolidated rows, one worker after the other. With a query, the results of its fragments
     /// instead.
-    package var rows: [String: [Delta]]
+    package var rows: [RelationID: [Delta]]
     /// The rest of the query, which reads `rows`. nil if no query was given.
     package var query: QueryPlan?
     /// The error of a query's fragment, and so of the query.
@@ -48,6 +48,7 @@ package struct ViewRead: Sendable {
     }
 
     private var state: ControlState { control.state }
+    private var catalog: Catalog { served.catalog }
     private var epochs: EpochProgress { generation.progress }
 
     /// The rows of all `relations` at the newest committed epoch that covers `after`. Waits for such an epoch.
@@ -62,7 +63,7 @@ package struct ViewRead: Sendable {
     ///   view is being built; `timeout`, but never an older answer; `sourceFailed` if a needed source can no longer be
     ///   read; `stopped`.
     func read(
-        _ relations: [String], for query: QueryPlan?, after: Frontier, needsClock: Bool, timeout: Duration
+        _ relations: [RelationID], for query: QueryPlan?, after: Frontier, needsClock: Bool, timeout: Duration
     ) async throws(CoordinationError) -> ViewRead {
         try served.check()
         let deadline = ContinuousClock.now + timeout
@@ -106,12 +107,12 @@ package struct ViewRead: Sendable {
     /// The last rows of views that are suspended or being built again. nil if there are none among the relations. They
     /// are never mixed with newer rows.
     private func staleRows(
-        _ relations: [String], for query: QueryPlan?, after: Frontier, before deadline: ContinuousClock.Instant
+        _ relations: [RelationID], for query: QueryPlan?, after: Frontier, before deadline: ContinuousClock.Instant
     ) async throws(CoordinationError) -> ViewRead? {
         while let serving = served.serving, let name = relations.first(where: { serving.stale[$0] != nil }),
             let last = serving.stale[name], let frontier = Frontier(token: last.frontier)
         {
-            let reason = state.suspension(of: name) ?? "\"\(name)\" is being built again"
+            let reason = state.suspension(of: name) ?? "\"\(catalog.name(of: name))\" is being built again"
             guard relations.allSatisfy({ serving.stale[$0] == last }) else {
                 throw CoordinationError(
                     .notReady, "old rows of one relation cannot be combined with new rows of others: \(reason)")
@@ -122,7 +123,7 @@ package struct ViewRead: Sendable {
             let split = query?.at(clock: last.clock).split { _ in true }
             let parts = relations.map { (relation: $0, parts: [ShardPart(kind: .views, name: $0)]) }
             var failure: QueryError?
-            let rows: [String: [Delta]]
+            let rows: [RelationID: [Delta]]
             do throws(CoordinationError) {
                 rows = try await self.rows(
                     parts, split?.fragments ?? [:], &failure, of: serving.group, asOf: last.epoch)
@@ -142,13 +143,13 @@ package struct ViewRead: Sendable {
             }
             return ViewRead(
                 epoch: last.epoch, frontier: frontier, clock: last.clock, rows: rows, query: split?.rest,
-                failure: failure, stoppedTables: relations.sorted())
+                failure: failure, stoppedTables: catalog.names(of: relations))
         }
         return nil
     }
 
     private func read(
-        _ relations: [String], _ tables: [String], _ query: QueryPlan?, at serving: Serving
+        _ relations: [RelationID], _ tables: [RelationID], _ query: QueryPlan?, at serving: Serving
     ) async throws(CoordinationError) -> ViewRead {
         let split = query?.at(clock: serving.clock).split { !tables.contains($0) }
         var failure: QueryError?
@@ -166,11 +167,12 @@ package struct ViewRead: Sendable {
     }
 
     private func rows(
-        of relations: [String], _ fragments: [String: QueryFragment], _ failure: inout QueryError?, at serving: Serving
-    ) async throws(CoordinationError) -> [String: [Delta]] {
+        of relations: [RelationID], _ fragments: [RelationID: QueryFragment], _ failure: inout QueryError?,
+        at serving: Serving
+    ) async throws(CoordinationError) -> [RelationID: [Delta]] {
         // From here to the pin, nothing is awaited. So the epoch stays readable until it is released.
         let epoch = serving.epoch
-        var found: [(relation: String, parts: [ShardPart])] = []
+        var found: [(relation: RelationID, parts: [ShardPart])] = []
         for relation in relations { found.append((relation, try parts(of: relation))) }
         served.pin(epoch)
         defer { served.release(epoch) }
@@ -178,10 +180,10 @@ package struct ViewRead: Sendable {
     }
 
     private func rows(
-        _ found: [(relation: String, parts: [ShardPart])], _ fragments: [String: QueryFragment],
+        _ found: [(relation: RelationID, parts: [ShardPart])], _ fragments: [RelationID: QueryFragment],
         _ failure: inout QueryError?, of group: WorkerGroup, asOf epoch: Int64
-    ) async throws(CoordinationError) -> [String: [Delta]] {
-        var rows: [String: [Delta]] = [:]
+    ) async throws(CoordinationError) -> [RelationID: [Delta]] {
+        var rows: [RelationID: [Delta]] = [:]
         let room = context.configuration.memory.share(.queries)
         defer { room.set(0) }
         for (relation, parts) in found {
@@ -208,7 +210,7 @@ package struct ViewRead: Sendable {
         return rows
     }
 
-    private func isTable(_ name: String) -> Bool {
+    private func isTable(_ name: RelationID) -> Bool {
         if case .table = state.catalog[name]?.kind { return true }
         return false
     }
@@ -227,38 +229,36 @@ package struct ViewRead: Sendable {
     /// A place where rows are kept.
     private struct ShardPart: Sendable {
         var kind: ShardSet.Kind
-        var name: String
+        var name: RelationID
     }
 
     /// Where a relation's rows are at the committed epoch.
-    private func parts(of name: String) throws(CoordinationError) -> [ShardPart] {
-        if let relation = state.catalog[name], relation.isQueryable {
+    private func parts(of name: RelationID) throws(CoordinationError) -> [ShardPart] {
+        guard let owner: String = name.ownerOfDeadLetters else {
+            guard catalog[name]?.isQueryable == true else {
+                throw CoordinationError(.relationUnknown, "there is no materialized view \"\(name.label)\"")
+            }
             try checkActive(name)
             return [ShardPart(kind: .views, name: name)]
         }
-        guard name.hasSuffix(Self.deadSuffix) else {
-            throw CoordinationError(.relationUnknown, "there is no materialized view \"\(name)\"")
-        }
-        let owner = String(name.dropLast(Self.deadSuffix.utf8.count))
         if let topic = state.topics[owner] {
-            for table in topic.tables { try epochs.checkNotLost(table.schema.name, state) }
-            return topic.tables.map { ShardPart(kind: .deadLetters, name: $0.schema.name) }
+            for table in topic.tables { try epochs.checkNotLost(table.schema.id, state) }
+            return topic.tables.map { ShardPart(kind: .deadLetters, name: $0.schema.id) }
         }
-        guard let relation = state.catalog[owner] else {
-            throw CoordinationError(.relationUnknown, "there is no topic or view \"\(owner)\"")
+        guard let relation = catalog[RelationID(owner)] else {
+            throw CoordinationError(.relationUnknown, "there is no topic or view \"\(RelationID(owner).label)\"")
         }
-        try epochs.checkNotLost(owner, state)
-        if case .table = relation.kind { return [ShardPart(kind: .deadLetters, name: owner)] }
-        try checkActive(owner)
-        return [ShardPart(kind: .errors, name: owner)]
+        try epochs.checkNotLost(relation.id, state)
+        if case .table = relation.kind { return [ShardPart(kind: .deadLetters, name: relation.id)] }
+        try checkActive(relation.id)
+        return [ShardPart(kind: .errors, name: relation.id)]
     }
 
-    private static let deadSuffix = ".dead"
-
-    private func checkActive(_ name: String) throws(CoordinationError) {
+    private func checkActive(_ name: RelationID) throws(CoordinationError) {
         try epochs.checkNotLost(name, state)
         if served.serving?.isActive(name) == true { return }
         if let reason = state.suspension(of: name) { throw CoordinationError(.notReady, reason) }
-        throw CoordinationError(.notReady, "\"\(name)\" is being built", progress: served.buildProgress(name))
+        throw CoordinationError(
+            .notReady, "\"\(catalog.name(of: name))\" is being built", progress: served.buildProgress(name))
     }
 }

@@ -85,10 +85,7 @@ internal import Log
             throughput.committed(frontier, after: before.frontier, epochs: notice.epoch - before.epoch)
         }
         context.configuration.logFields.set(epoch: notice.epoch)
-        serve(
-            Serving(
-                group: group, epoch: notice.epoch, frontier: frontier, clock: notice.clock,
-                activeSince: notice.activeSince, stale: notice.stale ?? [:]))
+        serve(Serving(notice, frontier: frontier, in: group))
     }
 
     /// The nodes that keep the rows of a generation that another node drives. nil unless it is the generation that was
@@ -104,6 +101,13 @@ internal import Log
         return WorkerGroup(
             placement: Placement(assignment),
             members: assignment.nodes.map { RemoteMember(node: $0, generation: generation, seat: cluster) })
+    }
+
+    /// The relations that queries can name.
+    var catalog: Catalog {
+        guard let serving, !control.state.switches.isEmpty else { return control.state.catalog }
+        return control.state.catalogForQueries(
+            isPending: { $0 > serving.controlVersion || serving.switching.contains($0) }, hasRows: serving.isActive)
     }
 
     /// The oldest epoch that a query is reading now.
@@ -160,7 +164,7 @@ internal import Log
     var replay: Progress { notice?.replay ?? generation.progress.replayTotal }
 
     /// The progress of a relation's build. nil if none is running.
-    func buildProgress(_ name: String) -> Progress? {
+    func buildProgress(_ name: RelationID) -> Progress? {
         notice?.builds[name] ?? generation.progress.progress(ofBuild: name)
     }
 

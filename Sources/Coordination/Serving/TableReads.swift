@@ -25,7 +25,7 @@ internal import Logging
         let lane: LaneID
         var setup = LaneSetup(nodes: [], sources: [])
         /// The view that collects each table's rows.
-        var names: [String: String] = [:]
+        var names: [RelationID: RelationID] = [:]
         var position: [TopicPartition: Int64] = [:]
         var step: Int64 = 0
         var reports = SourceReports()
@@ -38,8 +38,8 @@ internal import Logging
     /// - Throws: `tooLarge` if the rows take more than ``CoordinatorConfiguration/tableReadBytesMax``, `timeout` if
     ///   the task is cancelled, `logBusy`, or `sourceFailed`. In each case, all memory is released.
     func replayed(
-        _ tables: [String], to frontier: Frontier
-    ) async throws(CoordinationError) -> [String: [Delta]] {
+        _ tables: [RelationID], to frontier: Frontier
+    ) async throws(CoordinationError) -> [RelationID: [Delta]] {
         guard !tables.isEmpty else { return [:] }
         guard open < context.configuration.tableReadsMax else {
             throw CoordinationError(
@@ -53,21 +53,21 @@ internal import Logging
 
     /// The highest event times among the records below these offsets, by table and partition. Only tables that can have
     /// late records are read.
-    func highestEventTimes(below: Frontier) async throws(CoordinationError) -> [String: [Int: Int64]] {
+    func highestEventTimes(below: Frontier) async throws(CoordinationError) -> [RelationID: [Int: Int64]] {
         var read = newRead()
         for topic in state.orderedTopics where topic.partitions.contains(where: { below[$0] > 0 }) {
             let tables = topic.tables.filter { $0.schema.eventTime != nil && $0.schema.primaryKey.isEmpty }
             if !tables.isEmpty { read.setup.sources.append(LaneSetup.Source(topic, tables: tables, keeping: [])) }
         }
         guard !read.setup.sources.isEmpty else { return [:] }
-        var times: [String: [Int: Int64]] = [:]
+        var times: [RelationID: [Int: Int64]] = [:]
         for report in try await perform(read, to: below).reports.all {
             times[report.table, default: [:]][report.partition.partition] = report.highestEventTime
         }
         return times
     }
 
-    private typealias Found = (rows: [String: [Delta]], reports: SourceReports)
+    private typealias Found = (rows: [RelationID: [Delta]], reports: SourceReports)
 
     private func perform(
         _ read: TableRead, to frontier: Frontier
@@ -99,30 +99,31 @@ internal import Logging
         return TableRead(lane: LaneID(-made))
     }
 
-    private func tableRead(_ tables: [String], to frontier: Frontier) throws(CoordinationError) -> TableRead {
+    private func tableRead(_ tables: [RelationID], to frontier: Frontier) throws(CoordinationError) -> TableRead {
         var read = newRead()
         var next = state.catalog.nextOperator
         for table in tables {
             let own = state.nodes(of: table)
             guard let node = state.catalog[table]?.node, let types = own.first(where: { $0.id == node })?.types else {
-                throw CoordinationError(.relationUnknown, "table \"\(table)\" no longer exists")
+                throw CoordinationError(.relationUnknown, "table \"\(table.label)\" no longer exists")
             }
-            let name = "\(PlatformTopic.prefix)query.\(table)"
+            let name: RelationID = RelationID("\(PlatformTopic.prefix)query.\(table.rawValue)")
             read.setup.nodes += own
             read.setup.nodes.append(
                 GraphNode(
-                    id: OperatorID(next), kind: .view(.init(name: name, key: [])), inputs: [node], types: types,
+                    id: OperatorID(next), kind: .view(.init(id: name, key: [])), inputs: [node], types: types,
                     owner: table))
             next += 1
             read.names[table] = name
         }
         for topic in state.orderedTopics {
-            let own = topic.tables.filter { tables.contains($0.schema.name) }
+            let own = topic.tables.filter { tables.contains($0.schema.id) }
             guard let first = own.first else { continue }
             guard state.isRead(topic) || topic.partitions.contains(where: { frontier[$0] > 0 }) else {
                 throw CoordinationError(
                     .refused,
-                    "\"\(first.schema.name)\" has no records until a view or sink reads it; create one first")
+                    "\"\(state.catalog.name(of: first.schema.id))\" has no records until a view or sink reads it; create one first"
+                )
             }
             read.setup.sources.append(LaneSetup.Source(topic, tables: own, keeping: []))
         }
@@ -158,17 +159,17 @@ internal import Logging
             guard bytes <= context.configuration.tableReadBytesMax else {
                 throw CoordinationError(
                     .tooLarge,
-                    "the rows of \(read.names.keys.sorted().joined(separator: ", ")) take more than \(context.configuration.tableReadBytesMax) bytes; create a view of the rows you need, and query that"
+                    "the rows of \(state.catalog.names(of: read.names.keys).joined(separator: ", ")) take more than \(context.configuration.tableReadBytesMax) bytes; create a view of the rows you need, and query that"
                 )
             }
             guard room.set(bytes) else {
                 throw CoordinationError(
                     .tooLarge,
-                    "the rows of \(read.names.keys.sorted().joined(separator: ", ")) cannot be read: \(room.queryError.message)"
+                    "the rows of \(state.catalog.names(of: read.names.keys).joined(separator: ", ")) cannot be read: \(room.queryError.message)"
                 )
             }
         } while read.position.contains { $0.value < frontier[$0.key] }
-        var rows: [String: [Delta]] = [:]
+        var rows: [RelationID: [Delta]] = [:]
         for (table, name) in read.names {
             var found: [Delta] = []
             for set in shards { found += await set.views[name]?.rows(asOf: read.step) ?? [] }

@@ -11,31 +11,31 @@ extension ControlState {
     var hasCutTables: Bool { orderedTopics.contains(where: needsSnapshot) }
 
     func needsSnapshot(_ topic: Topic) -> Bool {
-        !topic.trimmed.isEmpty && topic.tables.contains { topic.isCut($0) && isNeeded(table: $0.schema.name) }
+        !topic.trimmed.isEmpty && topic.tables.contains { topic.isCut($0) && isNeeded(table: $0.schema.id) }
     }
 
     /// The shortest retention of all tables, in microseconds. nil if none has one.
     var retention: Int64? { orderedTopics.compactMap(\.retention).min() }
 
     /// Whether the table's first records may be gone.
-    func isCut(_ name: String) -> Bool {
+    func isCut(_ name: RelationID) -> Bool {
         guard let schema = schema(of: name), let topic = topics[schema.topic] else { return false }
-        return topic.tables.contains { $0.schema.name == name && topic.isCut($0) }
+        return topic.tables.contains { $0.schema.id == name && topic.isCut($0) }
     }
 
-    private func schema(of table: String) -> TableSchema? {
+    private func schema(of table: RelationID) -> TableSchema? {
         if case .table(let schema) = catalog[table]?.kind { schema } else { nil }
     }
 
     /// Whether anybody counts on what came of the table's deleted records.
-    private func isNeeded(table name: String) -> Bool {
+    private func isNeeded(table name: RelationID) -> Bool {
         if let schema = schema(of: name), !schema.primaryKey.isEmpty, schema.retention != nil { return true }
         let own = Set(nodes(of: name).map(\.id))
         return nodes.contains { $0.owner != name && $0.inputs.contains(where: own.contains) }
     }
 
     /// A table whose deleted records these relations would need, if they had to be built now.
-    func cutTable(neededFor names: Set<String>) -> String? {
+    func cutTable(neededFor names: Set<RelationID>) -> RelationID? {
         guard hasCutTables else { return nil }
         let idle = idle
         return names.sorted().first { isCut($0) && isNeeded(table: $0) }
@@ -43,7 +43,7 @@ extension ControlState {
     }
 
     /// The same for operators, whose inputs are in `catalog`.
-    func cutTable(neededBy nodes: [GraphNode], _ catalog: Catalog) -> String? {
+    func cutTable(neededBy nodes: [GraphNode], _ catalog: Catalog) -> RelationID? {
         guard orderedTopics.contains(where: { !$0.trimmed.isEmpty }) else { return nil }
         let tables = EpochDriver.Inputs(of: nodes, catalog).tables
         let keyed = cutUpsertTables(among: tables)
@@ -55,12 +55,12 @@ extension ControlState {
         }
     }
 
-    func cutUpsertTables(among tables: Set<String>) -> Set<String> {
+    func cutUpsertTables(among tables: Set<RelationID>) -> Set<RelationID> {
         tables.filter { isCut($0) && schema(of: $0)?.primaryKey.isEmpty == false }
     }
 
     /// The snapshots behind which these tables can read on, the newest last.
-    fileprivate func snapshots(withRowsOf tables: Set<String>) -> [(epoch: Int64, frontier: Frontier)] {
+    fileprivate func snapshots(withRowsOf tables: Set<RelationID>) -> [(epoch: Int64, frontier: Frontier)] {
         snapshots.compactMap { snapshot in
             let frontier = Frontier(token: snapshot.frontier) ?? Frontier()
             let hasAll = tables.allSatisfy { name in
@@ -72,11 +72,12 @@ extension ControlState {
     }
 
     /// What to tell whoever needs a table's deleted records.
-    func cutReason(_ table: String) -> String {
+    func cutReason(_ table: RelationID) -> String {
         let remedy =
             cutUpsertTables(among: [table]).isEmpty
             ? "drop the view and create it again" : "no snapshot has its rows, so create another table over its topic"
-        return "the first records of \"\(table)\" were deleted; \(remedy): it begins with the records that are left"
+        return
+            "the first records of \"\(catalog.name(of: table))\" were deleted; \(remedy): it begins with the records that are left"
     }
 }
 
@@ -96,7 +97,7 @@ extension ControlState.Topic {
     func known(of table: Table) -> [Int: SourceReport]? {
         table.highest?.reduce(into: [:]) { known, entry in
             known[entry.key] = SourceReport(
-                table: table.schema.name, partition: TopicPartition(frontierName, entry.key),
+                table: table.schema.id, partition: TopicPartition(frontierName, entry.key),
                 position: trimmed[entry.key] ?? 0, counters: SourceCounters(), highestEventTime: entry.value)
         }
     }
@@ -108,8 +109,8 @@ extension LaneSetup {
     /// Lets those of the upsert tables whose first records are gone begin with the newest snapshot below `frontier`.
     /// Those to `avoid` come last. Returns one of the tables if there is no such snapshot.
     mutating func takeRows(
-        of tables: Set<String>, in lane: LaneID, below frontier: Frontier, avoid: Set<Int64>, _ fold: ControlState
-    ) -> String? {
+        of tables: Set<RelationID>, in lane: LaneID, below frontier: Frontier, avoid: Set<Int64>, _ fold: ControlState
+    ) -> RelationID? {
         let tables = fold.cutUpsertTables(among: tables)
         guard !tables.isEmpty else { return nil }
         let partitions = starts.keys
@@ -121,7 +122,7 @@ extension LaneSetup {
         }
         rows = SnapshotRows(epoch: snapshot.epoch, tables: tables, lane: lane)
         for (place, source) in sources.enumerated() {
-            for index in source.tables.indices where tables.contains(source.tables[index].schema.name) {
+            for index in source.tables.indices where tables.contains(source.tables[index].schema.id) {
                 for partition in 0..<source.partitionCount {
                     let end = snapshot.frontier[TopicPartition(source.name, partition)]
                     sources[place].tables[index].start[partition] = max(end, source.tables[index].start[partition] ?? 0)

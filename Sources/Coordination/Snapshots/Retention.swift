@@ -56,7 +56,7 @@ internal import Logging
             if end > topic.trimmed[partition.partition] ?? 0 { below[partition] = end }
         }
         guard !below.isEmpty else { return }
-        let names = topic.tables.map(\.schema.name) + state.readers(ofTopic: topic.plan.name)
+        let names = topic.tables.map(\.schema.id) + state.readers(ofTopic: topic.plan.name)
         if let reason = names.compactMap(state.suspension).first { throw CoordinationError(.refused, reason) }
         let relations = names.compactMap { state.catalog[$0] }
         let isKnown = state.snapshots.allSatisfy { relations.allSatisfy($0.has) }
@@ -106,7 +106,7 @@ internal import Logging
         // Somebody may be reading them for a replay.
         guard served.isReady else { throw served.catchingUp }
         // These keep their rows even if nothing reads them. The fold asks only for readers, and its rules never change.
-        let keyed = topic.tables.map(\.schema).filter { !$0.primaryKey.isEmpty && $0.retention != nil }.map(\.name)
+        let keyed = topic.tables.map(\.schema).filter { !$0.primaryKey.isEmpty && $0.retention != nil }.map(\.id)
         for (partition, end) in below.offsets {
             guard let reason = state.need(of: partition, below: end, by: keyed) else { continue }
             throw CoordinationError(.refused, reason)

@@ -64,7 +64,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
 
     private func reportDamage() async {
         do throws(CoordinationError) {
-            try await changes.reportDamagedSnapshot()
+            try await changes.ask(.replaceSnapshot)
         } catch {
             context.logger.warning(
                 "the next snapshot may add to a damaged one; verify it", metadata: ["error": "\(error.message)"])

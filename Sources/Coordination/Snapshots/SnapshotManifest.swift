@@ -98,7 +98,7 @@ package struct SnapshotContent: Hashable, Sendable, Codable {
 extension ControlRecord {
     /// A snapshot counts from here on, and others no longer do.
     package struct Snapshot: Hashable, Sendable, Codable {
-        /// See ``Deploy/author``.
+        /// See ``Change/author``.
         package var author: Incarnation?
         /// nil if others only go.
         package var made: SnapshotManifest?
@@ -112,14 +112,14 @@ extension ControlRecord {
 
     /// Records below these offsets may be deleted.
     package struct Trim: Hashable, Sendable, Codable {
-        /// See ``Deploy/author``.
+        /// See ``Change/author``.
         package var author: Incarnation?
         /// As a frontier's token.
         package var below: String
         /// The append time of the newest of these records.
         package var time: Int64?
         /// Their highest event times, by table and partition. nil if no table has late records.
-        package var highest: [String: [Int: Int64]]?
+        package var highest: [RelationID: [Int: Int64]]?
 
         package init(below: Frontier, author: Incarnation? = nil) { (self.below, self.author) = (below.token, author) }
     }

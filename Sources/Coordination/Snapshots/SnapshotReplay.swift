@@ -9,7 +9,7 @@ struct SnapshotReplay: Sendable {
     let start: SnapshotStart
     let store: SnapshotStore
     /// The materialised views that are compared.
-    let views: [String]
+    let views: [RelationID]
     private let nodes: [GraphNode]
     private let sources: [LaneSetup.Source]
     private let position: [TopicPartition: Int64]
@@ -25,18 +25,20 @@ struct SnapshotReplay: Sendable {
         let start = try SnapshotStart(manifest, content, state, owners: content.owners, clock: nil)
         (self.start, self.store, self.state, self.context) = (start, store, state, context)
         views = state.catalog.ordered.filter { relation in
-            if case .materializedView = relation.kind { start.relations.contains(relation.name) } else { false }
-        }.map(\.name)
+            if case .materializedView = relation.kind { start.relations.contains(relation.id) } else { false }
+        }.map(\.id)
         nodes = state.feeders { [views] in
-            if case .view(let view) = $0.kind { views.contains(view.name) } else { false }
+            if case .view(let view) = $0.kind { views.contains(view.id) } else { false }
         }
         let needed = Set(nodes.map(\.id))
         var sources: [LaneSetup.Source] = []
         for topic in state.orderedTopics {
             let tables = topic.tables.filter { needed.contains($0.node) }
-            if let table = tables.first(where: { state.isCut($0.schema.name) }) {
+            if let table = tables.first(where: { state.isCut($0.schema.id) }) {
                 throw CoordinationError(
-                    .refused, "the first records of \"\(table.schema.name)\" were deleted, so nothing can be replayed")
+                    .refused,
+                    "the first records of \"\(state.catalog.name(of: table.schema.id))\" were deleted, so nothing can be replayed"
+                )
             }
             guard !tables.isEmpty else { continue }
             sources.append(LaneSetup.Source(topic, tables: tables, keeping: []))
@@ -63,7 +65,7 @@ struct SnapshotReplay: Sendable {
         for name in views where kept[name] != replayed[name] {
             throw CoordinationError(
                 .sourceFailed,
-                "view \"\(name)\" has other rows in the snapshot than after a replay: \(kept[name]?.rows ?? 0) and \(replayed[name]?.rows ?? 0). If a new snapshot differs too, the view is wrong: drop it, create it again, and please report this"
+                "view \"\(name.label)\" has other rows in the snapshot than after a replay: \(kept[name]?.rows ?? 0) and \(replayed[name]?.rows ?? 0). If a new snapshot differs too, the view is wrong: drop it, create it again, and please report this"
             )
         }
     }
@@ -71,18 +73,19 @@ struct SnapshotReplay: Sendable {
     /// Has new workers do something, and sums up the rows of each view at the epoch that it returns.
     private func totals(
         _ lane: LaneID, _ work: (WorkerPool, LaneID) async throws(CoordinationError) -> Int64
-    ) async throws(CoordinationError) -> [String: SinkTotals] {
+    ) async throws(CoordinationError) -> [RelationID: SinkTotals] {
         let pool = WorkerPool(
             placement, member: 0, log: context.log, files: context.files,
             edgeBytesMax: context.configuration.edgeBytesMax)
-        let result = await withTaskGroup(of: Void.self) { group -> Result<[String: SinkTotals], CoordinationError> in
+        let result = await withTaskGroup(of: Void.self) {
+            group -> Result<[RelationID: SinkTotals], CoordinationError> in
             group.addTask { await pool.service.run() }
-            let result: Result<[String: SinkTotals], CoordinationError>
+            let result: Result<[RelationID: SinkTotals], CoordinationError>
             do throws(CoordinationError) {
                 await pool.openLane(lane)
                 let shards = try await install(on: pool, lane)
                 let epoch = try await work(pool, lane)
-                var found: [String: SinkTotals] = [:]
+                var found: [RelationID: SinkTotals] = [:]
                 for name in views {
                     let sum = BlackholeOutlet()
                     for set in shards {

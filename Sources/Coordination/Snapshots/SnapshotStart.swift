@@ -1,5 +1,5 @@
 package import Actors
-internal import Dataflow
+package import Dataflow
 package import Log
 
 /// A snapshot that a generation begins with, and the relations whose state it has for it. The others are built from
@@ -7,7 +7,7 @@ package import Log
 package struct SnapshotStart: Sendable {
     package let manifest: SnapshotManifest
     package let frontier: Frontier
-    package let relations: Set<String>
+    package let relations: Set<RelationID>
     let reports: [SourceReport]
     let spread: Set<OperatorID>
     package let source: SnapshotSource
@@ -20,13 +20,13 @@ package struct SnapshotStart: Sendable {
     /// - Throws: ``CoordinationError`` with the reason if everything must be replayed instead, or an older snapshot taken.
     package init(
         _ manifest: SnapshotManifest, _ content: SnapshotContent, _ fold: ControlState, owners: [Int32], clock: Int64?,
-        sinks: [String: SinkRecord] = [:], isComplete: Bool = true
+        sinks: [RelationID: SinkRecord] = [:], isComplete: Bool = true
     ) throws(CoordinationError) {
         guard let frontier = Frontier(token: manifest.frontier), content.owners.count == owners.count else {
             throw CoordinationError(.log, "it names no frontier, or no owners")
         }
         let idle = fold.idle
-        var missing = Set(fold.catalog.ordered.filter { !manifest.has($0) }.map(\.name))
+        var missing = Set(fold.catalog.ordered.filter { !manifest.has($0) }.map(\.id))
         var spread = Set(content.spread)
         if content.owners != owners {
             let move = StateMove(fold.nodes)
@@ -38,16 +38,18 @@ package struct SnapshotStart: Sendable {
         missing = fold.dependents(of: missing)
         // Only a replay shows what a sink has written of rows that are built again.
         if isComplete, let name = sinks.keys.sorted().first(where: { missing.contains($0) && !idle.contains($0) }) {
-            throw CoordinationError(.refused, "it cannot say what sink \"\(name)\" has still to write")
+            throw CoordinationError(
+                .refused, "it cannot say what sink \"\(fold.catalog.name(of: name))\" has still to write")
         }
         if isComplete, let table = fold.cutTable(neededFor: missing) {
             throw CoordinationError(
-                .refused, "it lacks relations that read \"\(table)\", whose first records were deleted")
+                .refused,
+                "it lacks relations that read \"\(fold.catalog.name(of: table))\", whose first records were deleted")
         }
         relations = Set(fold.catalog.relations.keys).subtracting(missing).subtracting(idle)
         (self.manifest, self.frontier, self.spread) = (manifest, frontier, spread)
         reports = content.reports.filter { [relations] in relations.contains($0.table) }
-        var cuts: [String: [Int64]] = [:]
+        var cuts: [RelationID: [Int64]] = [:]
         for stop in EpochDriver.Stop.all(sinks) where stop.epoch <= manifest.epoch {
             for sink in stop.sinks { cuts[sink, default: []].append(stop.epoch) }
         }

@@ -79,7 +79,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     ///
     /// - Throws: ``CoordinationError`` if records that a replay would need were deleted, or if the bucket is away.
     func start(
-        _ last: EpochRecord?, clock: Int64?, sinks: [String: SinkRecord], owners: [Int32], term: Int64
+        _ last: EpochRecord?, clock: Int64?, sinks: [RelationID: SinkRecord], owners: [Int32], term: Int64
     ) async throws(CoordinationError) -> SnapshotStart? {
         run = ("\(term)-" + String(UInt64.random(in: .min ... .max), radix: 36), term)
         end(CoordinationError(.superseded, "another generation has begun: ask again"))
@@ -109,17 +109,17 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             unreadable = []
             throw await CoordinationError.postponed(
                 SnapshotError(
-                    "\(reason). The log cannot be replayed, because the first records of \"\(table)\" were deleted. Put the files back, or run: dataprism snapshot import FILE"
+                    "\(reason). The log cannot be replayed, because the first records of \"\(state.catalog.name(of: table))\" were deleted. Put the files back, or run: dataprism snapshot import FILE"
                 ))
         }
         throw CoordinationError(
             .log,
-            "the first records of \"\(table)\" were deleted, so this node can begin only from a snapshot, and \(reason). If you have an export, run: dataprism snapshot import FILE --offline"
+            "the first records of \"\(state.catalog.name(of: table))\" were deleted, so this node can begin only from a snapshot, and \(reason). If you have an export, run: dataprism snapshot import FILE --offline"
         )
     }
 
     private func start(
-        _ manifest: SnapshotManifest, _ last: EpochRecord?, clock: Int64?, sinks: [String: SinkRecord],
+        _ manifest: SnapshotManifest, _ last: EpochRecord?, clock: Int64?, sinks: [RelationID: SinkRecord],
         owners: [Int32], isComplete: Bool
     ) async throws(CoordinationError) -> SnapshotStart {
         let store = try ownStore()
@@ -172,7 +172,9 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             return source
         } catch {
             throw CoordinationError(
-                .sourceFailed, "the rows of \"\(rows.tables.min() ?? "")\" are in snapshots only, and \(error.message)")
+                .sourceFailed,
+                "the rows of \"\(state.catalog.names(of: rows.tables).first ?? "")\" are in snapshots only, and \(error.message)"
+            )
         }
     }
 

@@ -19,7 +19,8 @@ extension Reports {
                 committedEpoch: life.node == seat.own
                     ? served.serving?.epoch ?? 0 : member?.vitals.committedEpoch ?? 0)
         }
-        let tasks = cluster.assignment?.tasks.map { ($0.task, $0.node.name.text) } ?? []
+        let tasks =
+            cluster.assignment?.tasks.map { (state.catalog.name(of: RelationID($0.task)), $0.node.name.text) } ?? []
         let digits = String(state.hash, radix: 16)
         return ClusterStatus(
             id: cluster.id, node: seat.own?.name.text, coordinator: cluster.currentLead?.node.name.text,

@@ -8,10 +8,10 @@ extension Reports {
     /// The status of the tasks that this node runs, including those of sinks.
     func ownConnectors() async -> [String: ConnectorStatus] {
         var found = await sinks.status()
-        for (name, connector) in connectors.running {
+        for (table, connector) in connectors.running {
             var status = await connector.status
             status.node = seat.own?.name.text
-            found[name] = status
+            found[state.catalog.name(of: table)] = status
         }
         for topic in state.orderedTopics {
             guard let failure = sources.kafka.failure(of: topic.frontierName) else { continue }
@@ -19,15 +19,15 @@ extension Reports {
                 var status = ConnectorStatus(connector: table.schema.connector, state: .waiting)
                 status.node = seat.own?.name.text
                 status.lastError = failure
-                found[table.schema.name] = status
+                found[state.catalog.name(of: table.schema.id)] = status
             }
         }
-        for (name, failure) in connectors.failures where seat.runsTask(of: name) {
-            guard case .table(let schema) = state.catalog[name]?.kind else { continue }
+        for (table, failure) in connectors.failures where seat.runsTask(of: table) {
+            guard case .table(let schema) = state.catalog[table]?.kind else { continue }
             var status = ConnectorStatus(connector: schema.connector, state: .stopped)
             status.node = seat.own?.name.text
             status.lastError = failure
-            found[name] = status
+            found[state.catalog.name(of: table)] = status
         }
         return found
     }
@@ -35,7 +35,7 @@ extension Reports {
     /// The status of connectors on other nodes, by table. If a node does not answer, the status says so.
     func connectorsElsewhere() async -> [String: ConnectorStatus] {
         guard let own = seat.own, let assignment = state.cluster.assignment else { return [:] }
-        var elsewhere = assignment.tasks.map { (node: $0.node, task: $0.task) }
+        var elsewhere = assignment.tasks.map { (node: $0.node, task: state.catalog.name(of: RelationID($0.task))) }
         if let driver = seat.gate?.driver { elsewhere += sinks.names.map { (driver, $0) } }
         elsewhere.removeAll { $0.node == own }
         guard !elsewhere.isEmpty else { return [:] }
@@ -60,7 +60,7 @@ extension Reports {
     }
 
     private func connector(of name: String) -> String? {
-        if case .table(let schema) = state.catalog[name]?.kind { return schema.connector }
+        if case .table(let schema) = state.catalog[named: name]?.kind { return schema.connector }
         return sinks.connector(of: name)
     }
 
@@ -71,7 +71,7 @@ extension Reports {
         for name in sinks.names { found[name] = own[name] ?? others[name] }
         for topic in state.orderedTopics {
             for table in topic.tables where !table.schema.connector.isEmpty {
-                let name = table.schema.name
+                let name: String = self.state.catalog.name(of: table.schema.id)
                 let state: ConnectorStatus.State = ConnectorRegistry.hasTask(table.schema) ? .starting : .passive
                 var status = ConnectorStatus(connector: table.schema.connector, state: state)
                 let notes = sources.files.notes(of: topic)

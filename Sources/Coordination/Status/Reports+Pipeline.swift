@@ -5,7 +5,7 @@ internal import Log
 /// What the operators of a generation have done and keep since it began.
 package struct OperatorFacts: Sendable {
     /// For each view, its operators in order of id, including those that it shares with other views.
-    package var views: [String: [OperatorStatistics]] = [:]
+    package var views: [RelationID: [OperatorStatistics]] = [:]
     package var nodes = 0
     /// How many nodes the sums cover. The others did not answer.
     package var nodesAnswered = 0
@@ -80,7 +80,7 @@ extension Reports {
         var views: [String: PipelineStatus.View] = [:]
         let (idle, epochs) = (state.idle, epochs)
         for relation in known == nil ? [] : state.catalog.ordered where relation.isQueryable {
-            let name = relation.name
+            let name: RelationID = relation.id
             let isActive = served.serving?.isActive(name) ?? false
             let suspension = idle.contains(name) ? state.suspension(of: name) : nil
             // Of a view that is built again the last rows are shown.
@@ -88,14 +88,16 @@ extension Reports {
             var view = PipelineStatus.View(
                 isActive: isActive, rows: 0, bytes: 0, progress: isActive ? nil : served.buildProgress(name),
                 failure: suspension ?? epochs.lostReason(name, state),
-                stoppedTables: isStale ? [name] : self.connectors.staleTables(under: name))
-            if let size = facts.views[relation.name] {
+                stoppedTables: isStale ? [relation.name] : self.connectors.staleTables(under: name))
+            if let size = facts.views[relation.id] {
                 view.rows = size.rows
                 view.bytes = size.bytes
             }
             views[relation.name] = view
         }
         let now = MonotonicClock.nanoseconds
+        var sinks: [String: SinkTotals] = [:]
+        for (id, totals) in facts.sinks { if let sink: Relation = state.catalog[id] { sinks[sink.name] = totals } }
         let rates = served.throughput.rates
         var progress: [String: Progress] = [:]
         for (partition, part) in epochs.replayProgress { progress[partition.description] = part }
@@ -106,7 +108,7 @@ extension Reports {
             committedEpoch: served.serving?.epoch ?? epochs.committed.epoch,
             frontier: (served.serving?.frontier ?? epochs.committed.frontier).token, controlVersion: state.version,
             term: context.cluster == nil ? epochs.term : state.cluster.term,
-            epochsPerSecond: rates.epochs, recordsPerSecond: rates.records, views: views, sinks: facts.sinks,
+            epochsPerSecond: rates.epochs, recordsPerSecond: rates.records, views: views, sinks: sinks,
             sources: sourceStatus(), connectors: connectors, workers: workerStatus(facts.workers, now),
             latency: latencyStatus(),
             memoryBytes: Int64(ProcessMemory.residentBytes), memory: memory, appended: appends.records,
@@ -122,7 +124,7 @@ extension Reports {
             answers: budget.held(.answers), buffers: budget.held(.buffers) + pending, othersMax: budget.others)
     }
 
-    func operators(of views: [String]) async -> OperatorFacts {
+    func operators(of views: [RelationID]) async -> OperatorFacts {
         guard let group = generation.part?.group else { return OperatorFacts() }
         let facts = await group.facts()
         var found = OperatorFacts(nodes: group.members.count, nodesAnswered: facts.members)
@@ -150,7 +152,7 @@ extension Reports {
                 $0 + max(0, (epochs.ends[$1] ?? 0) - max(epochs.committed.frontier[$1], restored[$1]))
             }
             for table in topic.tables {
-                let name = table.schema.name
+                let name: RelationID = table.schema.id
                 var counters = SourceCounters()
                 var unknown: [String: Int64] = [:]
                 for partition in topic.partitions {
@@ -159,7 +161,7 @@ extension Reports {
                         unknown.merge(report.unknownFields ?? [:], uniquingKeysWith: +)
                     }
                 }
-                sources[name] = PipelineStatus.Source(
+                sources[state.catalog.name(of: name)] = PipelineStatus.Source(
                     topic: topic.plan.name, partitions: topic.partitionCount, counters: counters,
                     unknownFields: unknown.isEmpty ? nil : unknown, lag: lag,
                     watermark: watermarks[name],

@@ -353,7 +353,7 @@ final class AggregateOperator: Operator {
 
     // MARK: expiry
 
-    override func beginEpoch(watermarks: [String: Int64]) {
+    override func beginEpoch(watermarks: [RelationID: Int64]) {
         guard let limit = Self.expiryLimit(spec.expiry ?? spec.resultExpiry, watermarks),
             pace.isDue(limit: limit, entries: keys.count)
         else { return }

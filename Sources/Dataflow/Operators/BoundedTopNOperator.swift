@@ -290,7 +290,7 @@ final class BoundedTopNOperator: Operator {
         keys.remove(slot)
     }
 
-    override func beginEpoch(watermarks: [String: Int64]) {
+    override func beginEpoch(watermarks: [RelationID: Int64]) {
         guard let expiry = spec.expiry, let limit = Self.expiryLimit(expiry, watermarks),
             pace.isDue(limit: limit, entries: keys.count)
         else { return }

@@ -201,7 +201,7 @@ final class JoinOperator: Operator {
         right = right.renewedIfEmpty()
     }
 
-    override func beginEpoch(watermarks: [String: Int64]) {
+    override func beginEpoch(watermarks: [RelationID: Int64]) {
         if let limit = Self.expiryLimit(spec.leftExpiry, watermarks) { left.expire(through: limit) }
         if let limit = Self.expiryLimit(spec.rightExpiry, watermarks) { right.expire(through: limit) }
     }

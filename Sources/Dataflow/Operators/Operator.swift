@@ -22,7 +22,7 @@ package class Operator {
     func flush(_ emit: (Delta) -> Void) {}
 
     /// A new epoch begins. `watermarks` are those of the tables after the last one.
-    func beginEpoch(watermarks: [String: Int64]) {}
+    func beginEpoch(watermarks: [RelationID: Int64]) {}
 
     /// Tells the operator the clock at the frontier of the epoch that begins, if there is one. Called before
     /// ``beginEpoch(watermarks:)``.
@@ -81,7 +81,7 @@ package class Operator {
 
     /// Which state can be dropped: rows with this timestamp or an older one; nil if none. A row whose time is the
     /// watermark less the lateness is still accepted, so the limit is below that.
-    static func expiryLimit(_ expiry: Expiry?, _ watermarks: [String: Int64]) -> Int64? {
+    static func expiryLimit(_ expiry: Expiry?, _ watermarks: [RelationID: Int64]) -> Int64? {
         guard let expiry, !expiry.sources.isEmpty else { return nil }
         var watermark = Int64.max
         for source in expiry.sources {

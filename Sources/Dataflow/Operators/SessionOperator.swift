@@ -378,7 +378,7 @@ final class SessionOperator: Operator {
         keys.remove(slot)
     }
 
-    override func beginEpoch(watermarks: [String: Int64]) {
+    override func beginEpoch(watermarks: [RelationID: Int64]) {
         guard let limit = Self.expiryLimit(spec.expiry, watermarks), pace.isDue(limit: limit, entries: rows.count)
         else {
             return

@@ -49,7 +49,7 @@ package struct QueryFragment: Hashable, Sendable, Codable {
 extension QueryPlan {
     /// Whether the plan reads nothing of the relation but the row with this key, and works out nothing from it. Then it
     /// takes no time.
-    package func findsRow(in relation: String, key: [Int]) -> Bool {
+    package func findsRow(in relation: RelationID, key: [Int]) -> Bool {
         guard let fragment = split({ $0 == relation }).fragments[relation], fragment.values(of: key) != nil,
             !key.contains(where: { fragment.nodes[0].types[$0].hasSeveralEncodings })
         else { return false }
@@ -65,11 +65,12 @@ extension QueryPlan {
 
     /// Splits a plan into the parts that run where the rows are, by relation, and the rest, whose scans read the
     /// results of those parts.
-    package func split(_ isKept: (_ relation: String) -> Bool) -> (fragments: [String: QueryFragment], rest: QueryPlan)
-    {
+    package func split(_ isKept: (_ relation: RelationID) -> Bool) -> (
+        fragments: [RelationID: QueryFragment], rest: QueryPlan
+    ) {
         var readers: [OperatorID: [GraphNode]] = [:]
         for node in graph.nodes { for input in node.inputs { readers[input, default: []].append(node) } }
-        var (fragments, rest) = ([String: QueryFragment](), self)
+        var (fragments, rest) = ([RelationID: QueryFragment](), self)
         // The steps of a recursion read whole rows.
         guard recursions?.isEmpty ?? true else { return (fragments, rest) }
         for node in graph.nodes {

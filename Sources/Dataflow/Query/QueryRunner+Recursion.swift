@@ -3,7 +3,7 @@ extension QueryRunner {
     /// The rows of the base, then those that each step makes of the previous ones, until a step makes none. A recursion
     /// that does not end is stopped by the query's time limit or memory limit.
     static func rows(
-        of recursion: QueryPlan.Recursion, _ scans: [String: [Delta]], _ hold: (Int) -> QueryError?,
+        of recursion: QueryPlan.Recursion, _ scans: [RelationID: [Delta]], _ hold: (Int) -> QueryError?,
         _ isCancelled: () -> Bool
     ) throws(QueryError) -> [Delta] {
         var scans = scans

@@ -41,7 +41,7 @@ package struct QueryRunner {
     /// error. `hold` is told how much memory the query takes, and may end it. `observe` gets the statistics of the
     /// operators, timed by `clock` in nanoseconds. However the query ends, it keeps no memory.
     package static func run(
-        _ plan: QueryPlan, scans: [String: [Delta]],
+        _ plan: QueryPlan, scans: [RelationID: [Delta]],
         hold: (Int) -> QueryError? = { tooMuchMemory($0, limit: memoryMax) },
         isCancelled: () -> Bool = { false },
         clock: (() -> Int64)? = nil,
@@ -98,12 +98,12 @@ package struct QueryRunner {
         )
     }
 
-    private static func feed(_ worker: Worker, _ plan: QueryPlan, _ scans: [String: [Delta]]) throws(QueryError) {
+    private static func feed(_ worker: Worker, _ plan: QueryPlan, _ scans: [RelationID: [Delta]]) throws(QueryError) {
         worker.beginEpoch(watermarks: [:])
         for node in plan.graph.nodes {
             guard case .scan(let relation) = node.kind else { continue }
             guard let rows = scans[relation] else {
-                throw QueryError(code: .internalError, message: "no rows were given for \(relation)")
+                throw QueryError(code: .internalError, message: "no rows were given for \(relation.label)")
             }
             for delta in rows { worker.push(delta, source: node.id) }
         }

@@ -17,7 +17,7 @@ final class RowCollector: OutletProvider, Outlet {
         let worker = Worker(index: 0, workerCount: 1)
         let outlet = OperatorID((nodes.map(\.id.rawValue).max() ?? 0) + 1)
         let view = GraphNode(
-            id: outlet, kind: .view(.init(name: "", key: [])), inputs: [output], types: collector.types, owner: "")
+            id: outlet, kind: .view(.init(id: "", key: [])), inputs: [output], types: collector.types, owner: "")
         do throws(GraphError) {
             try worker.install(nodes + [view], outlets: collector)
         } catch {
@@ -50,7 +50,7 @@ final class RowCollector: OutletProvider, Outlet {
 
     func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { self }
 
-    func errorOutlet(owner: String) -> any Outlet { ErrorOutlet(self) }
+    func errorOutlet(owner: RelationID) -> any Outlet { ErrorOutlet(self) }
 
     private final class ErrorOutlet: Outlet {
         private unowned let collector: RowCollector

@@ -4,7 +4,7 @@
 ///
 /// What counts as derived is part of the snapshots' format: later releases may add cases, but must not take any away.
 package struct DerivedView {
-    package let name: String
+    package let id: RelationID
     /// The name of the operator's table.
     package let source: String
     fileprivate let origin: Operator
@@ -43,22 +43,22 @@ package struct DerivedView {
 extension Worker {
     /// The views that may take over a former worker's rows, once the operators have taken over these tables. The others
     /// get all their rows from an operator that is read anew.
-    package func heirs(after inherited: Set<String>) -> [String: StatePlace] {
-        let filled = Set(derivedViews.filter { !inherited.contains($0.source) }.map(\.name))
+    package func heirs(after inherited: Set<String>) -> [RelationID: StatePlace] {
+        let filled = Set(derivedViews.filter { !inherited.contains($0.source) }.map(\.id))
         return outletPlaces.filter { !filled.contains($0.key) }
     }
 
     /// Fills the derived views while `load` reads the operators' tables.
     ///
     /// - Parameters:
-    ///   - table: gives a view's table by the view's name.
+    ///   - table: gives a view's table by the view's id.
     ///   - inherited: the names of the tables that were taken over.
     package func fillDerivedViews<Failure>(
-        _ table: (String) -> StateTable?, inherited: Set<String>, while load: () throws(Failure) -> Void
+        _ table: (RelationID) -> StateTable?, inherited: Set<String>, while load: () throws(Failure) -> Void
     ) throws(Failure) {
         let (views, filler) = (derivedViews, SecondThread())
         for view in views {
-            if let table = table(view.name) {
+            if let table = table(view.id) {
                 view.fill(table, isInherited: inherited.contains(table.name), on: filler)
             }
         }
@@ -81,7 +81,7 @@ extension Worker {
                 let operation: Operator = node.operation
                 if operation.showsWhatItReads, case .columns = places.place(ofTable: 0, node.spec) {
                     return DerivedView(
-                        name: view.name, source: "\(input.rawValue).0", origin: operation, steps: steps.reversed(),
+                        id: view.id, source: "\(input.rawValue).0", origin: operation, steps: steps.reversed(),
                         keepsAll: !steps.contains { $0 is FilterOperator })
                 }
                 guard operation is FilterOperator || operation is ProjectOperator else { break }

@@ -2,7 +2,7 @@
 package struct OperatorStatistics: Sendable, Codable, Hashable {
     package var id: OperatorID
     package var kind: String
-    package var owner: String
+    package var owner: RelationID
     package var rowsIn: Int64
     package var rowsOut: Int64
     package var stateEntries: Int

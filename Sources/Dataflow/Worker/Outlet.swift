@@ -23,5 +23,5 @@ package protocol OutletProvider {
     func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet
     func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet
     /// Receives the evaluation errors of a view's or sink's rows, as rows of ``TableSchema/rowErrorColumns``.
-    func errorOutlet(owner: String) -> any Outlet
+    func errorOutlet(owner: RelationID) -> any Outlet
 }

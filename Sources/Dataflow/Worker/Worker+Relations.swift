@@ -2,9 +2,9 @@
 extension Worker {
     /// Decides where the row errors of changed nodes go: those of a table's operators go to the table, others to every
     /// relation that needs the rows. There may be several, since views share operators.
-    package func route(errors outlet: (String) -> (any Outlet)?) {
+    package func route(errors outlet: (RelationID) -> (any Outlet)?) {
         var touched: [OperatorID: Node] = [:]
-        func add(_ readers: Set<String>, behind node: Node) {
+        func add(_ readers: Set<RelationID>, behind node: Node) {
             for case let input? in node.spec.inputs.map({ nodes[$0] }) where !answersAlone(input) {
                 let isKnown: Bool = touched.updateValue(input, forKey: input.spec.id) != nil
                 guard !isKnown || !readers.isSubset(of: input.readers) else { continue }
@@ -36,7 +36,7 @@ extension Worker {
     // MARK: time
 
     /// The relations that need the rows of the operator that is at work. Empty if none is.
-    package var relationsAtWork: Set<String> { working?.node.readers ?? [] }
+    package var relationsAtWork: Set<RelationID> { working?.node.readers ?? [] }
 
     /// Does something else within the work of an operator, whose time that is not.
     package func interrupted(_ body: () -> Void) {
@@ -47,15 +47,15 @@ extension Worker {
 
     /// Nanoseconds that were spent in this epoch on the rows of each relation; what several share counts for each. The call that runs counts up
     /// to its last interruption.
-    package var timeByRelation: [String: Int64] { timeByRelation { _ in true } }
+    package var timeByRelation: [RelationID: Int64] { timeByRelation { _ in true } }
 
     /// The same without the operators that others need too: these go on if only the given relations are given up.
-    package func timeByRelation(givingUp names: Set<String>) -> [String: Int64] {
+    package func timeByRelation(givingUp names: Set<RelationID>) -> [RelationID: Int64] {
         timeByRelation { $0.isSubset(of: names) }
     }
 
-    private func timeByRelation(_ counts: (_ readers: Set<String>) -> Bool) -> [String: Int64] {
-        var times: [String: Int64] = [:]
+    private func timeByRelation(_ counts: (_ readers: Set<RelationID>) -> Bool) -> [RelationID: Int64] {
+        var times: [RelationID: Int64] = [:]
         for node in nodes.values
         where node.nanoseconds > node.nanosecondsBefore && !node.stop.isSet && counts(node.readers) {
             for name in node.readers { times[name, default: 0] += node.nanoseconds - node.nanosecondsBefore }
@@ -66,7 +66,7 @@ extension Worker {
     // MARK: giving up
 
     /// These relations and all that read their views, directly or not.
-    package func dependents(of names: Set<String>) -> Set<String> {
+    package func dependents(of names: Set<RelationID>) -> Set<RelationID> {
         var found = names
         var count = 0
         repeat {
@@ -88,7 +88,7 @@ extension Worker {
     ///
     /// With `ids`, only these operators stop: relations that are not installed yet may need the others.
     @discardableResult
-    package func giveUp(_ names: Set<String>, only ids: Set<OperatorID>? = nil) -> Set<String> {
+    package func giveUp(_ names: Set<RelationID>, only ids: Set<OperatorID>? = nil) -> Set<RelationID> {
         let gone = dependents(of: names)
         for node in nodes.values
         where !node.readers.isEmpty && node.readers.isSubset(of: gone) && ids?.contains(node.spec.id) != false {
@@ -113,8 +113,8 @@ extension Worker {
     package func countingBatches<Value>(_ work: () -> Value) -> Value { large.counting(work) }
 
     /// The memory of the operators for each relation that needs their rows. Shared memory counts for each of them.
-    package var bytesByRelation: [String: Int] {
-        var bytes: [String: Int] = [:]
+    package var bytesByRelation: [RelationID: Int] {
+        var bytes: [RelationID: Int] = [:]
         for name in relationsAtWork { bytes[name] = large.byteCount }
         for node in nodes.values where !node.stop.isSet {
             let own = node.operation.stateBytes

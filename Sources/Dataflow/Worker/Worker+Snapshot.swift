@@ -40,14 +40,14 @@ extension Worker {
     }
 
     /// Where the rows lie that views and sinks read, by their names.
-    package var outletPlaces: [String: StatePlace] { outletPlaces(places) }
+    package var outletPlaces: [RelationID: StatePlace] { outletPlaces(places) }
 
-    private func outletPlaces(_ places: RowPlaces) -> [String: StatePlace] {
-        var found: [String: StatePlace] = [:]
+    private func outletPlaces(_ places: RowPlaces) -> [RelationID: StatePlace] {
+        var found: [RelationID: StatePlace] = [:]
         for case let node? in order.lazy.map({ self.nodes[$0] }) {
             switch node.spec.kind {
-            case .view(let view): found[view.name] = places.place(of: node.spec.inputs[0])
-            case .sink(let sink): found[sink.name] = places.place(of: node.spec.inputs[0])
+            case .view(let view): found[view.id] = places.place(of: node.spec.inputs[0])
+            case .sink(let sink): found[sink.id] = places.place(of: node.spec.inputs[0])
             default: break
             }
         }
@@ -60,7 +60,7 @@ extension Worker {
     /// its former owner, and their rows may be in any file.
     ///
     /// - Parameter table: gives the name of a view's table.
-    package func tablesMoved(since spread: Set<OperatorID>, table: (String) -> String) -> Set<String> {
+    package func tablesMoved(since spread: Set<OperatorID>, table: (RelationID) -> String) -> Set<String> {
         var before = RowPlaces()
         for (spec, _) in installed {
             if let node = Self.node(behind: spec.id), !spread.contains(node) {
@@ -121,7 +121,7 @@ extension Worker {
 
     /// Before the first epoch: `load` gives these upsert tables their rows. The epoch passes them on as new ones.
     package func restore<Failure>(
-        tables: Set<String>, _ load: ([StateTable]) throws(Failure) -> Void
+        tables: Set<RelationID>, _ load: ([StateTable]) throws(Failure) -> Void
     ) throws(Failure) {
         let upserts = installed.filter { tables.contains($0.spec.owner) && $0.operation is UpsertOperator }
         let names = Set(upserts.map { "\($0.spec.id.rawValue).0" })

@@ -20,7 +20,7 @@ package final class Worker {
     /// The consumers of each output, including outputs of other workers' nodes.
     var consumers: [OperatorID: [(node: Node, port: Int)]] = [:]
     /// The source node of each table.
-    private(set) var sources: [String: OperatorID] = [:]
+    private(set) var sources: [RelationID: OperatorID] = [:]
     /// Nodes whose readers ``route(errors:)`` has still to find, in topological order.
     var unrouted: [Node] = []
     /// What is read of the rows of sources and upserts. It is found when it is first needed after a change of the graph.
@@ -30,7 +30,7 @@ package final class Worker {
     /// Nodes that take part in the next epoch whatever it brings.
     private var due: [Node] = []
     private var temporals: [Node] = []
-    private var lastWatermarks: [String: Int64] = [:]
+    private var lastWatermarks: [RelationID: Int64] = [:]
     private var addedCount: Int = 0
     private let outbox = Outbox()
     let stop = StopFlag()
@@ -75,7 +75,7 @@ package final class Worker {
         /// Set when the node's relations have been given up.
         let stop: StopFlag
         /// The relations that need its rows, as ``Worker/route(errors:)`` last found them.
-        var readers: Set<String> = []
+        var readers: Set<RelationID> = []
 
         init(_ spec: GraphNode, _ operation: Operator, inputs: [[DataType]], _ common: StopFlag) {
             self.spec = spec
@@ -232,8 +232,8 @@ package final class Worker {
     }
 
     /// Gives shared operators of dropped relations to the first relation that still reads them.
-    package func reown(_ names: Set<String>) {
-        var heirs: [OperatorID: String] = [:]
+    package func reown(_ names: Set<RelationID>) {
+        var heirs: [OperatorID: RelationID] = [:]
         for id in order.reversed() {
             guard let node = nodes[id] else { continue }
             if names.contains(node.spec.owner), let heir = heirs[id] {
@@ -267,7 +267,7 @@ package final class Worker {
     ///
     /// With `changed`, only these nodes get rows by a push or a seed. The epoch then costs nothing for nodes that are not
     /// behind them, unless they are new or depend on a time that has moved. All workers must be given the same.
-    package func beginEpoch(watermarks: [String: Int64], clock: Int64? = nil, changed: Set<OperatorID>? = nil) {
+    package func beginEpoch(watermarks: [RelationID: Int64], clock: Int64? = nil, changed: Set<OperatorID>? = nil) {
         precondition(isEpochComplete, "an epoch begins after the last one is complete")
         sourcesFinished = false
         for node in active { (node.isActive, node.nanosecondsBefore) = (false, node.nanoseconds) }

@@ -1,12 +1,13 @@
-/// Everything that statements can name: the result of all deployments and drops, in order.
+/// All relations and their names: the result of all changes, in order.
 ///
 /// The SQL compiler binds against it; the control log's fold keeps it. Names are unique over all kinds.
 package struct Catalog: Sendable {
     /// Tables, views and sinks that may be there together. More are refused when they are created.
     package static let relationsMax = 5_000
 
+    package private(set) var relations: [RelationID: Relation] = [:]
     /// By name, as folded by SQL (lower case unless quoted).
-    package private(set) var relations: [String: Relation] = [:]
+    private var bindings: [String: RelationID] = [:]
     /// The next operator id to assign. Ids are never reused, not even after a drop.
     package private(set) var nextOperator = 1
     /// All deployed nodes in the order of their deployment, which is a topological order. They are not encoded with the
@@ -18,6 +19,8 @@ package struct Catalog: Sendable {
     private var index: KnownNodes? = KnownNodes()
     /// A copy that only tries a change clears it, which spares it copying the index.
     package var keepsIndex: Bool = true
+    /// Whether new ids get a number. Without one, nodes of wire version 6 can still run the relation.
+    package var numbersIDs: Bool = false
 
     package init() {}
 
@@ -27,20 +30,67 @@ package struct Catalog: Sendable {
         index = KnownNodes(nodes, ordered)
     }
 
-    package subscript(name: String) -> Relation? { relations[name] }
+    package subscript(id: RelationID) -> Relation? { relations[id] }
+
+    package subscript(named name: String) -> Relation? { bindings[name].flatMap { relations[$0] } }
+
+    /// All names, in no order.
+    package var names: [String] { Array(bindings.keys) }
+
+    /// What to call a relation or its dead letters in a message, even if it is gone.
+    package func name(of id: RelationID) -> String {
+        if let owner: String = id.ownerOfDeadLetters { return name(of: RelationID(owner)) + RelationID.deadSuffix }
+        return relations[id]?.name ?? id.label
+    }
+
+    /// The names of relations, sorted.
+    package func names(of ids: some Sequence<RelationID>) -> [String] { ids.map(name(of:)).sorted() }
+
+    /// The id for the next relation that is created.
+    package func newID(for name: String) -> RelationID {
+        guard numbersIDs else { return RelationID(name) }
+        var id: RelationID = RelationID(name, number: nextOperator)
+        // An id without a number may look like one that has one.
+        while relations[id] != nil { id = RelationID(id.rawValue, number: nextOperator) }
+        return id
+    }
 
     /// For each relation, those that read it directly, in order of creation.
-    package func readers() -> [String: [String]] {
-        var readers: [String: [String]] = [:]
+    package func readers() -> [RelationID: [RelationID]] {
+        var readers: [RelationID: [RelationID]] = [:]
         for relation in ordered {
-            for name in relation.dependencies { readers[name, default: []].append(relation.name) }
+            for id in relation.dependencies { readers[id, default: []].append(relation.id) }
         }
         return readers
     }
 
+    package mutating func apply(_ operation: CatalogOperation) {
+        switch operation {
+        case .create(let deployment): apply(deployment)
+        case .drop(let ids): remove(Set(ids))
+        case .bind(let id, let name, let statement):
+            guard let before: String = relations[id]?.name else { return }
+            (bindings[before], bindings[name]) = (nil, id)
+            update(id) { $0.rename(to: name, statement: statement) }
+        }
+    }
+
+    /// Lets queries find a relation under its former name, or after it was dropped.
+    package mutating func show(former relation: Relation) {
+        (relations[relation.id], bindings[relation.name]) = (relation, relation.id)
+    }
+
+    private mutating func update(_ id: RelationID, _ change: (inout Relation) -> Void) {
+        guard let place: Int = ordered.firstIndex(where: { $0.id == id }) else { return }
+        change(&ordered[place])
+        relations[id] = ordered[place]
+    }
+
     package mutating func apply(_ deployment: Deployment) {
         let relation = deployment.relation
-        relations[relation.name] = relation
+        (relations[relation.id], bindings[relation.name]) = (relation, relation.id)
+        // The number in its id is used up, although it has no operator.
+        if relation.hasNumber, deployment.graph.nodes.isEmpty { nextOperator += 1 }
         // Nearly always behind all others.
         let place = ordered.lastIndex { $0.sequence <= relation.sequence }.map { $0 + 1 } ?? 0
         ordered.insert(relation, at: place)
@@ -54,15 +104,17 @@ package struct Catalog: Sendable {
     }
 
     /// Removes relations with their nodes. Nodes that other relations share go to the first of these.
-    package mutating func remove(_ names: Set<String>) {
-        for name in names { relations[name] = nil }
-        ordered.removeAll { names.contains($0.name) }
+    package mutating func remove(_ ids: Set<RelationID>) {
+        for id in ids {
+            if let relation: Relation = relations.removeValue(forKey: id) { bindings[relation.name] = nil }
+        }
+        ordered.removeAll { ids.contains($0.id) }
         index = nil
-        var heirs: [OperatorID: String] = [:]
+        var heirs: [OperatorID: RelationID] = [:]
         var kept: [GraphNode] = []
         // Goes backwards, so that a node's consumers come before it.
         for var node in nodes.reversed() {
-            if names.contains(node.owner) {
+            if ids.contains(node.owner) {
                 guard let heir = heirs[node.id] else { continue }
                 node.owner = heir
             }
@@ -76,19 +128,18 @@ package struct Catalog: Sendable {
     package var known: KnownNodes { index ?? KnownNodes(nodes, ordered) }
 
     /// The table's records were deleted up to this append time.
-    package mutating func cut(_ table: String, upTo time: Int64) {
-        guard let place = ordered.firstIndex(where: { $0.name == table }) else { return }
-        ordered[place].cut = Relation.Cut(nextOperator: nextOperator, time: max(time, ordered[place].cut?.time ?? 0))
-        relations[table] = ordered[place]
+    package mutating func cut(_ table: RelationID, upTo time: Int64) {
+        let next: Int = nextOperator
+        update(table) { $0.cut = Relation.Cut(nextOperator: next, time: max(time, $0.cut?.time ?? 0)) }
         index = nil
     }
 
     /// The value of ``Relation/since`` for a relation that is created now.
     package func since(_ relation: Relation) -> Int64? {
-        var (open, seen) = (relation.dependencies, Set<String>())
+        var (open, seen) = (relation.dependencies, Set<RelationID>())
         var times: [Int64?] = []
-        while let name = open.popLast() {
-            guard seen.insert(name).inserted, let input = relations[name] else { continue }
+        while let id = open.popLast() {
+            guard seen.insert(id).inserted, let input = relations[id] else { continue }
             if input.kind == .view { open += input.dependencies } else { times += [input.lostRows?.time, input.since] }
         }
         return relation.kind == .view ? nil : times.compactMap { $0 }.max()
@@ -113,9 +164,10 @@ extension Catalog: Codable {
 
     package init(from decoder: any Decoder) throws {
         let values = try decoder.container(keyedBy: CodingKeys.self)
-        relations = try values.decode([String: Relation].self, forKey: .relations)
+        relations = try values.decode([RelationID: Relation].self, forKey: .relations)
         nextOperator = try values.decode(Int.self, forKey: .nextOperator)
         ordered = relations.values.sorted { $0.sequence < $1.sequence }
+        for relation in ordered { bindings[relation.name] = relation.id }
     }
 
     package func encode(to encoder: any Encoder) throws {
@@ -125,102 +177,20 @@ extension Catalog: Codable {
     }
 }
 
-/// One compiled CREATE statement, as a control record carries it. Nodes execute it and never plan.
-package struct Deployment: Hashable, Sendable, Codable {
-    package var relation: Relation
-    /// The new nodes; empty for an inlined view.
-    package var graph: Graph
-
-    package init(relation: Relation, graph: Graph) {
-        self.relation = relation
-        self.graph = graph
-    }
+/// One step of a change of the catalog. All steps of a change are accepted together, and take effect at one epoch.
+package enum CatalogOperation: Hashable, Sendable, Codable {
+    /// It may read what earlier steps have created.
+    case create(Deployment)
+    /// Dependents first.
+    case drop([RelationID])
+    /// Gives the relation another name. `statement` is its CREATE statement with that name.
+    case bind(RelationID, name: String, statement: String)
 }
 
-/// A table, view or sink.
-package struct Relation: Hashable, Sendable, Codable {
-    package enum Kind: Hashable, Sendable, Codable {
-        case table(TableSchema)
-        /// A maintained view.
-        case materializedView
-        /// A view that is inlined wherever it is named.
-        case view
-        case sink
+extension [CatalogOperation] {
+    package var deployments: [Deployment] {
+        compactMap { if case .create(let deployment) = $0 { deployment } else { nil } }
     }
 
-    package var name: String
-    package var kind: Kind
-    package var columns: [ColumnSchema]
-    /// The node that gives the relation's rows; nil for an inlined view.
-    package var node: OperatorID?
-    /// Columns that identify a row, if known.
-    package var key: [Int]
-    /// Rows are only ever added.
-    package var isAppendOnly: Bool
-    /// Columns that hold a source's event time unchanged, or a window bound derived from it.
-    package var eventTimes: [EventTimeColumn]
-    /// The relations that this one reads, sorted.
-    package var dependencies: [String]
-    /// The statement as the user wrote it.
-    package var statement: String
-    /// Its place in the order of creation, which the control log's fold sets.
-    package var sequence: Int64
-    /// For a table, the last deletion of its records. nil if there was none.
-    package var cut: Cut?
-    /// It may lack records up to this append time, because they were deleted before it was created. nil if it has all.
-    package var since: Int64?
-    /// For a materialized view, the bytes that it may keep on one node. nil if only the node's limit holds.
-    package var memory: Int?
-    /// For a sink that goes on where another one has stopped. nil if it is the first.
-    package var history: SinkHistory?
-
-    package struct Cut: Hashable, Sendable, Codable {
-        /// Operators with lower ids have seen the deleted records.
-        package var nextOperator: Int
-        /// The append time of the newest deleted record, in microseconds since 1970.
-        package var time: Int64
-    }
-
-    /// The same as ``cut``, but nil for an upsert table: it keeps its rows when their records go.
-    package var lostRows: Cut? {
-        if case .table(let schema) = kind, schema.primaryKey.isEmpty { cut } else { nil }
-    }
-
-    package init(
-        name: String, kind: Kind, columns: [ColumnSchema], node: OperatorID?, key: [Int] = [],
-        isAppendOnly: Bool = false,
-        eventTimes: [EventTimeColumn] = [], dependencies: [String], statement: String, sequence: Int64 = 0
-    ) {
-        self.name = name
-        self.kind = kind
-        self.columns = columns
-        self.node = node
-        self.key = key
-        self.isAppendOnly = isAppendOnly
-        self.eventTimes = eventTimes
-        self.dependencies = dependencies
-        self.statement = statement
-        self.sequence = sequence
-    }
-
-    /// Whether the relation's rows are kept, so that queries can scan them.
-    package var isQueryable: Bool {
-        if case .materializedView = kind { return true }
-        return false
-    }
-}
-
-/// A proof about a column: once the watermarks of all `sources` have reached *t* plus `offset`, no more changes come
-/// for rows that have *t* in this column.
-package struct EventTimeColumn: Hashable, Sendable, Codable {
-    package var column: Int
-    /// Microseconds: the lateness, plus the window's length for a window's start.
-    package var offset: Int64
-    package var sources: [String]
-
-    package init(column: Int, offset: Int64, sources: [String]) {
-        self.column = column
-        self.offset = offset
-        self.sources = sources
-    }
+    package var dropped: [RelationID] { flatMap { if case .drop(let ids) = $0 { ids } else { [RelationID]() } } }
 }

@@ -27,9 +27,9 @@ package struct GraphNode: Hashable, Sendable, Codable {
     /// The types of the output columns.
     package var types: [DataType]
     /// The relation (view, sink or table) that the node was made for. The node's row errors go to its dead letters.
-    package var owner: String
+    package var owner: RelationID
 
-    package init(id: OperatorID, kind: OperatorKind, inputs: [OperatorID], types: [DataType], owner: String) {
+    package init(id: OperatorID, kind: OperatorKind, inputs: [OperatorID], types: [DataType], owner: RelationID) {
         self.id = id
         self.kind = kind
         self.inputs = inputs
@@ -43,9 +43,9 @@ package enum OperatorKind: Hashable, Sendable, Codable {
     /// The accepted records of a table. The columns are ``TableSchema/sourceColumns``: the declared ones, then
     /// `_partition` (integer), `_offset` (bigint), `_append_time` (timestamp) and, for some tables, the place in the
     /// request (integer). A tombstone of an upsert table is a row of weight −1 with its key columns set.
-    case source(table: String)
+    case source(table: RelationID)
     /// The rows of a materialised view or table at the query's epoch; only in ad-hoc queries.
-    case scan(relation: String)
+    case scan(relation: RelationID)
     /// Constant rows; only in ad-hoc queries and for `SELECT` without `FROM`.
     case values([[Datum]])
     /// Rows where the expression is true.
@@ -163,23 +163,33 @@ package enum OperatorKind: Hashable, Sendable, Codable {
     }
 
     package struct View: Hashable, Sendable, Codable {
-        package var name: String
+        package var id: RelationID
         /// Columns that identify a row (a unique key that the planner has proved); empty if none is known.
         package var key: [Int]
 
-        package init(name: String, key: [Int]) {
-            self.name = name
+        private enum CodingKeys: String, CodingKey {
+            case id = "name"
+            case key
+        }
+
+        package init(id: RelationID, key: [Int]) {
+            self.id = id
             self.key = key
         }
     }
 
     package struct Sink: Hashable, Sendable, Codable {
-        package var name: String
+        package var id: RelationID
         package var connector: String
         package var options: [String: String]
 
-        package init(name: String, connector: String, options: [String: String]) {
-            self.name = name
+        private enum CodingKeys: String, CodingKey {
+            case id = "name"
+            case connector, options
+        }
+
+        package init(id: RelationID, connector: String, options: [String: String]) {
+            self.id = id
             self.connector = connector
             self.options = options
         }
@@ -205,9 +215,9 @@ package struct Expiry: Hashable, Sendable, Codable {
     /// Microseconds: the allowed lateness, plus the window's length if `column` is the start of a window.
     package var offset: Int64
     /// The tables whose watermarks count: the least of them decides.
-    package var sources: [String]
+    package var sources: [RelationID]
 
-    package init(column: Int, offset: Int64, sources: [String]) {
+    package init(column: Int, offset: Int64, sources: [RelationID]) {
         self.column = column
         self.offset = offset
         self.sources = sources

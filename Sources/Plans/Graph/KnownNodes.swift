@@ -10,7 +10,7 @@ package struct KnownNodes: Sendable {
 
     package struct Entry: Sendable {
         package var id: OperatorID
-        package var owner: String
+        package var owner: RelationID
         package var isShareable: Bool
     }
 

@@ -16,13 +16,13 @@ package struct QueryPlan: Hashable, Sendable, Codable {
     /// until there are none.
     package struct Recursion: Hashable, Sendable, Codable {
         /// The name that plans scan. The rows have one more column at the end: their place.
-        package var name: String
+        package var name: RelationID
         package var base: QueryPlan
         package var step: QueryPlan
         /// UNION without ALL: equal rows count once.
         package var isDistinct: Bool
 
-        package init(name: String, base: QueryPlan, step: QueryPlan, isDistinct: Bool) {
+        package init(name: RelationID, base: QueryPlan, step: QueryPlan, isDistinct: Bool) {
             self.name = name
             self.base = base
             self.step = step

@@ -57,7 +57,14 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
 
 /// A table: how the records of its topic become rows.
 package struct TableSchema: Hashable, Sendable, Codable {
+    /// The name that the table was created with. Dead letters show it, so it never changes.
     package var name: String
+    /// nil if the id is that name.
+    private var ownID: RelationID?
+    package var id: RelationID {
+        get { ownID ?? RelationID(name) }
+        set { ownID = newValue.rawValue == name ? nil : newValue }
+    }
     /// The topic that has the records; several tables may read one.
     package var topic: String
     package var columns: [ColumnSchema]

@@ -129,7 +129,8 @@ extension Lowering {
         guard let expiry else { return "state kept" }
         let offset = TextFormat.string(.interval(Interval(microseconds: abs(expiry.offset))))
         let sign = expiry.offset < 0 ? "-" : "+"
-        return "state until \(expiry.sources.joined(separator: ", ")) pass \(names[expiry.column]) \(sign) \(offset)"
+        return
+            "state until \(catalog.names(of: expiry.sources).joined(separator: ", ")) pass \(names[expiry.column]) \(sign) \(offset)"
     }
 }
 

@@ -5,7 +5,8 @@ internal import Dataflow
 final class Lowering {
     let mode: QueryBinder.Mode
     /// The relation that the operators belong to.
-    let owner: String
+    let owner: RelationID
+    let catalog: Catalog
     private(set) var nodes: [GraphNode] = []
     /// The operator with the final rows.
     private(set) var root: OperatorID?
@@ -20,9 +21,10 @@ final class Lowering {
     private var deployed = KnownNodes()
 
     /// The operators of a view come after those of the catalog.
-    init(mode: QueryBinder.Mode, owner: String, catalog: Catalog) {
+    init(mode: QueryBinder.Mode, owner: RelationID, catalog: Catalog) {
         self.mode = mode
         self.owner = owner
+        self.catalog = catalog
         nextID = mode == .maintained ? catalog.nextOperator : 1
         if mode == .maintained { deployed = catalog.known }
     }
@@ -36,7 +38,7 @@ final class Lowering {
         if let id = known[key] { return id }
         if let twin = deployed[key], twin.isShareable {
             known[key] = twin.id
-            titles[twin.id] = "\(title()) (shared with \(twin.owner))"
+            titles[twin.id] = "\(title()) (shared with \(catalog.name(of: twin.owner)))"
             return twin.id
         }
         let id = OperatorID(nextID)
@@ -104,7 +106,8 @@ final class Lowering {
         standIns[lowered.id] = lowered
         return .leaf(
             Plan.Leaf(
-                name: "", node: lowered.id, names: lowered.names, types: lowered.types, isNullable: lowered.isNullable,
+                id: "", name: "", node: lowered.id, names: lowered.names, types: lowered.types,
+                isNullable: lowered.isNullable,
                 isAppendOnly: lowered.isAppendOnly, key: lowered.bestKey ?? [], eventTimes: lowered.eventTimes))
     }
 
@@ -112,7 +115,7 @@ final class Lowering {
         if leaf.name.isEmpty, let node = leaf.node, let known = standIns[node] { return known }
         let id: OperatorID
         switch mode {
-        case .adHoc: id = node(.scan(relation: leaf.name), [], leaf.types, "Scan \(leaf.name)")
+        case .adHoc: id = node(.scan(relation: leaf.id), [], leaf.types, "Scan \(leaf.name)")
         case .maintained:
             guard let existing = leaf.node else { throw .unsupported("a view over \"\(leaf.name)\"", at: nil) }
             id = existing

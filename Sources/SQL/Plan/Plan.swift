@@ -23,7 +23,8 @@ indirect enum Plan: Hashable {
 
     /// The source of a plan's rows.
     struct Leaf: Hashable {
-        /// The name that a scan uses.
+        /// What a scan reads, and what EXPLAIN calls it.
+        var id: RelationID
         var name: String
         /// The operator that a maintained view reads. nil if only a scan is possible.
         var node: OperatorID?

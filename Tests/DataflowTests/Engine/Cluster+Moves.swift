@@ -29,7 +29,7 @@ extension Cluster {
         var blocks: [StateBlock] = []
     }
 
-    func runMoving(_ input: [OperatorID: [(row: Row, weight: Int64)]], watermarks: [String: Int64], clock: Int64?) {
+    func runMoving(_ input: [OperatorID: [(row: Row, weight: Int64)]], watermarks: [RelationID: Int64], clock: Int64?) {
         guard moves?.isFirst == false else {
             moves?.isFirst = false
             moves?.clock = clock

@@ -32,12 +32,12 @@ final class Cluster {
         }
 
         func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet {
-            Collector { [unowned self] in views[view.name, default: []].append($0) }
+            Collector { [unowned self] in views[view.id.rawValue, default: []].append($0) }
         }
         func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet {
-            Collector { [unowned self] in views[sink.name, default: []].append($0) }
+            Collector { [unowned self] in views[sink.id.rawValue, default: []].append($0) }
         }
-        func errorOutlet(owner: String) -> any Outlet { Collector { [unowned self] in errors.append($0) } }
+        func errorOutlet(owner: RelationID) -> any Outlet { Collector { [unowned self] in errors.append($0) } }
     }
 
     init(workers: Int, seed: UInt64, moves: Bool = false) {
@@ -58,7 +58,7 @@ final class Cluster {
 
     /// Runs one epoch over weighted rows per source; `seed` feeds rows of an output into new consumers first, on each worker.
     func run(
-        _ input: [OperatorID: [(row: Row, weight: Int64)]], watermarks: [String: Int64] = [:], clock: Int64? = nil,
+        _ input: [OperatorID: [(row: Row, weight: Int64)]], watermarks: [RelationID: Int64] = [:], clock: Int64? = nil,
         seeding: (Int, Worker) -> Void = { _, _ in }
     ) {
         if moves != nil { return runMoving(input, watermarks: watermarks, clock: clock) }
@@ -66,7 +66,7 @@ final class Cluster {
     }
 
     func runEpoch(
-        _ input: [OperatorID: [(row: Row, weight: Int64)]], watermarks: [String: Int64], clock: Int64?,
+        _ input: [OperatorID: [(row: Row, weight: Int64)]], watermarks: [RelationID: Int64], clock: Int64?,
         seeding: (Int, Worker) -> Void = { _, _ in }
     ) {
         var pending = workers.map { _ in [(OperatorID, Delta)]() }

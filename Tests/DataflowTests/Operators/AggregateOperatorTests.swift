@@ -15,7 +15,7 @@ import Testing
                 id: OperatorID(2), kind: .exchange(key: spec.groupBy), inputs: [source], types: types, owner: "v"),
             GraphNode(id: OperatorID(3), kind: .aggregate(spec), inputs: [OperatorID(2)], types: output, owner: "v"),
             GraphNode(
-                id: OperatorID(4), kind: .view(.init(name: "v", key: [])), inputs: [OperatorID(3)], types: output,
+                id: OperatorID(4), kind: .view(.init(id: "v", key: [])), inputs: [OperatorID(3)], types: output,
                 owner: "v"),
         ]
     }
@@ -121,8 +121,8 @@ import Testing
             try cluster.install(
                 [
                     node(1, .source(table: "t"), types), node(2, .aggregate(partial), types),
-                    node(3, .view(.init(name: "partial", key: [])), types), node(4, .exchange(key: []), types),
-                    node(5, .aggregate(final), output), node(6, .view(.init(name: "v", key: [])), output),
+                    node(3, .view(.init(id: "partial", key: [])), types), node(4, .exchange(key: []), types),
+                    node(5, .aggregate(final), output), node(6, .view(.init(id: "v", key: [])), output),
                 ], orderedBy: [Self.source: [0, 1]])
             var changes = Changes(types, isAppendOnly: false, seed: seed)
             for epoch in 1...8 {

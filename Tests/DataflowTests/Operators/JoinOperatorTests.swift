@@ -19,7 +19,7 @@ import Testing
                 id: OperatorID(5), kind: .join(spec), inputs: [OperatorID(3), OperatorID(4)],
                 types: leftTypes + rightTypes, owner: "v"),
             GraphNode(
-                id: OperatorID(6), kind: .view(.init(name: "v", key: [])), inputs: [OperatorID(5)],
+                id: OperatorID(6), kind: .view(.init(id: "v", key: [])), inputs: [OperatorID(5)],
                 types: leftTypes + rightTypes,
                 owner: "v"),
         ]
@@ -80,7 +80,7 @@ import Testing
                 id: OperatorID(5), kind: .join(spec), inputs: [OperatorID(3), OperatorID(3)], types: types + types,
                 owner: "v"),
             GraphNode(
-                id: OperatorID(6), kind: .view(.init(name: "v", key: [])), inputs: [OperatorID(5)],
+                id: OperatorID(6), kind: .view(.init(id: "v", key: [])), inputs: [OperatorID(5)],
                 types: types + types, owner: "v"),
         ])
         var changes = Changes(types, isAppendOnly: false, seed: 4)

@@ -105,7 +105,7 @@ import Testing
                 id: OperatorID(5), kind: .join(spec), inputs: [OperatorID(3), OperatorID(4)], types: output,
                 owner: "v"),
             GraphNode(
-                id: OperatorID(6), kind: .view(.init(name: "v", key: [])), inputs: [OperatorID(5)], types: output,
+                id: OperatorID(6), kind: .view(.init(id: "v", key: [])), inputs: [OperatorID(5)], types: output,
                 owner: "v"),
         ]
     }
@@ -201,7 +201,7 @@ import Testing
                 id: OperatorID(5), kind: .join(spec), inputs: [OperatorID(3), OperatorID(4)], types: output,
                 owner: "v"),
             GraphNode(
-                id: OperatorID(6), kind: .view(.init(name: "v", key: [])), inputs: [OperatorID(5)], types: output,
+                id: OperatorID(6), kind: .view(.init(id: "v", key: [])), inputs: [OperatorID(5)], types: output,
                 owner: "v"),
         ])
         var (left, right) = (Bag(), Bag())
@@ -246,7 +246,7 @@ import Testing
             GraphNode(
                 id: OperatorID(2), kind: .repeated(count: 1), inputs: [OperatorID(1)], types: [.text], owner: "v"),
             GraphNode(
-                id: OperatorID(3), kind: .view(.init(name: "v", key: [])), inputs: [OperatorID(2)], types: [.text],
+                id: OperatorID(3), kind: .view(.init(id: "v", key: [])), inputs: [OperatorID(2)], types: [.text],
                 owner: "v"),
         ])
         cluster.run([

@@ -23,7 +23,7 @@ import Testing
             WorkerTests.node(2, .exchange(key: [0]), [1], types),
             WorkerTests.node(3, .session(session), [2], types + [.timestamp]),
             WorkerTests.node(4, .aggregate(spec), [3], output),
-            WorkerTests.node(5, .view(.init(name: "v", key: [])), [4], output),
+            WorkerTests.node(5, .view(.init(id: "v", key: [])), [4], output),
         ]
     }
 

@@ -13,7 +13,7 @@ import Testing
             GraphNode(
                 id: OperatorID(2), kind: .temporal(.init(bounds: bounds)), inputs: [source], types: types, owner: "v"),
             GraphNode(
-                id: OperatorID(3), kind: .view(.init(name: "v", key: [])), inputs: [OperatorID(2)], types: types,
+                id: OperatorID(3), kind: .view(.init(id: "v", key: [])), inputs: [OperatorID(2)], types: types,
                 owner: "v"),
         ]
     }

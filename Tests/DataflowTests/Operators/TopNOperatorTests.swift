@@ -14,7 +14,7 @@ import Testing
                 id: OperatorID(2), kind: .exchange(key: spec.partitionBy), inputs: [source], types: types, owner: "v"),
             GraphNode(id: OperatorID(3), kind: .topN(spec), inputs: [OperatorID(2)], types: output, owner: "v"),
             GraphNode(
-                id: OperatorID(4), kind: .view(.init(name: "v", key: [])), inputs: [OperatorID(3)], types: output,
+                id: OperatorID(4), kind: .view(.init(id: "v", key: [])), inputs: [OperatorID(3)], types: output,
                 owner: "v"),
         ]
     }

@@ -18,7 +18,7 @@ import Testing
                     GraphNode(
                         id: OperatorID(3), kind: .upsert(key: [0]), inputs: [OperatorID(2)], types: types, owner: "t"),
                     GraphNode(
-                        id: OperatorID(4), kind: .view(.init(name: "v", key: [0])), inputs: [OperatorID(3)],
+                        id: OperatorID(4), kind: .view(.init(id: "v", key: [0])), inputs: [OperatorID(3)],
                         types: types, owner: "t"),
                 ], orderedBy: [Self.source: [0]])
             var rng = EngineRandom(seed: seed)

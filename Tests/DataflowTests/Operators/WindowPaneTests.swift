@@ -33,7 +33,7 @@ import Testing
             WorkerTests.node(2, .expand(expand), [1], expanded),
             WorkerTests.node(3, .exchange(key: [0]), [2], expanded),
             WorkerTests.node(4, .aggregate(spec), [3], output),
-            WorkerTests.node(5, .view(.init(name: "v", key: [])), [4], output),
+            WorkerTests.node(5, .view(.init(id: "v", key: [])), [4], output),
         ]
     }
 

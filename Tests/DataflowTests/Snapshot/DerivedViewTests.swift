@@ -25,7 +25,7 @@ import Testing
     private static func cluster(of kind: OperatorKind, columns: [Int] = [1, 0]) throws -> Cluster {
         let kinds: [OperatorKind] = [
             .source(table: "t"), .exchange(key: [0]), kind,
-            .project(columns.map { .column($0, type: .bigint) }), .view(.init(name: "v", key: [])),
+            .project(columns.map { .column($0, type: .bigint) }), .view(.init(id: "v", key: [])),
         ]
         let cluster = Cluster(workers: 1, seed: 1)
         try cluster.install(
@@ -53,7 +53,7 @@ import Testing
         cluster.run([OperatorID(1): (0..<300).map { (row: [Datum.bigint($0 % 100), .bigint($0)], weight: Int64(1)) }])
         let table = ViewTable(types: Self.types, key: [])
         cluster.workers[0].fillDerivedViews(
-            { table.stateTable(name: $0, place: .columns([1])) }, inherited: isInherited ? ["v"] : []
+            { table.stateTable(name: $0.rawValue, place: .columns([1])) }, inherited: isInherited ? ["v"] : []
         ) {}
         var (found, expected) = (Bag(), Bag())
         found.add(table.rows(asOf: 1))
@@ -68,7 +68,9 @@ import Testing
         #expect(cluster.workers[0].derivedViews.map(\.isOfGroups) == [false])
         cluster.run([OperatorID(1): (0..<300).map { (row: [Datum.bigint($0 % 100), .bigint($0)], weight: Int64(1)) }])
         let table = ViewTable(types: Self.types, key: [])
-        cluster.workers[0].fillDerivedViews({ table.stateTable(name: $0, place: .columns([1])) }, inherited: []) {}
+        cluster.workers[0].fillDerivedViews(
+            { table.stateTable(name: $0.rawValue, place: .columns([1])) }, inherited: []
+        ) {}
         var (found, expected) = (Bag(), Bag())
         found.add(table.rows(asOf: 1))
         expected.add(cluster.outlets[0].views["v", default: []])

@@ -25,7 +25,7 @@ enum StateCases {
         return Case(
             description: name + (isAppendOnly ? ", append-only" : ""),
             nodes: [node(1, .source(table: "t"), [], types)] + placed + [
-                node(3, kind, [key == nil ? 1 : 2], output), node(4, .view(.init(name: "v", key: [])), [3], output),
+                node(3, kind, [key == nil ? 1 : 2], output), node(4, .view(.init(id: "v", key: [])), [3], output),
             ], sources: [OperatorID(1): (types, isAppendOnly)])
     }
 
@@ -102,7 +102,7 @@ enum StateCases {
                                 apart: isAppendOnly ? nil : [2])), [isAppendOnly ? 1 : 2], one),
                     node(4, .exchange(key: [0]), [3], one),
                     node(5, .aggregate(.init(groupBy: [0], calls: finals, inputIsAppendOnly: false)), [4], two),
-                    node(6, .view(.init(name: "v", key: [0])), [5], two),
+                    node(6, .view(.init(id: "v", key: [0])), [5], two),
                 ], sources: [OperatorID(1): (types, isAppendOnly)])
     }
 
@@ -183,7 +183,7 @@ enum StateCases {
                         node(4, form == 0 ? .exchange(key: [0]) : .broadcast, [2], right),
                         node(5, .join(join), [3, 4], output),
                         node(6, .project([.column(0, type: .text)]), [5], [.text]),
-                        node(7, .view(.init(name: "v", key: [])), [6], [.text]),
+                        node(7, .view(.init(id: "v", key: [])), [6], [.text]),
                     ], sources: [OperatorID(1): (left, isAppendOnly), OperatorID(2): (right, isAppendOnly)])
             }
         }

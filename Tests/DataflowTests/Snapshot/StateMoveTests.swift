@@ -263,7 +263,7 @@ import Testing
             node(1, .source(table: "l"), [], types), node(2, .source(table: "r"), [], types),
             node(3, .exchange(key: [0]), [1], types), node(4, .exchange(key: [0]), [2], types),
             node(5, .join(.init(kind: kind, leftKeys: [0], rightKeys: [0])), [3, 4], types + types),
-            node(6, .view(.init(name: "v", key: [])), [5], types + types),
+            node(6, .view(.init(id: "v", key: [])), [5], types + types),
         ])
         return cluster
     }
@@ -322,7 +322,7 @@ import Testing
             Self.node(1, .source(table: "l"), [], types), Self.node(2, .source(table: "r"), [], types),
             Self.node(3, .exchange(key: [0]), [1], types), Self.node(4, .exchange(key: [0]), [2], types),
             Self.node(5, .join(join), [3, 4], types + types),
-            Self.node(6, .view(.init(name: "v", key: [])), [5], types + types),
+            Self.node(6, .view(.init(id: "v", key: [])), [5], types + types),
         ])
         let rows = [10, 20, 3_000].map { (row: [Datum.bigint(7), .timestamp($0)], weight: Int64(1)) }
         cluster.run([OperatorID(1): rows])
@@ -342,7 +342,7 @@ import Testing
         try cluster.install([
             Self.node(1, .source(table: "t"), [], types), Self.node(2, .exchange(key: [0, 1]), [1], types),
             Self.node(3, .aggregate(.init(groupBy: [0, 1], calls: [call], inputIsAppendOnly: false)), [2], types),
-            Self.node(4, .view(.init(name: "v", key: [0, 1])), [3], types),
+            Self.node(4, .view(.init(id: "v", key: [0, 1])), [3], types),
         ])
         cluster.run([
             OperatorID(1): (0..<5_000).map { number in

@@ -45,7 +45,7 @@ import Testing
         let shown = (0..<2).map { _ in use(path(rng.pick(documents), &rng), &rng) }
         types = shown.map(\.type)
         add(.project(shown))
-        add(.view(.init(name: "v", key: [])))
+        add(.view(.init(id: "v", key: [])))
         return nodes
     }
 

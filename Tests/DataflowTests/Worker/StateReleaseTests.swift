@@ -74,7 +74,7 @@ import Testing
                 GraphNode(id: OperatorID(1), kind: .source(table: "t"), inputs: [], types: Self.types, owner: "t"),
                 GraphNode(id: OperatorID(2), kind: kind, inputs: inputs, types: output, owner: "v"),
                 GraphNode(
-                    id: OperatorID(3), kind: .view(.init(name: "v", key: [])), inputs: [OperatorID(2)], types: output,
+                    id: OperatorID(3), kind: .view(.init(id: "v", key: [])), inputs: [OperatorID(2)], types: output,
                     owner: "v"),
             ], outlets: outlets)
         func state() -> Int { worker.statistics().reduce(0) { $0 + $1.stateBytes } }

@@ -10,7 +10,7 @@ import Testing
     static let quotient = Expression.call(
         "/(bigint,bigint)", [.literal(.bigint(100), type: .bigint), .column(1, type: .bigint)], type: .bigint)
 
-    static func node(_ id: Int, _ kind: OperatorKind, _ inputs: [Int], _ types: [DataType], _ owner: String = "v")
+    static func node(_ id: Int, _ kind: OperatorKind, _ inputs: [Int], _ types: [DataType], _ owner: RelationID = "v")
         -> GraphNode
     {
         GraphNode(id: OperatorID(id), kind: kind, inputs: inputs.map { OperatorID($0) }, types: types, owner: owner)
@@ -28,8 +28,8 @@ import Testing
                 Self.node(3, .project([Self.quotient, .column(2, type: .text)]), [2], [.bigint, .text]),
                 Self.node(4, .project([.column(0, type: .bigint), .column(2, type: .text)]), [1], [.bigint, .text]),
                 Self.node(5, .unionAll, [3, 4, 4], [.bigint, .text]),
-                Self.node(6, .view(.init(name: "v", key: [])), [5], [.bigint, .text]),
-                Self.node(7, .sink(.init(name: "s", connector: "c", options: [:])), [3], [.bigint, .text], "s"),
+                Self.node(6, .view(.init(id: "v", key: [])), [5], [.bigint, .text]),
+                Self.node(7, .sink(.init(id: "s", connector: "c", options: [:])), [3], [.bigint, .text], "s"),
             ])
             var changes = Changes(Self.types, isAppendOnly: false, seed: seed)
             for _ in 1...6 {
@@ -72,11 +72,11 @@ import Testing
         let graph = [
             Self.source,
             Self.node(2, .exchange(key: [1]), [1], Self.types), Self.node(3, .aggregate(count), [2], pair),
-            Self.node(4, .view(.init(name: "counts", key: [0])), [3], pair),
+            Self.node(4, .view(.init(id: "counts", key: [0])), [3], pair),
             Self.node(5, .exchange(key: [0]), [4], pair), Self.node(6, .join(join), [5, 2], pair + Self.types),
             Self.node(7, .project([.column(1, type: .bigint), .column(2, type: .bigint)]), [6], pair),
             Self.node(8, .exchange(key: []), [7], pair), Self.node(9, .topN(top), [8], pair + [.bigint]),
-            Self.node(10, .view(.init(name: "top", key: [])), [9], pair + [.bigint]),
+            Self.node(10, .view(.init(id: "top", key: [])), [9], pair + [.bigint]),
         ]
         for seed in UInt64(1)...8 {
             let cluster = Cluster(workers: workers, seed: seed)
@@ -102,8 +102,8 @@ import Testing
         let cluster = Cluster(workers: 1, seed: 1)
         try cluster.install([
             Self.source, Self.node(2, .filter(Self.positive), [1], Self.types, "v"),
-            Self.node(3, .view(.init(name: "v", key: [])), [2], Self.types, "v"),
-            Self.node(4, .view(.init(name: "w", key: [])), [1], Self.types, "w"),
+            Self.node(3, .view(.init(id: "v", key: [])), [2], Self.types, "v"),
+            Self.node(4, .view(.init(id: "w", key: [])), [1], Self.types, "w"),
         ])
         let worker = cluster.workers[0]
         var (now, interruptions) = (Int64(0), 0)
@@ -137,8 +137,8 @@ import Testing
         let cluster = Cluster(workers: 1, seed: 2)
         try cluster.install([
             Self.source, Self.node(2, .filter(Self.positive), [1], Self.types, "v"),
-            Self.node(3, .view(.init(name: "v", key: [])), [2], Self.types, "v"),
-            Self.node(4, .view(.init(name: "w", key: [])), [2], Self.types, "w"),
+            Self.node(3, .view(.init(id: "v", key: [])), [2], Self.types, "v"),
+            Self.node(4, .view(.init(id: "w", key: [])), [2], Self.types, "w"),
         ])
         let worker = cluster.workers[0]
         worker.route { _ in nil }
@@ -153,7 +153,7 @@ import Testing
         let both = worker.timeByRelation(givingUp: ["v", "w"])["v"] ?? 0
         #expect(alone > 0 && alone < both && both == worker.timeByRelation["v"])
         worker.giveUp(["v", "w"], only: [OperatorID(3), OperatorID(4)])
-        try cluster.install([Self.node(5, .view(.init(name: "x", key: [])), [2], Self.types, "x")])
+        try cluster.install([Self.node(5, .view(.init(id: "x", key: [])), [2], Self.types, "x")])
         let before = cluster.rows("v")
         cluster.run([Self.source.id: changes.epoch(30)])
         #expect(cluster.rows("v") == before && !cluster.rows("x").entries.isEmpty)
@@ -164,7 +164,7 @@ import Testing
         let sum = OperatorKind.Aggregate(
             groupBy: [2], calls: [AggregateCall(function: .sum, argument: 1, type: .numeric)], inputIsAppendOnly: false)
         let cluster = Cluster(workers: workers, seed: 3)
-        try cluster.install([Self.source, Self.node(2, .view(.init(name: "v", key: [])), [1], Self.types)])
+        try cluster.install([Self.source, Self.node(2, .view(.init(id: "v", key: [])), [1], Self.types)])
         var changes = Changes(Self.types, isAppendOnly: false, seed: 3)
         for _ in 1...3 { cluster.run([Self.source.id: changes.epoch(30)]) }
         // The rows of the view on each worker, as its shard would give them.
@@ -172,7 +172,7 @@ import Testing
         let output: [DataType] = [.text, .numeric]
         try cluster.install([
             Self.node(3, .exchange(key: [2]), [2], Self.types), Self.node(4, .aggregate(sum), [3], output),
-            Self.node(5, .view(.init(name: "sums", key: [0])), [4], output),
+            Self.node(5, .view(.init(id: "sums", key: [0])), [4], output),
         ])
         cluster.run([Self.source.id: changes.epoch(30)]) { index, worker in
             worker.seed(shares[index], output: OperatorID(2), into: [OperatorID(3)])
@@ -195,10 +195,10 @@ import Testing
             groupBy: [0], calls: [AggregateCall(function: .sum, argument: 1, type: .numeric)], inputIsAppendOnly: false)
         let output: [DataType] = [.bigint, .numeric]
         let (main, aside) = (Cluster(workers: workers, seed: 3), Cluster(workers: workers, seed: 4))
-        try main.install([Self.source, Self.node(2, .view(.init(name: "v", key: [])), [1], Self.types)])
+        try main.install([Self.source, Self.node(2, .view(.init(id: "v", key: [])), [1], Self.types)])
         let built = [
             Self.node(3, .exchange(key: [0]), [1], Self.types), Self.node(4, .aggregate(sum), [3], output),
-            Self.node(5, .view(.init(name: "sums", key: [0])), [4], output),
+            Self.node(5, .view(.init(id: "sums", key: [0])), [4], output),
         ]
         try aside.install([Self.source] + built)
         var changes = Changes(Self.types, isAppendOnly: false, seed: 3)
@@ -222,10 +222,10 @@ import Testing
         try cluster.install([
             Self.source, Self.node(2, .filter(Self.positive), [1], Self.types),
             Self.node(3, .project([.column(2, type: .text)]), [2], [.text]),
-            Self.node(4, .view(.init(name: "v", key: [])), [3], [.text]),
+            Self.node(4, .view(.init(id: "v", key: [])), [3], [.text]),
         ])
         #expect(cluster.workers[0].needs(of: OperatorID(1)) == [.whole, .nothing, .whole])
-        try cluster.install([Self.node(5, .view(.init(name: "w", key: [])), [1], Self.types)])
+        try cluster.install([Self.node(5, .view(.init(id: "w", key: [])), [1], Self.types)])
         #expect(cluster.workers[0].needs(of: OperatorID(1)) == nil)
     }
 
@@ -235,7 +235,7 @@ import Testing
             Self.source, Self.node(2, .source(table: "u"), [], Self.types, "u"),
             Self.node(3, .exchange(key: [0]), [1], Self.types), Self.node(4, .exchange(key: [0]), [2], Self.types),
             Self.node(5, .unionAll, [3, 4], Self.types), Self.node(6, .exchange(key: [1]), [5], Self.types),
-            Self.node(7, .view(.init(name: "v", key: [])), [6], Self.types),
+            Self.node(7, .view(.init(id: "v", key: [])), [6], Self.types),
         ])
         let row: Row = [.bigint(1), .bigint(2), .text("a")]
         cluster.run([:])
@@ -254,7 +254,7 @@ import Testing
         let cluster = Cluster(workers: 2, seed: 1)
         try cluster.install([
             Self.source, Self.node(2, .exchange(key: [0]), [1], Self.types),
-            Self.node(3, .view(.init(name: "v", key: [])), [2], Self.types),
+            Self.node(3, .view(.init(id: "v", key: [])), [2], Self.types),
         ])
         cluster.run([Self.source.id: (0..<500).map { ([.bigint(Int64($0)), .null, .null], 1) }])
         let all = cluster.workers.flatMap { $0.statistics() }

@@ -294,7 +294,7 @@ private final class RowOutcomes: OutletProvider {
 
     func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { Rows(self) }
 
-    func errorOutlet(owner: String) -> any Outlet { Errors(self) }
+    func errorOutlet(owner: RelationID) -> any Outlet { Errors(self) }
 
     /// Each row as a batch of its own.
     static func rows(_ delta: Delta) -> [Delta] {
@@ -310,7 +310,7 @@ private final class RowOutcomes: OutletProvider {
         var graph = plan.graph.nodes
         let outlet = OperatorID((graph.map(\.id.rawValue).max() ?? 0) + 1)
         graph.append(
-            GraphNode(id: outlet, kind: .view(.init(name: "", key: [])), inputs: [plan.output], types: types, owner: "")
+            GraphNode(id: outlet, kind: .view(.init(id: "", key: [])), inputs: [plan.output], types: types, owner: "")
         )
         let worker = Worker(index: 0, workerCount: 1)
         try worker.install(graph, outlets: outcomes)

@@ -111,7 +111,7 @@ struct NexmarkOracleTests {
             let watermark = generator.configuration.baseTime + Int64(epoch * share * 2) * 100
             harness.run(
                 batches: batches,
-                watermarks: Dictionary(uniqueKeysWithValues: tables.map { ($0, watermark - 1_000_000) }))
+                watermarks: Dictionary(uniqueKeysWithValues: tables.map { (RelationID($0), watermark - 1_000_000) }))
             for view in views {
                 let expected = RowTexts.rows(try postgres.query(view.query))
                 let actual = RowTexts.rows(harness.deltas(view.name))

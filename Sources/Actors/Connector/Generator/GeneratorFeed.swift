@@ -86,22 +86,22 @@ final class GeneratorFeed: SourceFeed {
     var reports: [SourceReport] {
         inputs.map { input in
             SourceReport(
-                table: input.table.schema.name, partition: partition, position: position, counters: input.counters,
+                table: input.table.schema.id, partition: partition, position: position, counters: input.counters,
                 highestEventTime: input.highestEventTime)
         }
     }
 
-    func adopt(_ tables: Set<String>, from other: any SourceFeed) {
+    func adopt(_ tables: Set<RelationID>, from other: any SourceFeed) {
         guard let other = other as? GeneratorFeed else { preconditionFailure("feeds of \(partition) differ in kind") }
         precondition(other.position >= position, "adopting tables at \(other.position), behind \(position)")
-        for input in other.inputs where tables.contains(input.table.schema.name) {
+        for input in other.inputs where tables.contains(input.table.schema.id) {
             input.start = max(input.start, other.position)
             inputs.append(input)
         }
     }
 
-    func remove(_ tables: Set<String>) -> Bool {
-        inputs.removeAll { tables.contains($0.table.schema.name) }
+    func remove(_ tables: Set<RelationID>) -> Bool {
+        inputs.removeAll { tables.contains($0.table.schema.id) }
         return !inputs.isEmpty
     }
 

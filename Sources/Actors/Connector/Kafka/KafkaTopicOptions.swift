@@ -9,7 +9,7 @@ package struct KafkaTopicOptions: Hashable, Sendable, Codable {
 
     init(_ schema: TableSchema) {
         self.schema = schema
-        self.schema.name = ""
+        (self.schema.name, self.schema.id) = ("", "")
         self.schema.eventTime = nil
     }
 

@@ -2,6 +2,8 @@ package import Dataflow
 
 /// A sink as it was created.
 package struct SinkDefinition: Sendable {
+    package var relation: RelationID
+    /// The name that it was created with. Its files, topics and keys have it, so it never changes.
     package var name: String
     /// A number that no other sink of the log has, not even a later one with the same name.
     package var id: Int64
@@ -29,14 +31,17 @@ package struct SinkDefinition: Sendable {
             case .sink(let sink) = node.kind, sink.connector != BlackholeConnector.description.name
         else { return nil }
         self.init(
-            name: relation.name, id: relation.sequence, connector: sink.connector, options: sink.options,
+            relation: relation.id, name: relation.firstName, id: relation.sequence, connector: sink.connector,
+            options: sink.options,
             columns: relation.columns, key: relation.key, isAppendOnly: relation.isAppendOnly)
     }
 
     package init(
-        name: String, id: Int64, connector: String, options: [String: String], columns: [ColumnSchema], key: [Int],
+        relation: RelationID? = nil, name: String, id: Int64, connector: String, options: [String: String],
+        columns: [ColumnSchema], key: [Int],
         isAppendOnly: Bool
     ) {
+        self.relation = relation ?? RelationID(name)
         self.name = name
         self.id = id
         self.connector = connector

@@ -58,18 +58,18 @@ struct QueryRoutes {
         {
             return response
         }
-        let (catalog, _) = await coordinator.catalog()
-        guard catalog[name].map({ $0.isQueryable }) ?? name.hasSuffix(".dead") else {
+        let relation: Relation? = await coordinator.catalogForQueries()[named: name]
+        guard relation?.isQueryable ?? name.hasSuffix(".dead") else {
             throw Failure(.notFound, "there is no materialized view \"\(name)\"", hint: "GET /views lists them.")
         }
         try parameters.check(
             single: ["where", "order", "limit", "timeout", "query_timeout"], repeated: ["after", "key"])
         var query = RowQuery(relation: name)
-        query.values = try Self.key(keys, of: name, catalog[name])
+        query.values = try Self.key(keys, of: name, relation)
         query.condition = parameters.get("where")
         if let order = parameters.get("order") { query.order = try Self.order(order) }
         query.limit = try parameters.count("limit")
-        let key = catalog[name].map { relation in relation.key.map { relation.columns[$0].type } } ?? []
+        let key = relation.map { relation in relation.key.map { relation.columns[$0].type } } ?? []
         let isLookUp =
             !query.values.isEmpty && query.condition == nil && !key.contains(where: \.hasSeveralEncodings)
         return try await answer(parameters, context, isLookUp: isLookUp) { [query] session, answer in

@@ -107,7 +107,8 @@ extension QueryBinder {
     /// The rows scanned under a name, ordered by their number in an extra last column.
     private func rows(_ name: String, _ columns: [BoundQuery.Column]) -> BoundQuery {
         let leaf = Plan.Leaf(
-            name: name, node: nil, names: columns.map(\.name) + ["place"], types: columns.map(\.type) + [.bigint],
+            id: RelationID(name), name: name, node: nil, names: columns.map(\.name) + ["place"],
+            types: columns.map(\.type) + [.bigint],
             isNullable: columns.map { _ in true } + [false], isAppendOnly: false, key: [], eventTimes: [],
             arrival: [columns.count])
         return BoundQuery(

@@ -38,10 +38,11 @@ final class QueryBinder {
 
     let catalog: Catalog
     let mode: Mode
-    /// The relations that the statement itself names.
-    private(set) var dependencies: Set<String> = []
+    /// The relations that the statement itself names, by these names.
+    private(set) var bindings: [String: RelationID] = [:]
+    var dependencies: [RelationID] { Set(bindings.values).sorted() }
     /// The relations that are scanned, including those inside inlined views.
-    private(set) var scans: Set<String> = []
+    private(set) var scans: Set<RelationID> = []
     /// The tables of WITH. The innermost come last.
     var commonTables: [[String: BoundQuery]] = []
     /// The tables of WITH RECURSIVE that use themselves. Each comes after those that it reads.
@@ -54,7 +55,8 @@ final class QueryBinder {
     /// The expressions around the present sub-query, outermost first.
     var frames: [OuterFrame] = []
     /// How many inlined views are being bound. The statement does not itself name the relations inside them.
-    private(set) var viewDepth = 0
+    var viewDepth: Int { views.count }
+    private var views: [Relation] = []
 
     init(catalog: Catalog, mode: Mode) {
         self.catalog = catalog
@@ -242,7 +244,7 @@ final class QueryBinder {
     }
 
     /// Every name that can be used in FROM here.
-    private var knownNames: [String] { commonTables.flatMap(\.keys) + catalog.relations.keys }
+    private var knownNames: [String] { commonTables.flatMap(\.keys) + catalog.names }
 
     /// A relation's rows, and the columns that can be used.
     func relation(_ name: NameSyntax) throws(Failure) -> (plan: Plan, columns: [Scope.Column]) {
@@ -255,17 +257,16 @@ final class QueryBinder {
             )
         }
         try count(1, at: name.location)
-        if let relation = catalog[name.text] {
-            note(relation.name)
+        if let relation = relation(named: name.text) {
+            if views.isEmpty { bindings[name.text] = relation.id }
             return try rows(of: relation, at: name.location)
         }
-        if name.text.hasSuffix(".dead"), let dead = deadLetters(of: String(name.text.dropLast(".dead".count))) {
+        if let dead = RelationID(name.text).ownerOfDeadLetters.flatMap(deadLetters) {
             guard mode == .adHoc else {
-                throw .unsupported("a view over dead letters", at: name.location, hint: "Query \(dead.name) directly.")
+                throw .unsupported("a view over dead letters", at: name.location, hint: "Query \(name.text) directly.")
             }
-            note(dead.name)
-            scans.insert(dead.name)
-            return (leaf(dead.name, dead.columns), dead.columns.map(Self.scopeColumn))
+            scans.insert(dead.id)
+            return (leaf(dead.id, dead.columns), dead.columns.map(Self.scopeColumn))
         }
         throw Failure(
             .undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location,
@@ -281,17 +282,20 @@ final class QueryBinder {
         }
     }
 
-    private func note(_ name: String) {
-        if viewDepth == 0 { dependencies.insert(name) }
+    /// In an inlined view, a name stands for what it did when the view was created.
+    private func relation(named name: String) -> Relation? {
+        guard let view: Relation = views.last else { return catalog[named: name] }
+        return catalog[view.bindings?[name] ?? RelationID(name)]
     }
 
     private static func scopeColumn(_ column: ColumnSchema) -> Scope.Column {
         Scope.Column(name: column.name, type: column.type, isNullable: column.isNullable)
     }
 
-    private func leaf(_ name: String, _ columns: [ColumnSchema], _ relation: Relation? = nil) -> Plan {
+    private func leaf(_ id: RelationID, _ columns: [ColumnSchema], _ relation: Relation? = nil) -> Plan {
         var leaf = Plan.Leaf(
-            name: name, node: mode == .maintained ? relation?.node : nil, names: columns.map(\.name),
+            id: id, name: catalog.name(of: id), node: mode == .maintained ? relation?.node : nil,
+            names: columns.map(\.name),
             types: columns.map(\.type),
             isNullable: columns.map(\.isNullable), isAppendOnly: relation?.isAppendOnly ?? false,
             key: relation?.key ?? [],
@@ -310,16 +314,16 @@ final class QueryBinder {
             throw Failure(.wrongObjectType, "\"\(relation.name)\" is a sink: it has no rows to read", at: location)
         case .view: return try inlined(relation, at: location)
         case .materializedView:
-            scans.insert(relation.name)
-            return (leaf(relation.name, relation.columns, relation), relation.columns.map(Self.scopeColumn))
+            scans.insert(relation.id)
+            return (leaf(relation.id, relation.columns, relation), relation.columns.map(Self.scopeColumn))
         case .table(let schema):
             // A query replays the table's records up to its epoch.
-            if mode == .adHoc { scans.insert(relation.name) }
+            if mode == .adHoc { scans.insert(relation.id) }
             let columns = relation.columns + TableSchema.metadataColumns
             var scope = columns.map(Self.scopeColumn)
             for index in relation.columns.count..<columns.count { scope[index].isHidden = true }
             for index in relation.key { scope[index].isKey = true }
-            let rows = leaf(relation.name, schema.sourceColumns, relation)
+            let rows = leaf(relation.id, schema.sourceColumns, relation)
             return (.selecting(rows, Array(scope.indices)), scope)
         }
     }
@@ -331,11 +335,11 @@ final class QueryBinder {
         let (hidden, outer) = (commonTables, frames)
         commonTables = []
         frames = []
-        viewDepth += 1
+        views.append(relation)
         defer {
             commonTables = hidden
             frames = outer
-            viewDepth -= 1
+            views.removeLast()
         }
         guard viewDepth <= Limits.nestingMax / 5 else { throw Limits.tooDeep(at: nil) }
         do throws(Failure) {
@@ -358,17 +362,17 @@ final class QueryBinder {
     }
 
     /// The dead letters of a topic, table, view or sink.
-    private func deadLetters(of name: String) -> (name: String, columns: [ColumnSchema])? {
-        if let relation = catalog[name] {
+    private func deadLetters(of name: String) -> (id: RelationID, columns: [ColumnSchema])? {
+        if let relation = catalog[named: name] {
             switch relation.kind {
-            case .materializedView, .sink: return ("\(name).dead", TableSchema.rowErrorColumns)
-            case .table(let schema): return ("\(schema.topic).dead", TableSchema.deadLetterColumns)
+            case .materializedView, .sink: return (relation.id.deadLetters, TableSchema.rowErrorColumns)
+            case .table(let schema): return (.deadLetters(ofTopic: schema.topic), TableSchema.deadLetterColumns)
             case .view: return nil
             }
         }
         for relation in catalog.ordered {
             if case .table(let schema) = relation.kind, schema.topic == name {
-                return ("\(name).dead", TableSchema.deadLetterColumns)
+                return (.deadLetters(ofTopic: name), TableSchema.deadLetterColumns)
             }
         }
         return nil

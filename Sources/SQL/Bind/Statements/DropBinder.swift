@@ -2,44 +2,44 @@ internal import Dataflow
 
 /// DROP: finds everything that must be dropped, dependents first.
 enum DropBinder {
-    static func bind(_ drop: DropSyntax, catalog: Catalog) throws(Failure) -> [String] {
+    static func bind(_ drop: DropSyntax, catalog: Catalog) throws(Failure) -> [RelationID] {
         var named: [Relation] = []
         for name in drop.names {
-            guard let relation = catalog[name.text] else {
+            guard let relation = catalog[named: name.text] else {
                 if drop.ifExists { continue }
                 throw Failure(
                     .undefinedTable, "\(drop.kind.rawValue) \"\(name.text)\" does not exist", at: nil,
-                    hint: Suggestion.hint(for: name.text, among: Array(catalog.relations.keys)))
+                    hint: Suggestion.hint(for: name.text, among: catalog.names))
             }
             try checkKind(relation, drop.kind)
             named.append(relation)
         }
         // Everything that depends on the dropped relations. The closest dependents come last.
-        var (order, seen) = ([String](), Set<String>())
+        var (order, seen) = ([RelationID](), Set<RelationID>())
         let readers = catalog.readers()
-        func visit(_ name: String) {
-            guard seen.insert(name).inserted else { return }
-            for reader in (readers[name] ?? []).reversed() { visit(reader) }
-            order.append(name)
+        func visit(_ id: RelationID) {
+            guard seen.insert(id).inserted else { return }
+            for reader in (readers[id] ?? []).reversed() { visit(reader) }
+            order.append(id)
         }
-        for relation in named { visit(relation.name) }
-        let names = Set(named.map(\.name))
-        if !drop.cascade, let extra = order.last(where: { !names.contains($0) }), let dependent = catalog[extra] {
-            let target = named.first { dependent.dependencies.contains($0.name) } ?? named[0]
+        for relation in named { visit(relation.id) }
+        let ids = Set(named.map(\.id))
+        if !drop.cascade, let extra = order.last(where: { !ids.contains($0) }), let dependent = catalog[extra] {
+            let target = named.first { dependent.dependencies.contains($0.id) } ?? named[0]
             throw Failure(
                 .dependentObjectsStillExist,
                 "cannot drop \(word(target)) \(target.name) because other objects depend on it", at: nil,
-                hint: "Use DROP ... CASCADE to drop the dependent objects too.", detail: details(order, names, catalog))
+                hint: "Use DROP ... CASCADE to drop the dependent objects too.", detail: details(order, ids, catalog))
         }
         return order
     }
 
-    private static func details(_ order: [String], _ named: Set<String>, _ catalog: Catalog) -> String {
-        order.reversed().filter { !named.contains($0) }.compactMap { name in
-            guard let relation = catalog[name],
+    private static func details(_ order: [RelationID], _ named: Set<RelationID>, _ catalog: Catalog) -> String {
+        order.reversed().filter { !named.contains($0) }.compactMap { id in
+            guard let relation = catalog[id],
                 let on = relation.dependencies.first(where: { order.contains($0) }).flatMap({ catalog[$0] })
             else { return nil }
-            return "\(word(relation)) \(name) depends on \(word(on)) \(on.name)"
+            return "\(word(relation)) \(relation.name) depends on \(word(on)) \(on.name)"
         }.joined(separator: "; ")
     }
 

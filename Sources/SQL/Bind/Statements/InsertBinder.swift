@@ -2,12 +2,12 @@ package import Dataflow
 
 /// Rows to append to a table's topic.
 package struct InsertPlan: Hashable, Sendable {
-    package var table: String
+    package var table: RelationID
     /// The declared columns that each row gives, in order. All others are NULL.
     package var columns: [Int]
     package var rows: [[Datum]]
 
-    package init(table: String, columns: [Int], rows: [[Datum]]) {
+    package init(table: RelationID, columns: [Int], rows: [[Datum]]) {
         self.table = table
         self.columns = columns
         self.rows = rows
@@ -61,19 +61,20 @@ enum InsertBinder {
         for (index, column) in schema.columns.enumerated() where !columns.contains(index) {
             try refuseNull(.null, column, schema.name)
         }
-        return InsertPlan(table: schema.name, columns: columns, rows: rows)
+        return InsertPlan(table: schema.id, columns: columns, rows: rows)
     }
 
     private static func table(
         _ name: NameSyntax, _ catalog: Catalog, _ connectors: [ConnectorDescription]
     ) throws(Failure) -> TableSchema {
-        guard let relation = catalog[name.text] else {
+        guard let relation = catalog[named: name.text] else {
             throw Failure(
                 .undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location,
-                hint: Suggestion.hint(for: name.text, among: Array(catalog.relations.keys)))
+                hint: Suggestion.hint(for: name.text, among: catalog.names))
         }
         switch relation.kind {
-        case .table(let schema):
+        case .table(var schema):
+            (schema.name, schema.id) = (relation.name, relation.id)
             let pushed = connectors.filter { $0.source?.isPushed == true }.map(\.name)
             guard pushed.contains(schema.connector) else {
                 throw .unsupported(

@@ -35,15 +35,15 @@ enum ShowBinder {
         case "sinks":
             return list(catalog, ["name", "input", "columns"]) { relation in
                 guard case .sink = relation.kind else { return nil }
-                return [relation.dependencies.joined(separator: ", "), columns(relation)]
+                return [catalog.names(of: relation.dependencies).joined(separator: ", "), columns(relation)]
             }
         default: break
         }
-        guard let relation = catalog[name] else {
+        guard let relation = catalog[named: name] else {
             throw Failure(
                 .undefinedObject, "unrecognized configuration parameter \"\(name)\"", at: nil,
                 hint: Suggestion.hint(
-                    for: name, among: ["tables", "sources", "views", "sinks"] + catalog.relations.keys)
+                    for: name, among: ["tables", "sources", "views", "sinks"] + catalog.names)
                     ?? "SHOW TABLES, SHOW SOURCES, SHOW VIEWS, SHOW SINKS, or SHOW and the name of one.")
         }
         return ShowResult(

@@ -6,24 +6,25 @@ enum SinkBinder {
         _ create: CreateSinkSyntax, _ statement: String, catalog: Catalog, _ connectors: [ConnectorDescription]
     ) throws(Failure) -> (Deployment, Lowering) {
         let name = create.name.text
+        let id: RelationID = catalog.newID(for: name)
         let (connector, options) = try self.options(create, connectors)
         let binder = QueryBinder(catalog: catalog, mode: .maintained)
         let (plan, columns) = try binder.relation(create.input)
         let visible = columns.indices.filter { !columns[$0].isHidden }
-        let lowering = Lowering(mode: .maintained, owner: name, catalog: catalog)
+        let lowering = Lowering(mode: .maintained, owner: id, catalog: catalog)
         let result = try lowering.lower(
             try Optimiser.optimise(
                 ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained))
         let node = lowering.node(
-            .sink(OperatorKind.Sink(name: name, connector: connector, options: options)), [result.id], result.types,
+            .sink(OperatorKind.Sink(id: id, connector: connector, options: options)), [result.id], result.types,
             "Sink \(name): \(connector)")
         lowering.finish(node)
         let schema = visible.map {
             ColumnSchema(name: columns[$0].name, type: columns[$0].type, isNullable: columns[$0].isNullable)
         }
         let relation = Relation(
-            name: name, kind: .sink, columns: schema, node: node, key: result.bestKey ?? [],
-            isAppendOnly: result.isAppendOnly, dependencies: binder.dependencies.sorted(), statement: statement)
+            id: id, name: name, kind: .sink, columns: schema, node: node, key: result.bestKey ?? [],
+            isAppendOnly: result.isAppendOnly, dependencies: binder.dependencies, statement: statement)
         return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
     }
 

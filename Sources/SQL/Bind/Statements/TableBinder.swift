@@ -20,6 +20,7 @@ enum TableBinder {
             name: name, topic: options.topic ?? name, columns: columns, primaryKey: primaryKey, eventTime: time,
             format: options.format, connector: options.connector,
             options: options.options, rules: rules(ofTopic: options.topic ?? name, catalog))
+        schema.id = catalog.newID(for: name)
         do throws(OptionProblem) {
             try options.source.check?(schema)
         } catch {
@@ -153,10 +154,22 @@ enum TableBinder {
         let location = create.options.first { $0.name == "topic" }?.location ?? create.name.location
         for relation in catalog.ordered {
             guard case .table(let other) = relation.kind, other.topic == schema.topic else { continue }
+            // The two would share their records, and nobody has asked for that.
+            if relation.name != other.name, other.name == other.topic,
+                !create.options.contains(where: { $0.name == "topic" })
+            {
+                throw Failure(
+                    .invalidTableDefinition,
+                    "table \"\(relation.name)\" has kept the topic \"\(schema.topic)\" of its former name",
+                    at: location,
+                    hint:
+                        "Give the new table another one with topic = '…', or read the same records with topic = '\(schema.topic)'."
+                )
+            }
             guard other.connector == schema.connector else {
                 throw Failure(
                     .invalidTableDefinition,
-                    "topic \"\(schema.topic)\" belongs to connector \"\(other.connector)\" of table \"\(other.name)\"",
+                    "topic \"\(schema.topic)\" belongs to connector \"\(other.connector)\" of table \"\(relation.name)\"",
                     at: location)
             }
             var (mine, theirs) = (schema.options, other.options)
@@ -167,7 +180,7 @@ enum TableBinder {
             for name in Set(mine.keys).union(theirs.keys).sorted() where mine[name] != theirs[name] {
                 throw Failure(
                     .invalidTableDefinition,
-                    "option \"\(name)\" of table \"\(schema.name)\" differs from that of table \"\(other.name)\", which reads the same topic",
+                    "option \"\(name)\" of table \"\(schema.name)\" differs from that of table \"\(relation.name)\", which reads the same topic",
                     at: create.options.first { $0.name == name }?.location ?? location,
                     hint:
                         "Here it is \(mine[name].map { "'\($0)'" } ?? "left out"), there \(theirs[name].map { "'\($0)'" } ?? "left out")."
@@ -181,10 +194,10 @@ enum TableBinder {
     private static func lower(_ schema: TableSchema, _ statement: String, _ catalog: Catalog) -> (Deployment, Lowering)
     {
         let all = schema.sourceColumns
-        let lowering = Lowering(mode: .maintained, owner: schema.name, catalog: catalog)
+        let lowering = Lowering(mode: .maintained, owner: schema.id, catalog: catalog)
         let source = Lowered(
             id: lowering.node(
-                .source(table: schema.name), [], all.map(\.type),
+                .source(table: schema.id), [], all.map(\.type),
                 "Source \(schema.name): \(schema.connector), topic \(schema.topic)"),
             types: all.map(\.type), names: all.map(\.name), isNullable: all.map(\.isNullable),
             isAppendOnly: schema.primaryKey.isEmpty,
@@ -196,7 +209,7 @@ enum TableBinder {
                 times = [
                     EventTimeColumn(
                         column: time.column, offset: EventTimeProof.offset(lateness: time.lateness),
-                        sources: [schema.name])
+                        sources: [schema.id])
                 ]
             }
         } else {
@@ -206,7 +219,8 @@ enum TableBinder {
                 .upsert(key: schema.primaryKey), [keyed.id], keyed.types, "Upsert by (\(key)); state kept")
         }
         let relation = Relation(
-            name: schema.name, kind: .table(schema), columns: schema.columns, node: node, key: schema.primaryKey,
+            id: schema.id, name: schema.name, kind: .table(schema), columns: schema.columns, node: node,
+            key: schema.primaryKey,
             isAppendOnly: schema.primaryKey.isEmpty, eventTimes: times, dependencies: [], statement: statement)
         return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
     }

@@ -8,6 +8,7 @@ enum ViewBinder {
         Deployment, Lowering
     ) {
         let name = create.name.text
+        let id: RelationID = catalog.newID(for: name)
         let binder = QueryBinder(catalog: catalog, mode: .maintained)
         var query = try binder.bind(create.query, isTop: true)
         guard create.columns.count <= query.columns.count else {
@@ -19,30 +20,32 @@ enum ViewBinder {
         try PlanCheck.check(query.visiblePlan, nil)
         let plan = try Optimiser.optimise(
             ArrivalOrder(mode: .maintained).apply(query.visiblePlan), for: .maintained)
-        let lowering = Lowering(mode: .maintained, owner: name, catalog: catalog)
+        let lowering = Lowering(mode: .maintained, owner: id, catalog: catalog)
         var result = try lowering.lower(plan)
         if lowering.usesClock {
             throw .unsupported(
                 "now() outside of a filter of a view", at: nil, hint: TemporalFilters.hint)
         }
         let columns = schema(query.columns, result)
-        let dependencies = binder.dependencies.sorted()
+        let dependencies = binder.dependencies
         guard create.isMaterialized else {
             // The query is bound only to find errors. Its operators are created where the view is used.
             lowering.finish(result.id)
-            let relation = Relation(
-                name: name, kind: .view, columns: columns, node: nil, dependencies: dependencies, statement: statement)
+            var relation: Relation = Relation(
+                id: id, name: name, kind: .view, columns: columns, node: nil, dependencies: dependencies,
+                statement: statement)
+            if binder.bindings.contains(where: { $0.key != $0.value.rawValue }) { relation.bindings = binder.bindings }
             return (Deployment(relation: relation, graph: Graph()), lowering)
         }
         let key = result.bestKey ?? []
         if !key.isEmpty { result = lowering.placed(result, by: key) }
         let shown = key.map { columns[$0].name }.joined(separator: ", ")
         let node = lowering.node(
-            .view(OperatorKind.View(name: name, key: key)), [result.id], result.types,
+            .view(OperatorKind.View(id: id, key: key)), [result.id], result.types,
             "View \(name) (\(columns.map(\.name).joined(separator: ", ")))\(key.isEmpty ? "" : ", key (\(shown))")")
         lowering.finish(node)
         let relation = Relation(
-            name: name, kind: .materializedView, columns: columns, node: node, key: key,
+            id: id, name: name, kind: .materializedView, columns: columns, node: node, key: key,
             isAppendOnly: result.isAppendOnly,
             eventTimes: result.eventTimes, dependencies: dependencies, statement: statement)
         return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
@@ -68,7 +71,7 @@ enum ViewBinder {
     // MARK: ad-hoc queries
 
     static func bind(_ syntax: QuerySyntax, catalog: Catalog) throws(Failure) -> (
-        plan: QueryPlan, relations: [String], Lowering
+        plan: QueryPlan, relations: [RelationID], Lowering
     ) {
         let binder = QueryBinder(catalog: catalog, mode: .adHoc)
         let query = try binder.bind(syntax, isTop: true)
@@ -78,7 +81,7 @@ enum ViewBinder {
             for part in binder.recursions {
                 recursions.append(
                     QueryPlan.Recursion(
-                        name: part.name, base: try self.plan(part.base, catalog).0,
+                        name: RelationID(part.name), base: try self.plan(part.base, catalog).0,
                         step: try self.plan(part.step, catalog).0, isDistinct: part.isDistinct))
             }
             plan.recursions = recursions

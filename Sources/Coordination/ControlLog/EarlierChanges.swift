@@ -1,0 +1,54 @@
+internal import Cluster
+internal import Dataflow
+
+/// Up to wire version 6, a record could either create relations or drop some, and a relation's id was its name. Such
+/// records are read as lists of operations. They are still written while a node of such a build is a member.
+enum EarlierChange {
+    struct Deploy: Codable {
+        var after: Int64
+        var author: Incarnation?
+        var askedOf: Incarnation?
+        var deployments: [Deployment]
+        var start: String
+        var partitions: [String: Int]
+        var files: [String: [String]]
+
+        init(_ change: ControlRecord.Change) {
+            (after, author, askedOf) = (change.after, change.author, change.askedOf)
+            deployments = change.operations.deployments
+            (start, partitions, files) = (change.start, change.partitions, change.files)
+        }
+
+        var change: ControlRecord.Change {
+            var change: ControlRecord.Change = ControlRecord.Change(
+                after: after, operations: deployments.map(CatalogOperation.create), partitions: partitions,
+                files: files,
+                author: author, askedOf: askedOf)
+            change.start = start
+            return change
+        }
+    }
+
+    struct Drop: Codable {
+        var after: Int64
+        var author: Incarnation?
+        var askedOf: Incarnation?
+        var names: [RelationID]
+
+        init(_ change: ControlRecord.Change) {
+            (after, author, askedOf, names) = (change.after, change.author, change.askedOf, change.operations.dropped)
+        }
+
+        var change: ControlRecord.Change {
+            ControlRecord.Change(after: after, operations: [.drop(names)], author: author, askedOf: askedOf)
+        }
+    }
+}
+
+extension [CatalogOperation] {
+    var onlyCreate: Bool { allSatisfy { if case .create = $0 { true } else { false } } }
+    var onlyDrop: Bool { allSatisfy { if case .drop = $0 { true } else { false } } }
+
+    /// Whether an ``EarlierChange`` can say the same.
+    var fitEarlierRecords: Bool { onlyDrop || onlyCreate && !deployments.contains(where: \.relation.hasNumber) }
+}

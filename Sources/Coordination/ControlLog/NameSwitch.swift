@@ -1,0 +1,40 @@
+internal import Dataflow
+
+/// A change that creates relations, and also drops or renames others. The fold has it at once, but queries get the
+/// former relations under their former names until all new ones have their rows.
+package struct NameSwitch: Sendable {
+    /// Of the change.
+    package let version: Int64
+    /// As they were before the change, in order of creation.
+    let former: [Relation]
+
+    /// Builds take long, but few such changes wait at once.
+    static let keptMax: Int = 16
+
+    /// nil if nobody has to wait for anything.
+    init?(_ operations: [CatalogOperation], version: Int64, before: Catalog, after: Catalog) {
+        guard !operations.onlyCreate, !operations.deployments.isEmpty else { return nil }
+        self.version = version
+        former = before.ordered.filter { after[$0.id]?.name != $0.name }
+    }
+}
+
+extension ControlState {
+    /// The catalog as queries see it.
+    ///
+    /// - Parameters:
+    ///   - isPending: whether the change of a version has not taken effect yet.
+    ///   - hasRows: whether the workers still keep a view's rows.
+    func catalogForQueries(isPending: (Int64) -> Bool, hasRows: (RelationID) -> Bool) -> Catalog {
+        var shown: Catalog = catalog
+        // If two changes wait, the names of before the first one count.
+        for relation in switches.reversed().filter({ isPending($0.version) }).flatMap(\.former) {
+            let isReadable: Bool =
+                relation.kind == .view
+                ? relation.dependencies.allSatisfy { shown[$0] != nil }
+                : catalog[relation.id] != nil || relation.isQueryable && hasRows(relation.id)
+            if isReadable { shown.show(former: relation) }
+        }
+        return shown
+    }
+}

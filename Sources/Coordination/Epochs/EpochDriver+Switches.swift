@@ -1,0 +1,38 @@
+internal import Dataflow
+
+/// Changes that create relations and also drop or rename others (``NameSwitch``).
+///
+/// The dropped relations stay in the main lane while the new ones are built, and queries read them. One notice says that
+/// the names have switched. Only then do they go.
+extension EpochDriver {
+    /// The new relations of a change have their rows, or never will.
+    mutating func endSwitch(_ version: Int64, _ turn: inout Turn) {
+        guard switching[version] != nil else { return }
+        dropReplaced(of: [version])
+        switching[version] = nil
+        publish(&turn)
+    }
+
+    /// Has the relations removed that these changes have dropped.
+    mutating func dropReplaced(of versions: [Int64]) {
+        for version in versions.sorted() {
+            guard var drop: Activation = switching[version], let ids = drop.replaced, !ids.isEmpty else { continue }
+            switching[version]?.replaced = []
+            lastRebuild -= 1
+            (drop.version, drop.change, drop.replaced) = (lastRebuild, .drop(ids), nil)
+            // Before any later drop, which may take their inputs.
+            changes.insert(drop, at: 0)
+        }
+    }
+
+    /// The replaced views that would lose an input with these operators, and the operators that only they need.
+    func replaced(behind gone: Set<OperatorID>) -> (views: Set<RelationID>, nodes: Set<OperatorID>) {
+        var (views, nodes): (Set<RelationID>, Set<OperatorID>) = ([], [])
+        for node in switching.values.flatMap(\.removed).sorted(by: { $0.id < $1.id })
+        where self.nodes.contains(node.id) && node.inputs.contains(where: { gone.contains($0) || nodes.contains($0) }) {
+            views.insert(node.owner)
+            nodes.insert(node.id)
+        }
+        return (views, nodes)
+    }
+}

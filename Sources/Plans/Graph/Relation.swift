@@ -1,0 +1,119 @@
+/// One compiled CREATE statement, as a control record carries it. Nodes execute it and never plan.
+package struct Deployment: Hashable, Sendable, Codable {
+    package var relation: Relation
+    /// The new nodes; empty for an inlined view.
+    package var graph: Graph
+
+    package init(relation: Relation, graph: Graph) {
+        self.relation = relation
+        self.graph = graph
+    }
+}
+
+/// A table, view or sink.
+package struct Relation: Hashable, Sendable, Codable {
+    package enum Kind: Hashable, Sendable, Codable {
+        case table(TableSchema)
+        /// A maintained view.
+        case materializedView
+        /// A view that is inlined wherever it is named.
+        case view
+        case sink
+    }
+
+    /// nil if the id is the name.
+    private var ownID: RelationID?
+    package private(set) var name: String
+    /// The name that it was created with. nil if it was never renamed.
+    private var formerName: String?
+    package var kind: Kind
+    package var columns: [ColumnSchema]
+    /// The node that gives the relation's rows; nil for an inlined view.
+    package var node: OperatorID?
+    /// Columns that identify a row, if known.
+    package var key: [Int]
+    /// Rows are only ever added.
+    package var isAppendOnly: Bool
+    /// Columns that hold a source's event time unchanged, or a window bound derived from it.
+    package var eventTimes: [EventTimeColumn]
+    /// The relations that this one reads, sorted.
+    package var dependencies: [RelationID]
+    /// For an inlined view, what the names in its statement stood for when it was created. nil if they are the ids.
+    package var bindings: [String: RelationID]?
+    /// The statement as the user wrote it. A new name replaces the relation's own.
+    package var statement: String
+    /// Its place in the order of creation, which the control log's fold sets.
+    package var sequence: Int64
+    /// For a table, the last deletion of its records. nil if there was none.
+    package var cut: Cut?
+    /// It may lack records up to this append time, because they were deleted before it was created. nil if it has all.
+    package var since: Int64?
+    /// For a materialized view, the bytes that it may keep on one node. nil if only the node's limit holds.
+    package var memory: Int?
+    /// For a sink that goes on where another one has stopped. nil if it is the first.
+    package var history: SinkHistory?
+
+    package struct Cut: Hashable, Sendable, Codable {
+        /// Operators with lower ids have seen the deleted records.
+        package var nextOperator: Int
+        /// The append time of the newest deleted record, in microseconds since 1970.
+        package var time: Int64
+    }
+
+    /// The same as ``cut``, but nil for an upsert table: it keeps its rows when their records go.
+    package var lostRows: Cut? {
+        if case .table(let schema) = kind, schema.primaryKey.isEmpty { cut } else { nil }
+    }
+
+    package var id: RelationID { ownID ?? RelationID(name) }
+
+    /// What other systems know it by: the files of a sink, for example, are not renamed.
+    package var firstName: String { formerName ?? name }
+
+    /// Whether nodes of wire version 6 would take another text for its id.
+    package var hasNumber: Bool { ownID != nil }
+
+    mutating func rename(to name: String, statement: String) {
+        (ownID, formerName) = (id, firstName)
+        (self.name, self.statement) = (name, statement)
+    }
+
+    package init(
+        id: RelationID? = nil, name: String, kind: Kind, columns: [ColumnSchema], node: OperatorID?, key: [Int] = [],
+        isAppendOnly: Bool = false,
+        eventTimes: [EventTimeColumn] = [], dependencies: [RelationID], statement: String, sequence: Int64 = 0
+    ) {
+        ownID = id?.rawValue == name ? nil : id
+        self.name = name
+        self.kind = kind
+        self.columns = columns
+        self.node = node
+        self.key = key
+        self.isAppendOnly = isAppendOnly
+        self.eventTimes = eventTimes
+        self.dependencies = dependencies
+        self.statement = statement
+        self.sequence = sequence
+    }
+
+    /// Whether the relation's rows are kept, so that queries can scan them.
+    package var isQueryable: Bool {
+        if case .materializedView = kind { return true }
+        return false
+    }
+}
+
+/// A proof about a column: once the watermarks of all `sources` have reached *t* plus `offset`, no more changes come
+/// for rows that have *t* in this column.
+package struct EventTimeColumn: Hashable, Sendable, Codable {
+    package var column: Int
+    /// Microseconds: the lateness, plus the window's length for a window's start.
+    package var offset: Int64
+    package var sources: [RelationID]
+
+    package init(column: Int, offset: Int64, sources: [RelationID]) {
+        self.column = column
+        self.offset = offset
+        self.sources = sources
+    }
+}
