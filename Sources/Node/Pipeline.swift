@@ -5,6 +5,7 @@ internal import Dataflow
 internal import Foundation
 internal import SQL
 internal import Session
+internal import Session
 
 /// What a command may do to the deployed pipeline.
 struct ReplaceFlags: ParsableArguments {
@@ -31,7 +32,7 @@ struct Pipeline: Sendable {
         do {
             var catalog = Catalog()
             var statements: [(name: String, text: String)] = []
-            for parsed in try SQLCompiler.parse(text) {
+            for parsed in try SQLCompiler.parse(text, own: SQLSession.ownStatements) {
                 guard
                     case .create(let deployment, _) = try SQLCompiler.bind(
                         parsed, catalog: catalog, connectors: ConnectorRegistry.descriptions)

@@ -7,17 +7,6 @@ package struct LookUpText {
     private var rest: ArraySlice<Token>
 
     private static let bytesMax = 1024
-    /// Words that are names only in quotes.
-    private static let reserved = Set(
-        """
-        all analyse analyze and any array as asc asymmetric authorization binary both case cast check collate collation \
-        column concurrently constraint create cross current_catalog current_date current_role current_schema \
-        current_time current_timestamp current_user default deferrable desc distinct do else end except false fetch for \
-        foreign freeze from full grant group having ilike in initially inner intersect into is isnull join lateral \
-        leading left like limit localtime localtimestamp natural not notnull null offset on only or order outer \
-        overlaps placing primary references returning right select session_user similar some symmetric table \
-        tablesample then to trailing true union unique user using variadic verbose when where window with
-        """.split(separator: " ").map(String.init))
 
     /// `arguments` are the values of `$1` and so on.
     package static func read(_ text: [UInt8], arguments: [String]) -> LookUp? {
@@ -67,7 +56,7 @@ package struct LookUpText {
 
     private mutating func name() -> String? {
         guard let token = rest.popFirst(), let name = token.identifier(in: text) else { return nil }
-        if case .word = token.kind { return Self.reserved.contains(name) ? nil : name }
+        if case .word = token.kind { return Token.reserved.contains(name) ? nil : name }
         return text[token.range.lowerBound] == UInt8(ascii: "\"") ? name : nil
     }
 

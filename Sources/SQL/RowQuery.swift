@@ -34,10 +34,10 @@ package struct RowQuery: Sendable {
             }
             conditions.append(boxes.count > 1 ? Self.expression(.or(boxes)) : boxes[0])
         }
-        var map = SourceMap(original: Array((condition ?? "").utf8), charactersBefore: 0)
+        let map = SourceMap(original: Array((condition ?? "").utf8), charactersBefore: 0)
         if condition != nil {
             do throws(Failure) {
-                conditions.append(try DeepStack.run { () throws(Failure) in try Parser.parseCondition(&map) })
+                conditions.append(try DeepStack.run { () throws(Failure) in try Self.parse(map.original) })
             } catch {
                 throw map.error(error)
             }
@@ -54,6 +54,14 @@ package struct RowQuery: Sendable {
         return ParsedStatement(text: "", position: 1, syntax: .query(query), map: map, isPlain: condition == nil)
     }
 
+    /// Parses the text as one expression, as it could follow WHERE.
+    private static func parse(_ text: [UInt8]) throws(Failure) -> ExpressionSyntax {
+        var parser = try StatementParser(text, Lexer.tokens(text))
+        let condition = try parser.expression()
+        guard parser.rest.isEmpty else { throw parser.unexpected() }
+        return condition
+    }
+
     private static func all(_ conditions: [ExpressionSyntax]) -> ExpressionSyntax {
         conditions.count == 1 ? conditions[0] : expression(.and(conditions))
     }
@@ -64,22 +72,6 @@ package struct RowQuery: Sendable {
 
     private static func expression(_ kind: ExpressionSyntax.Kind) -> ExpressionSyntax {
         ExpressionSyntax(kind: kind, location: -1)
-    }
-}
-
-extension Parser {
-    /// Parses the text as one expression, as it could follow WHERE.
-    fileprivate static func parseCondition(_ map: inout SourceMap) throws(Failure) -> ExpressionSyntax {
-        // A first word that begins none of our statements and takes no room.
-        let start = Token(kind: .word, range: 0..<0)
-        let tokens = [start] + Lexer.tokens(map.original)
-        map.replace(0..<0, with: "SELECT WHERE ")
-        guard case .query(let query) = try parse(tokens, &map), query.with.isEmpty, query.orderBy.isEmpty,
-            query.limit == nil, query.offset == nil, case .select(let select) = query.body, select.items.isEmpty,
-            select.from.isEmpty, select.groupBy.isEmpty, select.groupingSets == nil, select.having == nil,
-            select.windows.isEmpty, let condition = select.condition
-        else { throw Failure(.syntaxError, "this is more than one expression", at: 0) }
-        return condition
     }
 }
 

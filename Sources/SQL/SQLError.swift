@@ -26,8 +26,8 @@ package struct SQLError: Error, Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// An error inside the compiler. Its place is a byte of the parsed text, which may have been rewritten.
-struct Failure: Error {
+/// An error inside the compiler. Its place is a byte of the statement.
+package struct Failure: Error {
     var code: SQLState
     var message: String
     /// The byte, counted from 0. Negative or nil if unknown.
@@ -35,7 +35,9 @@ struct Failure: Error {
     var hint: String?
     var detail: String?
 
-    init(_ code: SQLState, _ message: String, at location: Int? = nil, hint: String? = nil, detail: String? = nil) {
+    package init(
+        _ code: SQLState, _ message: String, at location: Int? = nil, hint: String? = nil, detail: String? = nil
+    ) {
         self.code = code
         self.message = message
         self.location = location
@@ -44,7 +46,7 @@ struct Failure: Error {
     }
 
     /// An error about an unsupported part of PostgreSQL's grammar, by name.
-    static func unsupported(_ what: String, at location: Int?, hint: String? = nil) -> Failure {
+    package static func unsupported(_ what: String, at location: Int?, hint: String? = nil) -> Failure {
         Failure(.featureNotSupported, "\(what) is not supported", at: location, hint: hint)
     }
 }

@@ -1,8 +1,9 @@
 internal import Coordination
 internal import Dataflow
 internal import Log
+internal import SQL
 
-/// What sessions need from the node. No other file of this module calls the coordinator.
+/// What sessions need from the node. Besides this, only the actions in `Statements` call the coordinator.
 struct Platform: Sendable {
     let coordinator: Coordinator
 
@@ -18,8 +19,11 @@ struct Platform: Sendable {
         } catch { throw SessionError(error) }
     }
 
-    func resume(_ name: RelationID) async throws(SessionError) {
-        do throws(CoordinationError) { _ = try await coordinator.resume(name) } catch { throw SessionError(error) }
+    func run(
+        _ action: any StatementAction, _ version: Int64, isInTransaction: Bool
+    ) async throws(SessionError) -> StatementResult {
+        try await Action.run(
+            action, Action.Context(coordinator: coordinator, version: version), isInTransaction: isInTransaction)
     }
 
     func append(_ records: RecordSet, to topic: String) async throws(SessionError) -> AppendReceipt {

@@ -69,7 +69,7 @@ package actor SQLSession {
                 "the text has \(text.utf8.count) bytes; the limit is \(Self.textBytesMax)")
         }
         let statements = try await compile(bytes: text.utf8.count) { () throws(SQLError) in
-            try SQLCompiler.parse(text, arguments: arguments)
+            try SQLCompiler.parse(text, arguments: arguments, own: Self.ownStatements)
         }
         return StatementResults(session: self, rest: statements[...])
     }
@@ -140,6 +140,7 @@ package actor SQLSession {
                 case .change(let operations, let tag):
                     try await platform.change(operations, after: version)
                     return [StatementResult(.session(tag))]
+                case .action(let action): return [try await platform.run(action, version, isInTransaction: false)]
                 default: break
                 }
             } catch {
@@ -198,25 +199,10 @@ package actor SQLSession {
         return results
     }
 
-    /// A sink that has written rows does not go on by itself when its view is built again.
-    private static func sinkNotice(_ view: RelationID, _ catalog: Catalog) -> String? {
-        var (readers, sinks): (Set<RelationID>, [String]) = ([view], [])
-        for relation in catalog.ordered where relation.dependencies.contains(where: readers.contains) {
-            readers.insert(relation.id)
-            if case .sink = relation.kind { sinks.append("\"\(relation.name)\"") }
-        }
-        guard !sinks.isEmpty else { return nil }
-        return
-            "these sinks may need your help to go on: \(sinks.joined(separator: ", ")); see `dataprism admin connectors`"
-    }
-
     private func execute(_ bound: BoundStatement, _ catalog: Catalog) async throws(SessionError) -> StatementResult {
         switch bound {
-        case .create, .drop, .change: preconditionFailure("changes of the catalog were taken before")
+        case .create, .drop, .change, .action: preconditionFailure("changes and actions were taken before")
         case .nothing(let notice): return StatementResult(.skipped, notice: notice)
-        case .resume(let name):
-            try await platform.resume(name)
-            return StatementResult(.session("ALTER MATERIALIZED VIEW"), notice: Self.sinkNotice(name, catalog))
         case .insert(let plan): return try await insert(plan, catalog)
         case .query(let plan, let relations):
             let isLookUp =
@@ -333,10 +319,7 @@ package actor SQLSession {
             let (records, schema) = try Self.records(plan, catalog)
             try transaction.append(records, to: schema.topic)
             return Self.inserted(Verdict(records, tables: [schema], appendTime: WallClock.microseconds))
-        case .resume:
-            throw SessionError(
-                .statement, .activeSQLTransaction,
-                "ALTER MATERIALIZED VIEW ... RESUME cannot run inside a transaction block")
+        case .action(let action): return try await platform.run(action, version, isInTransaction: true)
         case .query, .analyze:
             // Such a query would have to see the transaction's own changes, which do not exist before the COMMIT.
             guard transaction.isEmpty else {

@@ -13,7 +13,7 @@ package struct StatementResult: Sendable {
         case skipped
         /// The rows of a SELECT, EXPLAIN or SHOW.
         case rows(Rows, of: Query)
-        /// A statement about the session, by its name: `BEGIN`, `SET` and so on.
+        /// Any other statement, by its name: `BEGIN`, `SET`, `ALTER SINK` and so on.
         case session(String)
     }
 

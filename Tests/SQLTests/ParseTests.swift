@@ -3,7 +3,7 @@ import Dataflow
 import SQL
 import Testing
 
-/// Splitting, rewriting and limits: a text that cannot be compiled is an error, whatever it is.
+/// Splitting and limits: a text that cannot be compiled is an error, whatever it is.
 @Suite("Parsing")
 struct ParseTests {
     @Test("statements end at semicolons outside of strings, quotes and comments")
@@ -39,7 +39,7 @@ struct ParseTests {
     }
 
     @Test(
-        "rewritten statements in all their forms",
+        "sources and sinks in all their forms",
         arguments: [
             "CREATE SOURCE t (a bigint)", "create source if not exists t(a bigint) with (connector = 'http')",
             "CREATE SOURCE t WITH (connector = generator, kind = bid, rate = 5, seed = 1)",

@@ -1,6 +1,7 @@
 internal import Foundation
 internal import Log
 internal import SQL
+internal import Session
 
 /// Runs statements on a node and shows the answers.
 final class SQLClient {
@@ -25,7 +26,7 @@ final class SQLClient {
     func executeAll(_ text: String) async throws -> Bool {
         let statements: [ParsedStatement]
         do throws(SQLError) {
-            statements = try SQLCompiler.parse(text)
+            statements = try SQLCompiler.parse(text, own: SQLSession.ownStatements)
         } catch {
             // The node will say what is wrong with it.
             return try await execute(text)

@@ -1,4 +1,4 @@
-/// One token of SQL text, with just enough detail to split and rewrite statements.
+/// One token of SQL text, with just enough detail to split statements and to parse our own.
 struct Token {
     enum Kind {
         /// An identifier or keyword without quotes.
@@ -15,10 +15,27 @@ struct Token {
     /// Its bytes in the text.
     var range: Range<Int>
 
+    /// Words that are names only in quotes.
+    static let reserved = Set(
+        """
+        all analyse analyze and any array as asc asymmetric authorization binary both case cast check collate collation \
+        column concurrently constraint create cross current_catalog current_date current_role current_schema \
+        current_time current_timestamp current_user default deferrable desc distinct do else end except false fetch for \
+        foreign freeze from full grant group having ilike in initially inner intersect into is isnull join lateral \
+        leading left like limit localtime localtimestamp natural not notnull null offset on only or order outer \
+        overlaps placing primary references returning right select session_user similar some symmetric table \
+        tablesample then to trailing true union unique user using variadic verbose when where window with
+        """.split(separator: " ").map(String.init))
+
     /// Whether the token is this word, in any case.
     func isWord(_ word: String, in text: [UInt8]) -> Bool {
         guard case .word = kind, range.count == word.utf8.count else { return false }
         return zip(text[range], word.utf8).allSatisfy { ($0 >= 0x41 && $0 <= 0x5A ? $0 | 0x20 : $0) == $1 }
+    }
+
+    var isString: Bool {
+        if case .string = kind { return true }
+        return false
     }
 
     func isSymbol(_ character: Unicode.Scalar) -> Bool {
@@ -65,6 +82,30 @@ struct Lexer {
             tokens.append(Token(kind: .symbol(UInt8(ascii: "/")), range: open..<text.count))
         }
         return tokens
+    }
+
+    /// Splits the text at the semicolons that end statements.
+    static func statements(_ text: [UInt8]) -> [(range: Range<Int>, tokens: [Token])] {
+        var statements: [(range: Range<Int>, tokens: [Token])] = []
+        var current: [Token] = []
+        func finish() {
+            guard let first = current.first, let last = current.last else { return }
+            let start = first.range.lowerBound
+            let moved = current.map {
+                Token(kind: $0.kind, range: $0.range.lowerBound - start..<$0.range.upperBound - start)
+            }
+            statements.append((start..<last.range.upperBound, moved))
+            current = []
+        }
+        for token in tokens(text) {
+            if token.isSymbol(";") {
+                finish()
+            } else {
+                current.append(token)
+            }
+        }
+        finish()
+        return statements
     }
 
     private func byte(_ ahead: Int = 0) -> UInt8 {

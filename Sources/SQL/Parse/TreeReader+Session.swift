@@ -63,32 +63,3 @@ extension TreeReader {
         .unsupported("an argument that is no constant", at: expression.location, hint: "Write its value, in quotes.")
     }
 }
-
-extension Parser {
-    /// `PREPARE name AS statement`. The statement is kept as text. nil for other statements.
-    static func preparation(_ tokens: [Token], _ map: SourceMap) throws(Failure) -> SessionCommand? {
-        let text = map.original
-        guard tokens.count > 3, tokens[0].isWord("prepare", in: text), let name = tokens[1].identifier(in: text),
-            !tokens[1].isWord("transaction", in: text)
-        else { return nil }
-        guard tokens[2].isWord("as", in: text) else {
-            throw .unsupported(
-                "a list of types in PREPARE", at: tokens[2].range.lowerBound,
-                hint: "Write the type where the argument is used: $1::integer.")
-        }
-        let rest = Array(text[tokens[3].range.lowerBound...])
-        // Errors must be reported now, not when the statement runs.
-        var inner = SourceMap(original: rest, charactersBefore: 0)
-        let moved = tokens[3...].map { token in
-            Token(
-                kind: token.kind,
-                range: token.range.lowerBound - (text.count - rest.count)..<token.range.upperBound
-                    - (text.count - rest.count))
-        }
-        let statement = try parse(moved, &inner, arguments: [String?](repeating: nil, count: Limits.argumentsMax))
-        if case .session = statement {
-            throw .unsupported("PREPARE of a statement about the session", at: tokens[3].range.lowerBound)
-        }
-        return .prepare(name: name, text: String(decoding: rest, as: UTF8.self))
-    }
-}

@@ -2,16 +2,16 @@ internal import CPgQuery
 internal import Dataflow
 
 extension TreeReader {
-    /// Reads one statement. `rewrite` says what the user originally wrote.
-    mutating func statement(_ node: Node, _ rewrite: Rewrite) throws(Failure) -> StatementSyntax {
+    /// Reads one statement.
+    mutating func statement(_ node: Node) throws(Failure) -> StatementSyntax {
         if let command = try sessionCommand(node) { return .session(command) }
         let value = node.pointee
         switch value.node_case {
         case PG_QUERY__NODE__NODE_SELECT_STMT: return .query(try query(node))
-        case PG_QUERY__NODE__NODE_CREATE_STMT: return try createTable(value.create_stmt.pointee, rewrite)
+        case PG_QUERY__NODE__NODE_CREATE_STMT: return try createTable(value.create_stmt.pointee)
         case PG_QUERY__NODE__NODE_CREATE_TABLE_AS_STMT: return try createTableAs(value.create_table_as_stmt.pointee)
         case PG_QUERY__NODE__NODE_VIEW_STMT: return try createView(value.view_stmt.pointee)
-        case PG_QUERY__NODE__NODE_DROP_STMT: return try drop(value.drop_stmt.pointee, rewrite)
+        case PG_QUERY__NODE__NODE_DROP_STMT: return try drop(value.drop_stmt.pointee)
         case PG_QUERY__NODE__NODE_INSERT_STMT: return try insert(value.insert_stmt.pointee)
         case PG_QUERY__NODE__NODE_VARIABLE_SHOW_STMT:
             return .show(name: Self.string(value.variable_show_stmt.pointee.name), location: 0)
@@ -19,25 +19,24 @@ extension TreeReader {
         }
     }
 
-    private mutating func createTable(_ create: PgQuery__CreateStmt, _ rewrite: Rewrite) throws(Failure)
-        -> StatementSyntax
-    {
+    static func partitionBy(at location: Int?) -> Failure {
+        .unsupported("PARTITION BY of a table", at: location, hint: "Use WITH (partitions = '4').")
+    }
+
+    private mutating func createTable(_ create: PgQuery__CreateStmt) throws(Failure) -> StatementSyntax {
         guard let relation = create.relation?.pointee else { throw Failure(.syntaxError, "a table name is missing") }
         let name = try relationName(relation)
-        if create.partspec != nil || create.partbound != nil {
-            throw .unsupported("PARTITION BY of a table", at: nil, hint: "Use WITH (partitions = '4').")
-        }
+        if create.partspec != nil || create.partbound != nil { throw Self.partitionBy(at: nil) }
         if create.n_inh_relations > 0 { throw .unsupported("INHERITS", at: nil) }
         if create.of_typename != nil { throw .unsupported("a table OF a type", at: nil) }
         if !Self.string(create.tablespacename).isEmpty { throw .unsupported("TABLESPACE", at: nil) }
-        let options = try options(Self.list(create.options, create.n_options))
-        if case .sink(let input) = rewrite.subject {
-            return .createSink(
-                CreateSinkSyntax(name: name, ifNotExists: create.if_not_exists != 0, input: input, options: options))
-        }
+        return .createTable(try table(create, named: name))
+    }
+
+    mutating func table(_ create: PgQuery__CreateStmt, named name: NameSyntax) throws(Failure) -> CreateTableSyntax {
         var table = CreateTableSyntax(
-            name: name, ifNotExists: create.if_not_exists != 0, columns: [], primaryKey: [], primaryKeyLocation: -1,
-            options: options, isSource: rewrite.subject == .source)
+            name: name, ifNotExists: create.if_not_exists != 0,
+            options: try options(Self.list(create.options, create.n_options)))
         for element in Self.list(create.table_elts, create.n_table_elts) {
             switch element.pointee.node_case {
             case PG_QUERY__NODE__NODE_COLUMN_DEF: try addColumn(element.pointee.column_def.pointee, to: &table)
@@ -55,7 +54,7 @@ extension TreeReader {
         for node in Self.list(create.constraints, create.n_constraints) {
             throw Self.unsupported(node.pointee.constraint.pointee)
         }
-        return .createTable(table)
+        return table
     }
 
     private static func setPrimaryKey(
@@ -113,7 +112,7 @@ extension TreeReader {
     }
 
     /// `WITH (name = value, …)`.
-    private func options(_ nodes: [Node]) throws(Failure) -> [OptionSyntax] {
+    func options(_ nodes: [Node]) throws(Failure) -> [OptionSyntax] {
         var options: [OptionSyntax] = []
         for node in nodes where node.pointee.node_case == PG_QUERY__NODE__NODE_DEF_ELEM {
             let element = node.pointee.def_elem.pointee
@@ -179,16 +178,10 @@ extension TreeReader {
                 isMaterialized: false))
     }
 
-    private func drop(_ drop: PgQuery__DropStmt, _ rewrite: Rewrite) throws(Failure) -> StatementSyntax {
+    private func drop(_ drop: PgQuery__DropStmt) throws(Failure) -> StatementSyntax {
         let kind: DropSyntax.Kind
         switch drop.remove_type {
-        case PG_QUERY__OBJECT_TYPE__OBJECT_TABLE:
-            kind =
-                switch rewrite.subject {
-                case .source: .source
-                case .sink: .sink
-                case .plain, .resumed: .table
-                }
+        case PG_QUERY__OBJECT_TYPE__OBJECT_TABLE: kind = .table
         case PG_QUERY__OBJECT_TYPE__OBJECT_VIEW: kind = .view
         case PG_QUERY__OBJECT_TYPE__OBJECT_MATVIEW: kind = .materializedView
         default: throw .unsupported("DROP of this kind of object", at: 0)
@@ -201,13 +194,6 @@ extension TreeReader {
             let name = parts.popLast() ?? ""
             names.append(
                 NameSyntax(qualifier: parts.isEmpty ? nil : parts.joined(separator: "."), name: name, location: -1))
-        }
-        if case .resumed = rewrite.subject {
-            guard let name = names.first, names.count == 1, drop.behavior != PG_QUERY__DROP_BEHAVIOR__DROP_CASCADE
-            else {
-                throw .unsupported("RESUME of several views", at: 0, hint: "Use a statement for each.")
-            }
-            return .resume(name)
         }
         return .drop(
             DropSyntax(

@@ -1,5 +1,5 @@
 /// A scalar expression as written. It can only hold supported forms. The tree reader refuses the others by name.
-struct ExpressionSyntax: Sendable {
+package struct ExpressionSyntax: Sendable {
     var kind: Kind
     /// The byte in the parsed text, counted from 0. −1 if unknown.
     var location: Int

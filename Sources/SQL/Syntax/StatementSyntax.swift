@@ -1,43 +1,39 @@
 /// A supported statement, as written.
 indirect enum StatementSyntax: Sendable {
     case createTable(CreateTableSyntax)
-    case createSink(CreateSinkSyntax)
     case createView(CreateViewSyntax)
     case drop(DropSyntax)
-    /// `ALTER MATERIALIZED VIEW … RESUME`.
-    case resume(NameSyntax)
     case insert(InsertSyntax)
     case query(QuerySyntax)
     /// With `isAnalyze`, the statement also runs.
     case explain(StatementSyntax, isAnalyze: Bool)
     case show(name: String, location: Int)
     case session(SessionCommand)
+    case own(any OwnStatement)
 }
 
 /// The name of a relation. `orders.dead` has a qualifier.
-struct NameSyntax: Sendable {
-    var qualifier: String?
-    var name: String
-    var location: Int
+package struct NameSyntax: Sendable {
+    package var qualifier: String?
+    package var name: String
+    package var location: Int
 
-    var text: String { qualifier.map { "\($0).\(name)" } ?? name }
+    package var text: String { qualifier.map { "\($0).\(name)" } ?? name }
 }
 
-struct OptionSyntax: Sendable {
-    var name: String
-    var value: String
-    var location: Int
+package struct OptionSyntax: Sendable {
+    package var name: String
+    package var value: String
+    package var location: Int
 }
 
-struct CreateTableSyntax: Sendable {
+package struct CreateTableSyntax: Sendable {
     var name: NameSyntax
-    var ifNotExists: Bool
-    var columns: [ColumnSyntax]
-    var primaryKey: [(name: String, location: Int)]
-    var primaryKeyLocation: Int
-    var options: [OptionSyntax]
-    /// Whether it was `CREATE SOURCE`, for messages.
-    var isSource: Bool
+    package var ifNotExists = false
+    var columns: [ColumnSyntax] = []
+    var primaryKey: [(name: String, location: Int)] = []
+    var primaryKeyLocation = -1
+    package var options: [OptionSyntax] = []
 }
 
 struct ColumnSyntax: Sendable {
@@ -46,13 +42,6 @@ struct ColumnSyntax: Sendable {
     var isNotNull: Bool
     var defaultValue: ExpressionSyntax?
     var location: Int
-}
-
-struct CreateSinkSyntax: Sendable {
-    var name: NameSyntax
-    var ifNotExists: Bool
-    var input: NameSyntax
-    var options: [OptionSyntax]
 }
 
 struct CreateViewSyntax: Sendable {
@@ -80,7 +69,7 @@ struct InsertSyntax: Sendable {
 }
 
 /// A query with the clauses that apply to all of it.
-struct QuerySyntax: Sendable {
+package struct QuerySyntax: Sendable {
     var with: [CommonTableSyntax]
     /// The place of `WITH RECURSIVE`. Its tables may then use themselves.
     var recursive: Int?
@@ -96,6 +85,16 @@ struct QuerySyntax: Sendable {
         case values([[ExpressionSyntax]])
         /// Two or more queries that are combined from left to right.
         case set(SetOperation, isAll: Bool, [QuerySyntax])
+    }
+}
+
+extension QuerySyntax {
+    /// `SELECT * FROM relation WHERE condition`.
+    package init(_ relation: NameSyntax, where condition: ExpressionSyntax?) {
+        let all = ExpressionSyntax(kind: .star(qualifier: nil), location: -1)
+        let select = SelectSyntax(
+            isDistinct: false, items: [(all, nil)], from: [.relation(relation, nil)], condition: condition, groupBy: [])
+        self.init(with: [], body: .select(select), orderBy: [])
     }
 }
 

@@ -343,7 +343,7 @@ final class QueryBinder {
         }
         guard viewDepth <= Limits.nestingMax / 5 else { throw Limits.tooDeep(at: nil) }
         do throws(Failure) {
-            guard case .createView(let view) = try Parser.parseStored(relation.statement) else {
+            guard case .createView(let view) = try StatementParser.stored(relation.statement) else {
                 throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
             }
             let query = try bind(view.query, isTop: true)

@@ -1,15 +1,38 @@
 internal import Dataflow
 
-/// CREATE SINK.
-enum SinkBinder {
-    static func bind(
-        _ create: CreateSinkSyntax, _ statement: String, catalog: Catalog, _ connectors: [ConnectorDescription]
+struct CreateSink: OwnStatement {
+    static let form = "CREATE SINK name FROM view WITH (connector = '…')"
+    private let ifNotExists: Bool
+    private let sinkName: NameSyntax
+    private let input: NameSyntax
+    private let written: [OptionSyntax]
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        ifNotExists = parser.take("IF NOT EXISTS")
+        sinkName = try parser.name()
+        if parser.sees("AS") || parser.sees("(") {
+            throw .unsupported(
+                "CREATE SINK … AS", at: parser.location, hint: "Create a view, then CREATE SINK name FROM view.")
+        }
+        try parser.expect("FROM")
+        input = try parser.name(allowsKeywords: !parser.sees("WITH ("))
+        written = parser.take("WITH") ? try parser.options() : []
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        try binder.create(sinkName, ifNotExists: ifNotExists) { () throws(Failure) in
+            try deployment(binder.text, binder.catalog, binder.connectors)
+        }
+    }
+
+    private func deployment(
+        _ statement: String, _ catalog: Catalog, _ connectors: [ConnectorDescription]
     ) throws(Failure) -> (Deployment, Lowering) {
-        let name = create.name.text
+        let name = sinkName.text
         let id: RelationID = catalog.newID(for: name)
-        let (connector, options) = try self.options(create, connectors)
+        let (connector, options) = try self.options(connectors)
         let binder = QueryBinder(catalog: catalog, mode: .maintained)
-        let (plan, columns) = try binder.relation(create.input)
+        let (plan, columns) = try binder.relation(input)
         let visible = columns.indices.filter { !columns[$0].isHidden }
         let lowering = Lowering(mode: .maintained, owner: id, catalog: catalog)
         let result = try lowering.lower(
@@ -28,27 +51,27 @@ enum SinkBinder {
         return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
     }
 
-    private static func options(
-        _ create: CreateSinkSyntax, _ connectors: [ConnectorDescription]
+    private func options(
+        _ connectors: [ConnectorDescription]
     ) throws(Failure) -> (connector: String, options: [String: String]) {
-        let given = Dictionary(create.options.map { ($0.name, $0) }) { first, _ in first }
+        let given = Dictionary(written.map { ($0.name, $0) }) { first, _ in first }
         guard let connector = given["connector"] else {
             throw Failure(
-                .invalidParameterValue, "sink \"\(create.name.text)\" needs option \"connector\"",
-                at: create.name.location,
+                .invalidParameterValue, "sink \"\(sinkName.text)\" needs option \"connector\"",
+                at: sinkName.location,
                 hint: "WITH (connector = 'blackhole')")
         }
         guard let sink = connectors.first(where: { $0.name == connector.value })?.sink else {
             let names = connectors.filter { $0.sink != nil }.map(\.name)
             throw Failure(
-                .invalidParameterValue, "unknown connector \"\(connector.value)\" of sink \"\(create.name.text)\"",
+                .invalidParameterValue, "unknown connector \"\(connector.value)\" of sink \"\(sinkName.text)\"",
                 at: connector.location,
                 hint: Suggestion.hint(for: connector.value, among: names)
                     ?? "The connectors of sinks are \(names.joined(separator: ", ")).")
         }
         let others = OptionCheck.owners(connectors) { $0.sink?.options }
         var options: [String: String] = [:]
-        for option in create.options where option.name != "connector" {
+        for option in written where option.name != "connector" {
             try OptionCheck.check(option, among: sink.options, others, connector: connector.value)
         }
         for option in sink.options {
@@ -56,7 +79,7 @@ enum SinkBinder {
                 if let key = option.key { options[key] = value }
             } else if let example = option.example {
                 throw Failure(
-                    .invalidParameterValue, "sink \"\(create.name.text)\" needs option \"\(option.name)\"",
+                    .invalidParameterValue, "sink \"\(sinkName.text)\" needs option \"\(option.name)\"",
                     at: connector.location,
                     hint: example)
             }

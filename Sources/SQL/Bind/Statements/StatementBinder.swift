@@ -1,0 +1,129 @@
+package import Dataflow
+
+/// Gives one statement its meaning for a catalog.
+package struct StatementBinder {
+    package let catalog: Catalog
+    package let connectors: [ConnectorDescription]
+    /// The statement as typed.
+    package let text: String
+    /// The value of now() in an INSERT, in microseconds since 1970.
+    let clock: Int64
+    /// Whether the plan is wanted instead of the effect.
+    var isExplained = false
+
+    func bind(_ syntax: StatementSyntax) throws(Failure) -> BoundStatement {
+        switch syntax {
+        case .own(let statement): return try statement.bind(self)
+        case .query(let query): return try self.query(query)
+        case .createTable(let table): return try create(table)
+        case .createView(let view): return try create(view)
+        case .drop(let drop): return try self.drop(drop)
+        case .insert(let insert):
+            return .insert(try InsertBinder.bind(insert, catalog: catalog, connectors, clock: clock))
+        case .show(let name, let location): return .show(try ShowBinder.bind(name, location, catalog: catalog))
+        case .explain(let inner, isAnalyze: false): return try explain(inner)
+        case .explain(.query(let query), isAnalyze: true):
+            let (plan, relations, lowering) = try ViewBinder.bind(query, catalog: catalog)
+            return .analyze(plan, relations: relations, Self.lines(plan, lowering))
+        case .explain:
+            throw .unsupported(
+                "EXPLAIN ANALYZE of this statement", at: 0,
+                hint: "EXPLAIN ANALYZE SELECT * FROM view also shows what the view's operators have done.")
+        case .session: throw .unsupported("this statement", at: 0, hint: "Only a session executes it.")
+        }
+    }
+
+    /// The relation with this name. `kind` names what is wanted, such as "sink", and `fits` recognises it.
+    package func relation(
+        _ name: NameSyntax, _ kind: String = "relation", where fits: (Relation) -> Bool = { _ in true }
+    ) throws(Failure) -> Relation {
+        guard let relation = catalog[named: name.text] else {
+            throw Failure(
+                .undefinedTable, "\(kind) \"\(name.text)\" does not exist", at: name.location,
+                hint: Suggestion.hint(for: name.text, among: catalog.ordered.filter(fits).map(\.name)))
+        }
+        guard fits(relation) else {
+            throw Failure(.wrongObjectType, "\"\(name.text)\" is not a \(kind)", at: name.location)
+        }
+        return relation
+    }
+
+    /// Answers with the rows of a query.
+    package func query(_ query: QuerySyntax) throws(Failure) -> BoundStatement {
+        let (plan, relations, lowering) = try ViewBinder.bind(query, catalog: catalog)
+        return isExplained ? .explain(Self.lines(plan, lowering).map(\.text)) : .query(plan, relations: relations)
+    }
+
+    package func create(_ table: CreateTableSyntax) throws(Failure) -> BoundStatement {
+        try create(table.name, ifNotExists: table.ifNotExists) { () throws(Failure) in
+            try TableBinder.bind(table, text, catalog: catalog, connectors)
+        }
+    }
+
+    /// Creates a materialized view.
+    package func create(view name: NameSyntax, as query: QuerySyntax) throws(Failure) -> BoundStatement {
+        try create(CreateViewSyntax(name: name, ifNotExists: false, columns: [], query: query, isMaterialized: true))
+    }
+
+    private func create(_ view: CreateViewSyntax) throws(Failure) -> BoundStatement {
+        try create(view.name, ifNotExists: view.ifNotExists) { () throws(Failure) in
+            try ViewBinder.bind(view, text, catalog: catalog)
+        }
+    }
+
+    /// Creates what `compile` returns, if a new relation can have this name.
+    func create(
+        _ name: NameSyntax, ifNotExists: Bool, _ compile: () throws(Failure) -> (Deployment, Lowering)
+    ) throws(Failure) -> BoundStatement {
+        if !isExplained, catalog[named: name.text] != nil {
+            if ifNotExists { return .nothing(notice: "relation \"\(name.text)\" already exists, skipping") }
+            throw Failure(.duplicateTable, "relation \"\(name.text)\" already exists", at: name.location)
+        }
+        guard isExplained || catalog.relations.count < Catalog.relationsMax else {
+            throw Failure(
+                .programLimitExceeded,
+                "a pipeline has \(Catalog.relationsMax) relations at most: \"\(name.text)\" would be one more",
+                at: name.location, hint: "Drop some, or run another node with its own log.")
+        }
+        try Self.checkName(name)
+        let (deployment, lowering) = try compile()
+        guard isExplained else { return .create(deployment, ifNotExists: ifNotExists) }
+        let head = "View \(deployment.relation.name), inlined where it is named"
+        guard let root = deployment.graph.nodes.last?.id ?? lowering.root else { return .explain([head]) }
+        let lines = Explanation.lines(from: root, lowering)
+        return .explain(deployment.graph.nodes.isEmpty ? [head] + lines.map { $0.indented(1).text } : lines.map(\.text))
+    }
+
+    /// Refuses names that new relations cannot have.
+    package static func checkName(_ name: NameSyntax) throws(Failure) {
+        if name.qualifier != nil {
+            throw .unsupported(
+                "a schema in the name of a new relation", at: name.location, hint: "Names have one part.")
+        }
+        if name.name.hasPrefix("_dataprism") || name.name.hasSuffix(".dead") {
+            throw Failure(.reservedName, "relation name \"\(name.name)\" is reserved", at: name.location)
+        }
+    }
+
+    func drop(_ drop: DropSyntax) throws(Failure) -> BoundStatement {
+        let ids = try DropBinder.bind(drop, catalog: catalog)
+        return ids.isEmpty
+            ? .nothing(notice: "there is nothing with that name to drop, skipping") : .drop(ids)
+    }
+
+    private func explain(_ syntax: StatementSyntax) throws(Failure) -> BoundStatement {
+        switch syntax {
+        case .query, .createTable, .createView, .own:
+            var explaining = self
+            explaining.isExplained = true
+            if case .explain(let lines) = try explaining.bind(syntax) { return .explain(lines) }
+        case .drop, .insert, .explain, .show, .session: break
+        }
+        throw .unsupported("EXPLAIN of this statement", at: 0)
+    }
+
+    private static func lines(_ plan: QueryPlan, _ lowering: Lowering) -> [PlanLine] {
+        Explanation.presentation(of: plan).map { PlanLine(text: $0) }
+            + Explanation.lines(from: plan.output, lowering).map { $0.indented(1) }
+    }
+}

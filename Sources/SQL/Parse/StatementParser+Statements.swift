@@ -1,0 +1,83 @@
+internal import Dataflow
+
+/// Finds out whose statement it is: one of ours or PostgreSQL's. PREPARE and EXPLAIN may stand before both.
+extension StatementParser {
+    mutating func statement(_ own: [any OwnStatement.Type]) throws(Failure) -> StatementSyntax {
+        guard rest.count > 3, begins("prepare"), !sees("PREPARE TRANSACTION") else { return try explainable(own) }
+        rest.removeFirst()
+        let name = try identifier(allowsKeywords: true)
+        guard take("AS") else {
+            throw .unsupported(
+                "a list of types in PREPARE", at: location,
+                hint: "Write the type where the argument is used: $1::integer.")
+        }
+        // The statement is kept as text. But its errors must be reported now, not when it runs.
+        let start = location
+        arguments = [String?](repeating: nil, count: Limits.argumentsMax)
+        if case .session = try explainable(own) {
+            throw .unsupported("PREPARE of a statement about the session", at: start)
+        }
+        return .session(.prepare(name: name, text: String(decoding: text[start...], as: UTF8.self)))
+    }
+
+    /// Parses a statement that was accepted before.
+    static func stored(_ statement: String) throws(Failure) -> StatementSyntax {
+        let text = Array(statement.utf8)
+        guard let first = Lexer.statements(text).first else {
+            throw Failure(.internalError, "a stored statement is empty")
+        }
+        var parser = try StatementParser(Array(text[first.range]), first.tokens)
+        return try parser.statement(SQLCompiler.definitions)
+    }
+
+    private func begins(_ word: String) -> Bool { rest.first?.isWord(word, in: text) == true }
+
+    private mutating func explainable(_ own: [any OwnStatement.Type]) throws(Failure) -> StatementSyntax {
+        guard begins("explain") else { return try plain(own) }
+        rest.removeFirst()
+        let isAnalyze = take("ANALYZE") || take("( ANALYZE )")
+        if !isAnalyze, sees("(") || sees("VERBOSE") {
+            throw .unsupported(
+                "EXPLAIN with other options than ANALYZE", at: location,
+                hint: "Use EXPLAIN or EXPLAIN ANALYZE before the statement.")
+        }
+        return .explain(try plain(own), isAnalyze: isAnalyze)
+    }
+
+    private mutating func plain(_ own: [any OwnStatement.Type]) throws(Failure) -> StatementSyntax {
+        var missed: [(form: String, error: Failure)] = []
+        // Queries and INSERTs are most of what comes, and are never ours.
+        for statement in begins("select") || begins("insert") ? [] : own {
+            var parser = self
+            let firstWords = statement.form.split(separator: " ").prefix { $0.allSatisfy(\.isUppercase) }
+            guard parser.take(firstWords.joined(separator: " ")) else { continue }
+            do throws(Failure) {
+                let parsed = try statement.init(&parser)
+                guard parser.rest.isEmpty else { throw parser.unexpected() }
+                return .own(parsed)
+            } catch {
+                guard error.code == .syntaxError else { throw error }
+                missed.append((statement.form, error))
+            }
+        }
+        do throws(Failure) {
+            return try postgres(rest.count) { reader, node throws(Failure) in try reader.statement(node) }
+        } catch {
+            throw Self.best(of: missed, or: error)
+        }
+    }
+
+    /// The error of the grammar that came furthest. If that is ours, the hint has the forms that came so far.
+    private static func best(of missed: [(form: String, error: Failure)], or postgres: Failure) -> Failure {
+        guard let furthest = missed.map({ $0.error.location ?? .max }).max() else { return postgres }
+        let nearest = missed.filter { ($0.error.location ?? .max) == furthest }
+        let forms = nearest.map(\.form).joined(separator: " or ")
+        // PostgreSQL may also have understood a statement that we refuse. The place of that error is 0, or none.
+        let isUnderstood = postgres.code != .syntaxError || (postgres.location ?? .max) > furthest
+        var error = isUnderstood ? postgres : nearest[0].error
+        if error.hint == nil, isUnderstood ? error.location == 0 : error.message.hasPrefix("syntax error") {
+            error.hint = forms
+        }
+        return error
+    }
+}

@@ -1,0 +1,34 @@
+/// Another name for CREATE TABLE. A connector that has fixed columns needs no list of them.
+struct CreateSource: OwnStatement {
+    static let form = "CREATE SOURCE [IF NOT EXISTS] name (column type, …) WITH (connector = '…')"
+    private var table: CreateTableSyntax
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        let ifNotExists = parser.take("IF NOT EXISTS")
+        let name = try parser.name()
+        if parser.sees("AS") {
+            throw .unsupported("CREATE SOURCE … AS", at: parser.location, hint: "Use CREATE MATERIALIZED VIEW … AS.")
+        }
+        table = parser.sees("WITH") ? CreateTableSyntax(name: name) : try parser.columns(of: name)
+        table.ifNotExists = ifNotExists
+        if parser.sees("PARTITION BY") { throw TreeReader.partitionBy(at: parser.location) }
+        if parser.take("WITH") { table.options = try parser.options() }
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try binder.create(table) }
+}
+
+/// PostgreSQL's grammar reads every other CREATE TABLE.
+struct CreateTableWithoutColumns: OwnStatement {
+    static let form = "CREATE TABLE [IF NOT EXISTS] name [(column type, …)] WITH (connector = '…')"
+    private var table: CreateTableSyntax
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        let ifNotExists = parser.take("IF NOT EXISTS")
+        table = CreateTableSyntax(name: try parser.name(), ifNotExists: ifNotExists)
+        try parser.expect("WITH")
+        table.options = try parser.options()
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try binder.create(table) }
+}

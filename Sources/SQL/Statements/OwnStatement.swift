@@ -1,0 +1,25 @@
+/// A statement that Dataprism parses itself. One type has its grammar, its checks and what it does.
+///
+/// docs/architecture.md says how to add one.
+package protocol OwnStatement: Sendable {
+    /// How it is written, such as `ALTER SINK name PAUSE`. Hints show it. The statement is tried for every text that
+    /// begins with the words in capitals at its front.
+    static var form: String { get }
+
+    /// Reads what follows those first words. After a syntax error, the next statement with these words is tried, and
+    /// then PostgreSQL's grammar. If none fits, the user sees the error of the one that came furthest.
+    init(_ parser: inout StatementParser) throws(Failure)
+
+    /// Checks the statement against the relations, and says what to do. It changes nothing, and may be called again.
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement
+}
+
+/// What a statement does to a running node. The module that runs statements defines it.
+package protocol StatementAction: Sendable {}
+
+extension SQLCompiler {
+    /// The statements that define relations. They need no node. All others are listed in `Session/Statements`.
+    package static let definitions: [any OwnStatement.Type] = [
+        CreateSource.self, CreateTableWithoutColumns.self, CreateSink.self, DropSource.self, DropSink.self,
+    ]
+}

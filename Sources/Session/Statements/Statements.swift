@@ -1,0 +1,9 @@
+package import SQL
+
+extension SQLSession {
+    /// The statements that Dataprism has besides PostgreSQL's.
+    package static let ownStatements: [any OwnStatement.Type] =
+        SQLCompiler.definitions + [
+            ResumeView.self
+        ]
+}
