@@ -3,6 +3,7 @@
 import Actors
 import Dataflow
 import Foundation
+import Reading
 import Testing
 
 @Suite(.timeLimit(.minutes(1))) struct ConnectorReferenceTests {
@@ -29,7 +30,9 @@ import Testing
     static func reference() -> String {
         let descriptions = ConnectorRegistry.descriptions
         var text = "### Connectors of tables\n\nEvery table can set these:\n\n" + table(ConnectorOption.common)
-        text += "\nTables with text records can also set these:\n\n" + table(ConnectorOption.text)
+        let formats = ConnectorRegistry.formats.all.map(\.description)
+        text += "\nTables with a format can also set these:\n\n"
+        text += table([.format(among: formats)] + ConnectorOption.reading)
         for connector in descriptions {
             guard let source = connector.source else { continue }
             text += "\n" + wrapped("**`\(connector.name)`**: \(source.help) \(storage(source))") + "\n"
@@ -40,6 +43,17 @@ import Testing
             guard let sink = connector.sink else { continue }
             text += "\n" + wrapped("**`\(connector.name)`**: \(sink.help)") + "\n"
             if !sink.options.isEmpty { text += "\n" + table(sink.options) }
+        }
+        text += "\n### Formats\n"
+        for format in formats {
+            var line = "**`\(format.name)`**: \(format.help)" + (format.output == nil ? " Only for tables." : "")
+            if !format.endings.isEmpty {
+                line +=
+                    " It is the default for files named " + format.endings.map { "`*\($0)`" }.joined(separator: " or ")
+                    + "."
+            }
+            text += "\n" + wrapped(line) + "\n"
+            if !format.options.isEmpty { text += "\n" + table(format.options) }
         }
         return text
     }
@@ -62,7 +76,7 @@ import Testing
 
     private static func storage(_ source: ConnectorDescription.Source) -> String {
         let kinds = source.storages.map(\.rawValue)
-        let text = source.isText ? " Text records." : ""
+        let text = source.hasFormat ? " Any format." : ""
         return kinds.count == 1 ? "Always `\(kinds[0])`.\(text)" : "`\(kinds[0])` by default, or `\(kinds[1])`.\(text)"
     }
 

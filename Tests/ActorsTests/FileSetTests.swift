@@ -3,6 +3,7 @@ import Dataflow
 import Foundation
 import Glibc
 import Log
+import Reading
 import Testing
 
 import Actors
@@ -36,7 +37,9 @@ import Actors
                 format: pattern.contains(".csv") ? .csv : .json,
                 connector: "file", options: ["path": path + "/" + pattern, "follow": follow ? "true" : "false"],
                 rules: rules)
-            return try FileSet(schema, try FileOptions(schema), partitionCount: 1, recorded: recorded)
+            return try FileSet(
+                TableFiles(schema, format: schema.logForm), try FileOptions(schema), partitionCount: 1,
+                recorded: recorded)
         }
     }
 

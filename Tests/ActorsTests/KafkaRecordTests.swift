@@ -13,7 +13,7 @@ import Testing
     ) -> TableSchema {
         TableSchema(
             name: "t", topic: "t", columns: columns.map { ColumnSchema(name: $0.0, type: $0.1) }, primaryKey: key,
-            format: format, connector: "kafka", options: options, rules: ReadingRules.newest)
+            format: format, connector: "kafka", options: options, rules: ReadingRules.lenient)
     }
 
     private static func found(_ records: [(key: String?, value: String?)]) -> KafkaRecords {
@@ -31,9 +31,10 @@ import Testing
 
     /// Each record's value, or `-` and the key of a deletion.
     private static func texts(_ schema: TableSchema, _ records: [(key: String?, value: String?)]) -> [String] {
-        KafkaRecordForm(schema).records(found(records), partition: 3).records.map { key, value in
-            String(decoding: value ?? [UInt8(ascii: "-")] + (key ?? Array("nothing".utf8)), as: UTF8.self)
-        }
+        KafkaMessages(schema, ConnectorRegistry.formats.format(of: schema)).records(found(records), partition: 3)
+            .records.map { key, value in
+                String(decoding: value ?? [UInt8(ascii: "-")] + (key ?? Array("nothing".utf8)), as: UTF8.self)
+            }
     }
 
     @Test func partsBecomeFieldsAndReplaceThoseOfTheRecord() {
@@ -62,7 +63,7 @@ import Testing
     /// The bug: a replay that reads other pieces gives records other append times, and with them other orders.
     @Test func batchesOfAVirtualTopicDoNotDependOnWhatIsReadAtOnce() {
         let (offsets, seconds): ([Int64], [Int64]) = ([10, 11, 12, 15, 16, 17, 18], [1, 1, 2, 2, 2, 9, 9])
-        let form = KafkaRecordForm(Self.schema([("a", .bigint)], [:]))
+        let form = KafkaMessages(Self.schema([("a", .bigint)], [:]), JSONRecordFormat())
         func batches(_ part: Range<Int>, to end: Int64) -> [RecordBatch] {
             var found = KafkaRecords()
             for index in part {

@@ -5,6 +5,7 @@ import Actors
 import Dataflow
 import Foundation
 import Log
+import Reading
 import Simulation
 import Testing
 
@@ -34,7 +35,7 @@ private struct Nobody: Poster {
     {
         var deaths = 0
         while !input.isOver {
-            let kind = try #require(ConnectorRegistry[sink.connector])
+            let kind = try #require(ConnectorRegistry[sink.connector]).kind
             let target = Mortal(
                 try kind.target(sink, SinkContext(folders: .all, poster: Nobody())),
                 seed: seed &* 1_000 &+ UInt64(deaths))
@@ -113,7 +114,7 @@ private struct Nobody: Poster {
         let changes = Delta(columns: [keys.finish(), values.finish()], weights: weights, count: 4)
         let record = SinkRecord(writer: 0, from: nil, to: SinkPoint(epoch: 1, frontier: "f1", clock: nil))
         let text = SinkText(
-            SinkBatch(record: record, changes: [changes]), of: Self.sink("", key: []), .csv, rowsMax: 100)
+            SinkBatch(record: record, changes: [changes]), of: Self.sink("", key: []), CSVRecordFormat(), rowsMax: 100)
         var bytes = text.header
         #expect(text.rows(ofSlice: 0).append(to: &bytes) == 5)
         #expect(
@@ -128,7 +129,7 @@ private struct Nobody: Poster {
         let record = SinkRecord(writer: 0, from: nil, to: SinkPoint(epoch: 1, frontier: "f1", clock: nil))
         func texts() -> [String] {
             let batch = SinkBatch(record: record, changes: input.changes(after: 20, upTo: 40))
-            let text = SinkText(batch, of: Self.sink("", key: [0]), .json, rowsMax: 3)
+            let text = SinkText(batch, of: Self.sink("", key: [0]), JSONRecordFormat(), rowsMax: 3)
             return (0..<text.sliceCount).map { slice in
                 var bytes: [UInt8] = []
                 _ = text.rows(ofSlice: slice).append(to: &bytes)

@@ -1,4 +1,5 @@
 package import Dataflow
+package import Reading
 
 /// A kind of connector: its description for statements, how it becomes a source, and how it becomes a sink.
 ///
@@ -57,20 +58,36 @@ package enum ConnectorRegistry {
         BlackholeConnector.self,
     ]
 
-    /// The descriptions, for the SQL compiler.
-    package static let descriptions = all.map { $0.description }
+    package static let formats = FormatRegistry([
+        JSONRecordFormat(),
+        CSVRecordFormat(),
+        RawRecordFormat(),
+        DebeziumRecordFormat(),
+    ])
 
-    package static subscript(name: String) -> (any ConnectorKind.Type)? {
+    /// The descriptions, for the SQL compiler.
+    package static let descriptions = all.map { $0.description.with(formats.all.map(\.description)) }
+
+    /// The format in which a sink writes.
+    static func format(of sink: SinkDefinition) throws(OptionError) -> any RecordFormat {
+        let name = sink.options["format"] ?? FormatDescription.standardName
+        guard let format = formats[name], format.description.output != nil else {
+            throw OptionError(table: sink.name, option: "format", "is \"\(name)\", which cannot be written")
+        }
+        return format
+    }
+
+    package static subscript(name: String) -> (kind: any ConnectorKind.Type, description: ConnectorDescription)? {
         // In the first releases, a table could have no connector, or the connector `log`.
         let name = name.isEmpty || name == "log" ? HTTPConnector.description.name : name
-        return all.first { $0.description.name == name }
+        return zip(all, descriptions).first { $1.name == name }
     }
 
     /// Appends records to a stored table's topic.
     package static func source(
         _ schema: TableSchema, _ context: SourceContext
     ) throws(OptionError) -> any ConnectorSource {
-        guard let kind = Self[schema.connector] else {
+        guard let kind = Self[schema.connector]?.kind else {
             throw OptionError(
                 table: schema.name, option: "connector", "is \"\(schema.connector)\", which does not exist")
         }
@@ -79,7 +96,7 @@ package enum ConnectorRegistry {
 
     /// Where a sink's changes go.
     package static func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
-        guard let kind = Self[sink.connector] else {
+        guard let kind = Self[sink.connector]?.kind else {
             throw OptionError(table: sink.name, option: "connector", "is \"\(sink.connector)\", which does not exist")
         }
         return try kind.target(sink, context)

@@ -18,19 +18,10 @@ package final class KeyPlacement {
 
     package init(_ schema: TableSchema, partitionCount: Int) {
         precondition(!schema.primaryKey.isEmpty, "table \(schema.name) has no key")
-        var reduced = schema
-        if schema.format == .csv {
-            for index in reduced.columns.indices where !schema.primaryKey.contains(index) {
-                reduced.columns[index] = ColumnSchema(name: reduced.columns[index].name, type: .text)
-            }
-        } else {
-            reduced.columns = schema.primaryKey.map { schema.columns[$0] }
-            reduced.primaryKey = Array(0..<schema.primaryKey.count)
-        }
         self.schema = schema
         self.partitionCount = partitionCount
         encoder = KeyEncoder(types: schema.primaryKey.map { schema.columns[$0].type }, equality: .sql)
-        keyDecoder = Self.decoder(ofKey: reduced)
+        keyDecoder = Self.decoder(ofKey: schema.logForm.keyTable(of: schema))
     }
 
     private static func decoder(ofKey schema: TableSchema) -> SourceDecoder {

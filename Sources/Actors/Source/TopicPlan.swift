@@ -23,7 +23,7 @@ package struct TopicPlan: Hashable, Sendable, Codable {
     /// Reads a table's options.
     package init(_ schema: TableSchema) throws(OptionError) {
         name = schema.topic
-        guard let kind = ConnectorRegistry[schema.connector], let source = kind.description.source else {
+        guard let (kind, description) = ConnectorRegistry[schema.connector], let source = description.source else {
             throw OptionError(
                 table: schema.name, option: "connector", "is \"\(schema.connector)\", which does not exist")
         }
@@ -57,7 +57,10 @@ package struct TopicPlan: Hashable, Sendable, Codable {
         _ schema: TableSchema, _ source: ConnectorDescription.Source
     ) throws(OptionError) {
         var options = ConnectorOption.common + source.options
-        if schema.rules >= ReadingRules.lenient, source.isText { options += ConnectorOption.reading }
+        if schema.rules >= ReadingRules.lenient { options += source.formatOptions }
+        if let name = schema.options["format"], !source.formats.contains(where: { $0.name == name }) {
+            throw OptionError(table: schema.name, option: "format", "is \"\(name)\", which does not exist")
+        }
         let known = Set(options.compactMap(\.key))
         for name in schema.options.keys.sorted() where !known.contains(name) {
             throw OptionError(

@@ -65,6 +65,7 @@ internal import Reading
                 appendTime: topic.createdTime)
             if let schema = topic.tables.first?.schema, schema.rules >= ReadingRules.lenient {
                 opened.encoding = schema.options["encoding"]
+                if schema.options["format"] != nil { opened.schema = schema }
                 do throws(ConnectorError) {
                     opened.layouts = try await layouts(of: topic, schema, recorded)
                 } catch {

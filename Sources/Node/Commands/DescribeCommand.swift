@@ -42,12 +42,13 @@ struct DescribeCommand: AsyncParsableCommand {
     }
 
     static func parse(_ option: String) throws(ValidationError) -> (name: String, value: String) {
+        let known = ConnectorOption.reading + CSVRecordFormat().description.options
         let parts = option.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
-        guard parts.count == 2, let known = ConnectorOption.reading.first(where: { $0.name == parts[0] }) else {
-            let names = ConnectorOption.reading.map(\.name).sorted().joined(separator: ", ")
+        guard parts.count == 2, let found = known.first(where: { $0.name == parts[0] }) else {
+            let names = known.map(\.name).sorted().joined(separator: ", ")
             throw ValidationError("--option \(option): write NAME=VALUE, with one of these names: \(names)")
         }
-        if let expected = known.type.refusal(of: parts[1]) {
+        if let expected = found.type.refusal(of: parts[1]) {
             throw ValidationError("--option \(option): \(parts[0]) must be \(expected)")
         }
         return (parts[0], parts[1])
@@ -86,7 +87,7 @@ struct DescribeCommand: AsyncParsableCommand {
             let reason = column.reason.map { "  -- " + $0 } ?? ""
             lines.append("    \(column.name)\(blanks) \(column.type.name)\(comma)\(reason)")
         }
-        var settings = [("connector", "file"), ("path", path), ("format", found.schema.format.rawValue)]
+        var settings = [("connector", "file"), ("path", path), ("format", found.schema.formatName)]
         settings += found.schema.options.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
         let texts = settings.map { "\($0) = '\($1.replacing("'", with: "''"))'" }
         return (lines + [") WITH (\(texts.joined(separator: ", ")));"]).joined(separator: "\n")

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Glibc
@@ -27,24 +28,24 @@ struct Ingest {
     }
 
     /// `charset` is the encoding that the request declares. `hold` is told now and then how many records there are.
-    init(_ body: [UInt8], tables: [TableSchema], charset: String? = nil, hold: (Int) throws -> Void = { _ in }) throws {
+    init(
+        _ body: [UInt8], tables: [TableSchema], formats: FormatRegistry, charset: String? = nil,
+        hold: (Int) throws -> Void = { _ in }
+    ) throws {
         // Tables over one topic have the same options. The columns of the first table give the order of the fields.
-        let table = tables.first
-        let isLenient = table.map { $0.rules >= ReadingRules.lenient } ?? false
-        text = isLenient ? try Self.text(body, table?.options["encoding"], charset) : body
-        let start = text.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0
-        let found = text.withUnsafeBytes { text -> InputLayout? in
-            guard let table, isLenient else { return nil }
-            let sample = UnsafeRawBufferPointer(rebasing: text[start...].prefix(LayoutFinder.sampleBytes))
-            return LayoutFinder.layout(of: sample, isWhole: start + sample.count == text.count, for: table)
-                ?? InputLayout.unseen(table)
+        let table = tables.first ?? TableSchema(name: "", topic: "", columns: [], format: .json, connector: "")
+        let format = formats.format(of: table)
+        let (isLenient, isText) = (table.rules >= ReadingRules.lenient, format.description.isText)
+        text = isLenient && isText ? try Self.text(body, table.options["encoding"], charset) : body
+        let start = isText && text.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0
+        layout = text.withUnsafeBytes { text in
+            guard isLenient else { return InputLayout.firstOfRequests(to: tables) }
+            let sample = UnsafeRawBufferPointer(rebasing: text[start...].prefix(InputLayout.sampleBytes))
+            return format.layout(of: sample, isWhole: start + sample.count == text.count, for: table)
+                ?? format.assumedLayout(for: table)
         }
-        // Without a key to delete by, the record is a dead letter.
-        let hasMarks = tables.contains { table in
-            !table.primaryKey.isEmpty || table.format == .json && !table.columns.contains { $0.name == "_deleted" }
-        }
-        layout = found ?? InputLayout.firstOfRequests(hasMarks: hasMarks)
-        try text.withUnsafeBytes { try cut($0, from: start, hold) }
+        let input = FormatInput(table, layout: layout)
+        try text.withUnsafeBytes { try cut($0, from: start, format.reader(input), RecordBuilder(input), hold) }
     }
 
     /// The body in UTF-8. The declared encoding counts only if the body is not UTF-8 already, because many clients
@@ -59,29 +60,28 @@ struct Ingest {
         }
     }
 
-    private mutating func cut(_ text: UnsafeRawBufferPointer, from start: Int, _ hold: (Int) throws -> Void) throws {
-        let cutter = RecordCutter(layout)
-        let form = RecordForm(layout)
+    private mutating func cut(
+        _ text: UnsafeRawBufferPointer, from start: Int, _ reader: any RecordReader, _ builder: consuming RecordBuilder,
+        _ hold: (Int) throws -> Void
+    ) throws {
         var toSkip = layout.skipped
         var position = start
-        var bytes: [UInt8] = []
         var lengths: [RecordSet.Lengths] = []
-        bytes.reserveCapacity(text.count)
-        while let piece = cutter.next(in: text, from: position, isLast: true) {
+        builder.bytes.reserveCapacity(text.count)
+        while let piece = reader.next(in: text, from: position, isLast: true) {
             defer { position = piece.end }
-            guard form.holds(piece.record) else { continue }
+            guard !piece.record.isEmpty else { continue }
             guard toSkip == 0 else {
                 toSkip -= 1
                 continue
             }
-            let before = bytes.count
-            let outcome = form.append(piece.record, to: &bytes)
-            let length = Int32(bytes.count - before)
-            lengths.append(outcome == .value ? .init(key: -1, value: length) : .init(key: length, value: -1))
+            let before = builder.bytes.count
+            let outcome = reader.read(piece.record, key: nil, into: &builder)
+            lengths.append(RecordSet.Lengths(outcome, bytes: builder.bytes.count - before))
             starts.append(position)
             if starts.count.isMultiple(of: Delta.rowsMax) { try hold(starts.count) }
         }
-        records = RecordSet(bytes: bytes, lengths: lengths)
+        records = RecordSet(bytes: builder.bytes, lengths: lengths)
     }
 
     /// The line on which each of these records begins, counted from 1.

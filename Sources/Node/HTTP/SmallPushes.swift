@@ -81,7 +81,7 @@ final class SmallPushes: Sendable {
     private static func ingest(_ body: [UInt8], _ tables: [TableSchema]) -> Ingest? {
         guard !tables.isEmpty, BodyEncoding(firstBytesOf: body) == nil else { return nil }
         do {
-            let ingest: Ingest = try Ingest(body, tables: tables)
+            let ingest: Ingest = try Ingest(body, tables: tables, formats: ConnectorRegistry.formats)
             return ingest.records.count > 0 ? ingest : nil
         } catch {
             return nil

@@ -71,6 +71,7 @@ package struct TableSchema: Hashable, Sendable, Codable {
     /// Columns of the primary key. If there are any, the table is an upsert table.
     package var primaryKey: [Int]
     package var eventTime: EventTime?
+    /// The form in which the log holds its records. They may arrive in another format (``formatName``).
     package var format: Format
     /// The connector's name and options, as in `WITH (…)`, except those that have a field here.
     package var connector: String

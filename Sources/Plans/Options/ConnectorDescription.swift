@@ -1,4 +1,4 @@
-/// Describes a kind of connector for statements and for the reference. The code that runs it is in `Actors/Connector`.
+/// Describes a kind of connector for statements and for the reference. Its code is a `ConnectorKind`.
 package struct ConnectorDescription: Sendable {
     package var name: String
     /// Its use for tables. nil if it cannot feed any.
@@ -12,6 +12,16 @@ package struct ConnectorDescription: Sendable {
         self.sink = sink
     }
 
+    /// The connector with these formats, as far as it has any.
+    package func with(_ formats: [FormatDescription]) -> ConnectorDescription {
+        var description = self
+        if source?.hasFormat == true { description.source?.formats = formats }
+        if sink?.hasFormat == true {
+            description.sink?.options.append(.format(among: formats.filter { $0.output != nil }))
+        }
+        return description
+    }
+
     package struct Source: Sendable {
         /// One line for the reference.
         package var help: String
@@ -21,8 +31,14 @@ package struct ConnectorDescription: Sendable {
         package var storages: [Storage]
         /// Whether clients push its records and insert rows. Otherwise a task of the connector appends them.
         package var isPushed: Bool
-        /// Whether its records are JSON or CSV. It then also has the options in ``ConnectorOption/text``.
-        package var isText: Bool
+        /// Whether it moves bytes, which a format reads. Its tables then have the options of all formats.
+        package var hasFormat: Bool
+        /// The formats that it may have. The registry fills this in.
+        package var formats: [FormatDescription] = []
+        /// The options that name a column which the connector fills itself.
+        package var columnOptions: [String]
+        /// The last reading rules that changed how it reads.
+        package var rules: Int
         /// The columns of its tables, depending on their options. nil if each table declares its own.
         package var columns: (@Sendable (_ options: [String: String]) -> FixedColumns)?
         /// Fills in options that follow from the table's name, and refuses options that cannot be combined.
@@ -33,7 +49,8 @@ package struct ConnectorDescription: Sendable {
 
         package init(
             help: String, options: [ConnectorOption] = [], storages: [Storage] = [.stored], isPushed: Bool = false,
-            isText: Bool = true, columns: (@Sendable ([String: String]) -> FixedColumns)? = nil,
+            hasFormat: Bool = true, columnOptions: [String] = [], rules: Int = ReadingRules.lenient,
+            columns: (@Sendable ([String: String]) -> FixedColumns)? = nil,
             complete: (@Sendable (inout [String: String], String) throws(OptionProblem) -> Void)? = nil,
             check: (@Sendable (TableSchema) throws(OptionProblem) -> Void)? = nil
         ) {
@@ -41,7 +58,9 @@ package struct ConnectorDescription: Sendable {
             self.options = options
             self.storages = storages
             self.isPushed = isPushed
-            self.isText = isText
+            self.hasFormat = hasFormat
+            self.columnOptions = columnOptions
+            self.rules = rules
             self.columns = columns
             self.complete = complete
             self.check = check
@@ -49,9 +68,14 @@ package struct ConnectorDescription: Sendable {
 
         /// All options of a table. If the connector has an option with the same name as a common one, its own is used.
         package var allOptions: [ConnectorOption] {
-            (ConnectorOption.common + (isText ? ConnectorOption.text : [])).filter { option in
+            (ConnectorOption.common + formatOptions).filter { option in
                 !options.contains { $0.name == option.name }
             } + options
+        }
+
+        /// The options that say how its records are read.
+        package var formatOptions: [ConnectorOption] {
+            hasFormat ? [.format(among: formats)] + ConnectorOption.reading + formats.flatMap(\.options) : []
         }
     }
 
@@ -59,13 +83,16 @@ package struct ConnectorDescription: Sendable {
         /// One line for the reference.
         package var help: String
         package var options: [ConnectorOption]
+        /// Whether it moves bytes, which a format writes. The registry then adds the option `format`.
+        package var hasFormat: Bool
         /// Refuses options that cannot be combined.
         package var check: (@Sendable (_ options: [String: String]) throws(OptionProblem) -> Void)?
 
         package init(
-            help: String, options: [ConnectorOption] = [],
+            help: String, options: [ConnectorOption] = [], hasFormat: Bool = true,
             check: (@Sendable ([String: String]) throws(OptionProblem) -> Void)? = nil
         ) {
+            self.hasFormat = hasFormat
             self.help = help
             self.options = options
             self.check = check

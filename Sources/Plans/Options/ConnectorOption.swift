@@ -67,11 +67,6 @@ package struct ConnectorOption: Sendable {
         ).kept(as: nil),
     ]
 
-    /// The format in which a sink writes rows.
-    package static let sinkFormat = ConnectorOption(
-        "format", .oneOf(["json", "csv"]),
-        "One JSON object per line, or CSV. Removed rows have `_deleted` set.", standard: "json")
-
     /// How often a sink writes.
     package static func interval(_ standard: String) -> ConnectorOption {
         ConnectorOption(
@@ -80,21 +75,16 @@ package struct ConnectorOption: Sendable {
             standard: standard)
     }
 
-    /// The options for reading text records.
-    package static let text: [ConnectorOption] =
-        [
-            ConnectorOption(
-                "format", .oneOf(["json", "csv"]),
-                "The format of the records. Files named `*.csv` or `*.tsv` are CSV by default.", standard: "json"
-            ).kept(as: nil)
-        ] + reading
+    /// The option that chooses one of these formats.
+    package static func format(among formats: [FormatDescription]) -> ConnectorOption {
+        ConnectorOption(
+            "format", .oneOf(formats.map(\.name)), "The [format](#formats) of the records.",
+            standard: FormatDescription.standardName)
+    }
 
     /// The options that are detected from the text if they are not set.
     package static let reading: [ConnectorOption] = [
         ConnectorOption("header", .boolean, "CSV: whether the first line holds column names."),
-        ConnectorOption("delimiter", .delimiter, "CSV: the character between fields, or `tab`."),
-        ConnectorOption("quote", .quote, "CSV: the mark around fields, or `none`."),
-        ConnectorOption("null", .text, "CSV: the text that stands for NULL."),
         ConnectorOption("encoding", .encoding, "The encoding of the text, such as `latin1`."),
         ConnectorOption("decimal", .oneOf([".", ","]), "The decimal mark in numbers."),
         ConnectorOption("date_order", .oneOf(["dmy", "mdy"]), "Whether dates begin with the day or the month."),

@@ -6,6 +6,8 @@ package enum ReadingRules {
     package static let first = 1
     /// Also reads what people and spreadsheets write (``InputLayout``, ``InputText``).
     package static let lenient = 2
-    /// The rules of new tables.
-    package static let newest = lenient
+    /// Also reads Debezium's encodings of values, binary headers, and messages with the prefix of a schema registry.
+    package static let messages = 3
+    /// A new table gets the first rules that read its records as these do, so that older builds can run it if possible.
+    package static let newest = messages
 }

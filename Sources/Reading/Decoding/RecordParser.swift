@@ -1,7 +1,7 @@
 internal import CRecords
 
 /// Turns the bytes of records into columns, and says what is wrong with each bad record.
-protocol RecordParser: AnyObject {
+package protocol RecordParser: AnyObject {
     /// Starts a batch of records with this append time.
     func begin(appendTime: Int64)
     /// From the next batch on, only this of each column must be built. Records are checked all the same.
@@ -21,25 +21,22 @@ final class TextRecordParser: RecordParser {
     private let decoder: OpaquePointer
     private let columns: [ColumnSchema]
     private let reader: JSONValueReader
-    private let isCSV: Bool
+    private let readsFields: Bool
     private let isLenient: Bool
     /// nil for the columns that somebody reads.
     private var unread: [UnreadColumn?]
     /// The defaults that depend on the append time, by column.
     private let clockDefaults: [(Int, Expression)]
 
-    init(_ schema: TableSchema) {
+    init(_ schema: TableSchema, _ options: ReadingOptions, readsFields: Bool) {
         columns = schema.columns
         let defaults = columns.enumerated().compactMap { index, column in column.defaultValue.map { (index, $0) } }
         clockDefaults = defaults.filter { $0.1.readsClock }
-        isCSV = schema.format == .csv
+        self.readsFields = readsFields
         let isLenient = schema.rules >= ReadingRules.lenient
         self.isLenient = isLenient
         unread = schema.columns.map { _ in nil }
-        precondition(isLenient || !isCSV, "CSV by the first rules has a parser of its own")
-        var options = ReadingOptions(schema.options)
-        // In the log, numbers in CSV records have a decimal point.
-        if isCSV, options.decimal == 0x2C { options.decimal = nil }
+        precondition(isLenient || !readsFields, "fields by the first rules have a parser of their own")
         let timeUnit = TimeUnit.code(options.timeUnit)
         reader = JSONValueReader(schema.columns, lenient: isLenient ? InputText(options) : nil)
         let names = schema.columns.map { Array($0.name.utf8.map { CChar(bitPattern: $0) }) }
@@ -166,7 +163,7 @@ final class TextRecordParser: RecordParser {
     func addOrdinary(_ records: RawRecords, from first: Int, size: Int, position: inout Int) -> Int {
         guard isLenient else { return 0 }
         return dp_decoder_add_ordinary(
-            decoder, isCSV ? 1 : 0, records.bytes.assumingMemoryBound(to: CChar.self), size, &position,
+            decoder, readsFields ? 1 : 0, records.bytes.assumingMemoryBound(to: CChar.self), size, &position,
             records.lengths.assumingMemoryBound(to: Int32.self) + 2 * first, records.count - first,
             SourceDecoder.recordBytesMax)
     }
@@ -192,7 +189,7 @@ final class TextRecordParser: RecordParser {
     func add(_ record: UnsafeRawBufferPointer, readable: Int, isTombstone: Bool) -> String? {
         let start = record.baseAddress?.assumingMemoryBound(to: CChar.self)
         let problem =
-            isCSV
+            readsFields
             ? dp_decoder_add_fields(decoder, start, record.count, isTombstone ? 1 : 0)
             : dp_decoder_add(decoder, start, record.count, readable, isTombstone ? 1 : 0)
         return problem.map { String(cString: $0) }

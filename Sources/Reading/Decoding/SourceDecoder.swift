@@ -50,9 +50,7 @@ package final class SourceDecoder {
         self.partition = partition
         isLenient = schema.rules >= ReadingRules.lenient
         self.explainsSkew = explainsSkew || isLenient
-        parser =
-            schema.format == .csv && !isLenient
-            ? CSVRecordParser(schema) : TextRecordParser(schema)
+        parser = schema.logForm.parser(for: schema)
     }
 
     /// Fields of records that match no column, and how many records had each.

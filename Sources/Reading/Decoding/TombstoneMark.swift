@@ -2,6 +2,8 @@ internal import CRecords
 
 /// The mark that deletes a row of an upsert table: a JSON line `{"_deleted": true, …}` with the key's columns.
 package enum TombstoneMark {
+    package static let name = "_deleted"
+
     /// Whether a record is a JSON object with this mark as one of its own fields. False if it is not a valid JSON
     /// object.
     package static func isSet(in record: UnsafeRawBufferPointer) -> Bool {

@@ -1,7 +1,6 @@
 /// How the records of one file or request are arranged in its text, and which part of a record belongs to which column.
 ///
-/// ``LayoutFinder`` decides it before the first record is appended. Records are appended in the form that the table's
-/// decoder reads (``RecordForm``), so a replay needs no layout.
+/// The table's ``RecordFormat`` finds it before the first record is appended. It is stored with the positions in files.
 package struct InputLayout: Hashable, Sendable, Codable {
     package enum Shape: String, Hashable, Sendable, Codable {
         /// One record a line.
@@ -78,35 +77,33 @@ package struct InputLayout: Hashable, Sendable, Codable {
         self.form = form
     }
 
-    /// The layout by which tables with the first rules read files.
-    package static func firstOfFiles(isCSV: Bool, hasHeader: Bool) -> InputLayout {
-        var layout = InputLayout(isCSV ? .evenQuotes : .lines, .asIs)
-        layout.skipped = hasHeader ? 1 : 0
-        return layout
+    /// One record in each line, which becomes a JSON object.
+    init(linesOf table: TableSchema) {
+        // Without a key the decoder looks for the mark itself.
+        guard !table.primaryKey.isEmpty else {
+            self.init(.lines, .object)
+            return
+        }
+        self.init(.lines, table.columns.contains { $0.name == "__deleted" } ? .objectWithMark : .objectWithAnyMark)
     }
+
+    /// How many bytes of a file or request a format looks at.
+    package static let sampleBytes = 64 << 10
 
     /// The layout by which tables with the first rules read requests.
-    package static func firstOfRequests(hasMarks: Bool) -> InputLayout {
-        InputLayout(.lines, hasMarks ? .marked : .object)
+    package static func firstOfRequests(to tables: [TableSchema]) -> InputLayout {
+        // Without a key to delete by, the record is a dead letter.
+        let hasMarks = tables.contains { table in
+            !table.primaryKey.isEmpty || table.format == .json && !table.columns.contains { $0.name == "_deleted" }
+        }
+        return InputLayout(.lines, hasMarks ? .marked : .object)
     }
 
-    /// The layout to assume for a table's records before any has been seen.
-    package static func unseen(_ schema: TableSchema) -> InputLayout {
-        guard schema.format == .csv else {
-            // Without a key the decoder looks for the mark itself.
-            if schema.primaryKey.isEmpty { return InputLayout(.lines, .object) }
-            let hasOwn = schema.columns.contains { $0.name == "__deleted" }
-            return InputLayout(.lines, hasOwn ? .objectWithMark : .objectWithAnyMark)
-        }
-        let options = ReadingOptions(schema.options)
-        var layout = InputLayout(.fields, .fields)
-        layout.delimiter = options.delimiter ?? layout.delimiter
-        layout.quote = options.quote ?? layout.quote
-        layout.null = options.null
-        layout.dateOrder = options.dateOrder
-        layout.decimal = options.decimal ?? (layout.delimiter == 0x2C ? 0x2E : 0)
-        layout.columns = schema.columns.enumerated().map { Column(field: $0, kind: Column.Kind($1.type)) }
-        return layout
+    /// Names for a note.
+    static func list(_ names: [String]) -> String {
+        let shown = names.prefix(20).map { "\"\($0.prefix(100))\"" }
+        let more = names.count - shown.count
+        return shown.joined(separator: ", ") + (more > 0 ? " and \(more) more" : "")
     }
 
     /// The layout of a text that continues another one after a rotation. Writers rarely repeat their header then.
@@ -116,14 +113,5 @@ package struct InputLayout: Hashable, Sendable, Codable {
         layout.skipped = 0
         layout.notes = ["no header: the one from before the rotation is used"]
         return layout
-    }
-
-    /// Whether each line that begins with a brace is a record that needs no change.
-    package var isDirect: Bool { shape == .lines && lineEnd == 0x0A && (form == .object || form == .asIs) }
-
-    /// Whether records of fields are appended unchanged.
-    var isPlain: Bool {
-        delimiter == 0x2C && quote == 0x22 && !isSpaced && fieldCount == 0 && null == nil && decimal == 0x2E
-            && dateOrder == nil && refusal == nil
     }
 }

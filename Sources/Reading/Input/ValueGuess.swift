@@ -1,10 +1,18 @@
+/// The text of one value of a record.
+struct FieldText {
+    var bytes: [UInt8]
+    var isQuoted: Bool
+    var string: String { String(decoding: bytes, as: UTF8.self) }
+    var isBlank: Bool { bytes.allSatisfy { $0 == 0x20 } }
+}
+
 /// Guesses the type of a column of text.
 enum ValueGuess {
     /// The narrowest type that fits all values, and the reason for it if a reader may wonder.
-    static func type(of values: [RecordForm.FieldText], named name: String) -> (DataType, reason: String?) {
+    static func type(of values: [FieldText], named name: String) -> (DataType, reason: String?) {
         let values = values.filter { !$0.isBlank && !["\\N", "NULL", "null"].contains($0.string) }
         guard !values.isEmpty else { return (.text, "no value was seen") }
-        func all(_ test: (RecordForm.FieldText) -> Bool) -> Bool { values.allSatisfy(test) }
+        func all(_ test: (FieldText) -> Bool) -> Bool { values.allSatisfy(test) }
         if all({ ["true", "false"].contains($0.string.lowercased()) }) { return (.boolean, nil) }
         if all({ $0.bytes.allSatisfy { $0 &- 0x30 <= 9 } && $0.bytes.count > 1 && $0.bytes[0] == 0x30 }) {
             return (.text, "the digits begin with 0")
@@ -37,35 +45,35 @@ enum ValueGuess {
         return (.text, nil)
     }
 
-    private static func isInteger(_ value: RecordForm.FieldText) -> Bool {
+    private static func isInteger(_ value: FieldText) -> Bool {
         let digits = value.bytes.first == 0x2D ? value.bytes.dropFirst() : value.bytes[...]
         return !digits.isEmpty && digits.count <= 18 && digits.allSatisfy { $0 &- 0x30 <= 9 }
     }
 
-    private static func isNumber(_ value: RecordForm.FieldText) -> Bool {
+    private static func isNumber(_ value: FieldText) -> Bool {
         value.bytes.withUnsafeBufferPointer { Numerals.read($0, decimal: nil) } != .other
     }
 
     /// Whether the value is a number with a unit, such as $5, 3% or 20 kg.
-    private static func hasUnit(_ value: RecordForm.FieldText) -> Bool {
+    private static func hasUnit(_ value: FieldText) -> Bool {
         func isDigit(_ byte: UInt8) -> Bool { byte &- 0x30 <= 9 }
         func isLetter(_ byte: UInt8) -> Bool { byte | 0x20 >= 0x61 && byte | 0x20 <= 0x7A }
         guard let first = value.bytes.firstIndex(where: isDigit), let last = value.bytes.lastIndex(where: isDigit),
-            isNumber(RecordForm.FieldText(bytes: Array(value.bytes[first...last]), isQuoted: false))
+            isNumber(FieldText(bytes: Array(value.bytes[first...last]), isQuoted: false))
         else { return false }
         let unit = value.bytes[(last + 1)...]
         return !value.bytes[..<first].contains(where: isLetter) && unit.count <= 5
             && (unit.first == 0x20 || !unit.contains(where: isLetter))
     }
 
-    private static func isDate(_ value: RecordForm.FieldText) -> Bool {
+    private static func isDate(_ value: FieldText) -> Bool {
         guard value.bytes.count >= 8 else { return false }
         let isSpelled = value.bytes.withUnsafeBufferPointer { SpelledDate($0) != nil }
         let hasSeparator = value.bytes.contains { $0 == 0x2D || $0 == 0x2F }
         return isSpelled || hasSeparator && value.bytes[0] &- 0x30 <= 9 && reads(value, as: .timestamptz)
     }
 
-    private static func isPlausibleTime(_ value: RecordForm.FieldText) -> Bool {
+    private static func isPlausibleTime(_ value: FieldText) -> Bool {
         // Small numbers would be read, too, but as times in 1970.
         let digits = value.bytes.prefix { $0 != 0x2E }.count
         return [10, 13, 14, 16, 19].contains(digits) && reads(value, as: .timestamp)
@@ -79,7 +87,7 @@ enum ValueGuess {
             || name.hasSuffix("_at") || name.hasSuffix("edat")
     }
 
-    private static func reads(_ value: RecordForm.FieldText, as type: DataType) -> Bool {
+    private static func reads(_ value: FieldText, as type: DataType) -> Bool {
         value.bytes.withUnsafeBufferPointer { text in
             do throws(RowFailure) {
                 _ = try InputText(ReadingOptions()).datum(text, type, nil)

@@ -170,7 +170,7 @@ import Dataflow
     @Test func aNameThatIsTakenForAnotherIsNoted() {
         let columns = ["id", "name", "size"].map { ColumnSchema(name: $0, type: .text) }
         let layout = Array("id,name,colour\n1,a,red\n".utf8).withUnsafeBytes {
-            LayoutFinder.layout(of: $0, isWhole: true, for: TextTable(columns, .csv).schema)
+            CSVRecordFormat().layout(of: $0, isWhole: true, for: TextTable(columns, .csv).schema)
         }
         #expect(layout?.notes == ["read by position: \"colour\" as \"size\""])
     }

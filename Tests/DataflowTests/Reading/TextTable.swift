@@ -33,7 +33,7 @@ struct TextTable {
     }
 
     func notes(_ text: String) -> [String]? {
-        Array(text.utf8).withUnsafeBytes { LayoutFinder.layout(of: $0, isWhole: true, for: schema) }?.notes
+        Array(text.utf8).withUnsafeBytes { schema.logForm.layout(of: $0, isWhole: true, for: schema) }?.notes
     }
 
     func read(_ text: String) throws -> Result { try read(Array(text.utf8)) }
@@ -41,7 +41,8 @@ struct TextTable {
     func read(_ bytes: [UInt8]) throws -> Result {
         let text = try TextEncoding.utf8(bytes, schema.options["encoding"].flatMap { TextEncoding($0) })
         let (bytes, lengths) = text.withUnsafeBytes { text -> ([UInt8], [Int32]) in
-            let layout = LayoutFinder.layout(of: text, isWhole: true, for: schema) ?? InputLayout.unseen(schema)
+            let layout =
+                schema.logForm.layout(of: text, isWhole: true, for: schema) ?? schema.logForm.assumedLayout(for: schema)
             return cut(text, layout)
         }
         let decoder = SourceDecoder(schema: schema, partition: 0)
@@ -74,21 +75,22 @@ struct TextTable {
     }
 
     private func cut(_ text: UnsafeRawBufferPointer, _ layout: InputLayout) -> ([UInt8], [Int32]) {
-        let (cutter, form) = (RecordCutter(layout), RecordForm(layout))
-        var (bytes, lengths): ([UInt8], [Int32]) = ([], [])
+        let input = FormatInput(schema, layout: layout)
+        let reader = schema.logForm.reader(input)
+        var (builder, lengths): (RecordBuilder, [Int32]) = (RecordBuilder(input), [])
         var (position, toSkip) = (0, layout.skipped)
-        while let piece = cutter.next(in: text, from: position, isLast: true) {
+        while let piece = reader.next(in: text, from: position, isLast: true) {
             position = piece.end
-            guard form.holds(piece.record) else { continue }
+            guard !piece.record.isEmpty else { continue }
             guard toSkip == 0 else {
                 toSkip -= 1
                 continue
             }
-            let before = bytes.count
-            let outcome = form.append(piece.record, to: &bytes)
-            let length = Int32(bytes.count - before)
+            let before = builder.bytes.count
+            let outcome = reader.read(piece.record, key: nil, into: &builder)
+            let length = Int32(builder.bytes.count - before)
             lengths += outcome == .value ? [-1, length] : [length, -1]
         }
-        return (bytes, lengths)
+        return (builder.bytes, lengths)
     }
 }

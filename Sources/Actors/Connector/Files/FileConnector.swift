@@ -21,7 +21,6 @@ package enum FileConnector: ConnectorKind {
             options: [
                 ConnectorOption(
                     "path", .text, "The folder. All nodes must see the same one.", example: "path = '/data/revenue'"),
-                .sinkFormat,
                 .interval("10 seconds"),
             ]))
 

@@ -62,9 +62,8 @@ package struct FileMark: Hashable, Sendable, Codable {
 /// it. In other files, it is a record. Use it from one thread.
 final class FileCursor {
     private let stream: FileStream
-    private let cutter: RecordCutter
-    private let form: RecordForm
-    private let isDirect: Bool
+    private let reader: any RecordReader
+    private let input: FormatInput
     private let isFollowed: Bool
     /// Whether the mark's hash is kept up to date. A reader behind an index that hashes does not need it.
     private let isHashing: Bool
@@ -85,13 +84,12 @@ final class FileCursor {
 
     /// Starts at `mark`, which must belong to the same file. It must be 0 if the file is not seekable.
     init(
-        path: String, in folders: FileFolders, _ reading: FileStream.Reading, _ layout: InputLayout, isFollowed: Bool,
-        isHashing: Bool, from mark: FileMark = FileMark()
+        path: String, of files: TableFiles, _ layout: InputLayout, isFollowed: Bool, isHashing: Bool,
+        from mark: FileMark = FileMark()
     ) throws(ConnectorError) {
-        stream = try FileStream(path: path, in: folders, reading, isWatched: isHashing)
-        cutter = RecordCutter(layout)
-        form = RecordForm(layout)
-        isDirect = layout.isDirect
+        stream = try FileStream(path: path, in: files.folders, files.reading, isWatched: isHashing)
+        input = FormatInput(files.schema, layout: layout)
+        reader = files.format.reader(input)
         self.isFollowed = isFollowed
         self.isHashing = isHashing
         self.mark = mark
@@ -115,13 +113,13 @@ final class FileCursor {
     /// Reads up to about `bytesMax` bytes or `recordsMax` records, and returns them if `collecting`. Returns none at
     /// the present end of the file.
     func read(bytesMax: Int, recordsMax: Int64, collecting: Bool) throws(ConnectorError) -> RecordSet {
-        var bytes: [UInt8] = []
+        var builder = RecordBuilder(input)
         var lengths: [RecordSet.Lengths] = []
-        if collecting { bytes.reserveCapacity(min(bytesMax, 8 << 20) + Self.chunkBytes) }
+        if collecting { builder.bytes.reserveCapacity(min(bytesMax, 8 << 20) + Self.chunkBytes) }
         let start = mark
         let limit = start.records + recordsMax
         while mark.records < limit && mark.bytes - start.bytes < Int64(bytesMax) {
-            if take(limit, isLast: false, collecting, &bytes, &lengths) { continue }
+            if take(limit, isLast: false, collecting, &builder, &lengths) { continue }
             let isMore = try fill()
             idleReads = isMore ? 0 : idleReads + 1
             if !isMore {
@@ -131,44 +129,43 @@ final class FileCursor {
                         "\"\(stream.path)\" ends within its compressed data, after \(mark.records) records",
                         isFinal: true)
                 }
-                if !isFollowed { _ = take(limit, isLast: true, collecting, &bytes, &lengths) }
+                if !isFollowed { _ = take(limit, isLast: true, collecting, &builder, &lengths) }
                 break
             }
             isAtEnd = false
         }
-        return RecordSet(bytes: bytes, lengths: lengths)
+        return RecordSet(bytes: builder.bytes, lengths: lengths)
     }
 
     /// Takes the complete records of the pending bytes. Returns whether a limit was reached first.
     ///
     /// - Parameter isLast: whether the last record needs no line end.
     private func take(
-        _ limit: Int64, isLast: Bool, _ collecting: Bool, _ bytes: inout [UInt8], _ lengths: inout [RecordSet.Lengths]
+        _ limit: Int64, isLast: Bool, _ collecting: Bool, _ builder: inout RecordBuilder,
+        _ lengths: inout [RecordSet.Lengths]
     ) -> Bool {
         var isLimited = false
+        let (reader, keepsObjects) = (reader, reader.keepsObjectLines)
         pending.withUnsafeBytes { all in
             while pendingUsed < all.count {
-                if isDirect, toSkip == 0 { takeObjects(all, limit, collecting, &bytes, &lengths) }
+                if keepsObjects, toSkip == 0 { takeObjects(all, limit, collecting, &builder.bytes, &lengths) }
                 guard pendingUsed < all.count else { return }
                 if mark.records >= limit {
                     isLimited = true
                     return
                 }
-                guard let piece = cutter.next(in: all, from: pendingUsed, isLast: isLast) else { return }
+                guard let piece = reader.next(in: all, from: pendingUsed, isLast: isLast) else { return }
                 mark.add(UnsafeRawBufferPointer(rebasing: all[pendingUsed..<piece.end]), isHashed: isHashing)
                 pendingUsed = piece.end
-                guard form.holds(piece.record), toSkip == 0 else {
+                guard !piece.record.isEmpty, toSkip == 0 else {
                     mark.records -= 1
-                    if form.holds(piece.record) { toSkip -= 1 }
+                    if !piece.record.isEmpty { toSkip -= 1 }
                     continue
                 }
                 guard collecting else { continue }
-                let before = bytes.count
-                let outcome = form.append(piece.record, to: &bytes)
-                let length = Int32(bytes.count - before)
-                lengths.append(
-                    outcome == .value
-                        ? RecordSet.Lengths(key: -1, value: length) : RecordSet.Lengths(key: length, value: -1))
+                let before = builder.bytes.count
+                let outcome = reader.read(piece.record, key: nil, into: &builder)
+                lengths.append(RecordSet.Lengths(outcome, bytes: builder.bytes.count - before))
             }
         }
         return isLimited

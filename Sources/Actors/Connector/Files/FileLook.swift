@@ -4,24 +4,6 @@ package import Reading
 
 /// Examines the beginning of a file.
 package enum FileLook {
-    /// How a table reads the file's records. nil if the file has no complete line yet but may get one.
-    static func layout(
-        of path: String, in folders: FileFolders, for schema: TableSchema, _ options: FileOptions
-    ) throws(ConnectorError) -> InputLayout? {
-        guard schema.rules >= ReadingRules.lenient else {
-            return InputLayout.firstOfFiles(isCSV: options.isCSV, hasHeader: options.hasHeader)
-        }
-        let (text, isWhole) = try beginning(of: path, in: folders, options.reading)
-        let layout = text.withUnsafeBytes { text in
-            LayoutFinder.layout(of: text, isWhole: isWhole && !options.isFollowed, for: schema)
-        }
-        guard let layout else { return options.isFollowed ? nil : InputLayout.unseen(schema) }
-        if let refusal = layout.refusal {
-            throw ConnectorError("\"\(path)\" cannot be read: \(refusal)", isFinal: true)
-        }
-        return layout
-    }
-
     /// Describes a file. nil if it is empty.
     package static func describe(
         _ path: String, in folders: FileFolders = .all, options: [String: String] = [:]
@@ -54,10 +36,12 @@ package enum FileLook {
     package static func rows(of path: String, _ description: InputDescription, count: Int) throws(ConnectorError)
         -> SourceBatch?
     {
+        let schema = description.schema
         let cursor = try FileCursor(
-            path: path, in: .all, .text(named: description.schema.options["encoding"]), description.layout,
+            path: path, of: TableFiles(schema, format: ConnectorRegistry.formats.format(of: schema)),
+            description.layout,
             isFollowed: false, isHashing: false)
-        let records = try cursor.read(bytesMax: LayoutFinder.sampleBytes, recordsMax: Int64(count), collecting: true)
+        let records = try cursor.read(bytesMax: InputLayout.sampleBytes, recordsMax: Int64(count), collecting: true)
         let decoder = SourceDecoder(schema: description.schema, partition: 0)
         return records.lengths.withUnsafeBytes { lengths in
             records.bytes.withUnsafeBytes { bytes in
@@ -75,14 +59,14 @@ package enum FileLook {
     ) throws(ConnectorError) -> (text: [UInt8], isWhole: Bool) {
         let stream = try FileStream(path: path, in: folders, reading)
         var text: [UInt8] = []
-        while text.count < LayoutFinder.sampleBytes {
+        while text.count < InputLayout.sampleBytes {
             var outcome: Result<Int, ConnectorError> = .success(0)
-            text += [UInt8](unsafeUninitializedCapacity: LayoutFinder.sampleBytes) { target, count in
+            text += [UInt8](unsafeUninitializedCapacity: InputLayout.sampleBytes) { target, count in
                 let space = UnsafeMutableRawBufferPointer(target)
                 outcome = Result { () throws(ConnectorError) in try stream.read(into: space) }
                 if case .success(let read) = outcome { count = read }
             }
-            if let other = others.first(where: { text.starts(with: $0.mark) }) {
+            if case .text = reading, let other = others.first(where: { text.starts(with: $0.mark) }) {
                 throw ConnectorError("\"\(path)\" is \(other.kind), not text: save it as CSV", isFinal: true)
             }
             if try outcome.get() == 0 { return (text, true) }

@@ -10,11 +10,6 @@ package struct FileOptions: Hashable, Sendable, Codable {
     private var rules: Int?
     private var encoding: String?
 
-    /// With the first reading rules, files are UTF-8, whatever byte order mark they have.
-    var reading: FileStream.Reading {
-        rules == nil ? .bytes : .text(named: encoding)
-    }
-
     package init(_ schema: TableSchema) throws(OptionError) {
         let options = OptionValues(schema, FileConnector.tables)
         path = try options.required("path")

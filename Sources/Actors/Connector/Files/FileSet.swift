@@ -1,4 +1,4 @@
-package import Dataflow
+internal import Dataflow
 internal import Glibc
 package import Log
 internal import Reading
@@ -9,9 +9,8 @@ internal import Reading
 /// A file is known by its inode. If a new file begins with everything that was read of a missing one, it is a copy, and
 /// reading continues there. Use it from one thread.
 package final class FileSet {
-    private let schema: TableSchema
+    private let files: TableFiles
     private let options: FileOptions
-    private let folders: FileFolders
     private let partitionCount: Int
     private var positions: [FilePosition]
     /// Open files, by their index in `positions`.
@@ -37,11 +36,9 @@ package final class FileSet {
     private static let renamedTime = Duration.seconds(60)
 
     package init(
-        _ schema: TableSchema, _ options: FileOptions, in folders: FileFolders = .all, partitionCount: Int,
-        recorded: [UInt8]?
+        _ files: TableFiles, _ options: FileOptions, partitionCount: Int, recorded: [UInt8]?
     ) throws(ConnectorError) {
-        self.folders = folders
-        self.schema = schema
+        self.files = files
         self.options = options
         self.partitionCount = partitionCount
         positions = try FilePosition.decode(recorded)
@@ -66,10 +63,10 @@ package final class FileSet {
             silentSince[place] = nil
             step.records.append((positions[place].partition, records))
             // Rows of later files replace those with the same key, so they must not overtake them.
-            if !schema.primaryKey.isEmpty, cursors[place]?.isAtEnd == false { break }
+            if !files.schema.primaryKey.isEmpty, cursors[place]?.isAtEnd == false { break }
         }
         (step.notes, notes) = (notes, [])
-        if !step.records.isEmpty { step.position = try FilePosition.encode(positions, rules: schema.rules) }
+        if !step.records.isEmpty { step.position = try FilePosition.encode(positions, rules: files.schema.rules) }
         return step
     }
 
@@ -107,7 +104,7 @@ package final class FileSet {
         // Files that are not followed are searched for only once.
         if !options.isFollowed, !positions.isEmpty { return }
         let known = Set(positions.lazy.filter { !$0.isPast }.map(\.path))
-        let paths = try folders.files(matching: options.path, known: known)
+        let paths = try files.folders.files(matching: options.path, known: known)
         let found = paths.compactMap { Self.look(at: $0) }
         if found.isEmpty, !options.isFollowed {
             throw ConnectorError("no file matches \"\(options.path)\"", isMissing: true)
@@ -257,7 +254,7 @@ package final class FileSet {
     private func compare(_ path: String, _ layout: InputLayout, with mark: FileMark) throws(ConnectorError)
         -> Comparison
     {
-        let cursor = try FileCursor(path: path, in: folders, options.reading, layout, isFollowed: true, isHashing: true)
+        let cursor = try FileCursor(path: path, of: files, layout, isFollowed: true, isHashing: true)
         try Self.pass(cursor, to: mark.records)
         if cursor.mark.records < mark.records { return .shorter }
         return cursor.mark.hash == mark.hash ? .same : .different
@@ -265,7 +262,7 @@ package final class FileSet {
 
     /// The hash of the first record. nil if there is none yet.
     private func first(of path: String, _ layout: InputLayout) throws(ConnectorError) -> UInt64? {
-        let cursor = try FileCursor(path: path, in: folders, options.reading, layout, isFollowed: true, isHashing: true)
+        let cursor = try FileCursor(path: path, of: files, layout, isFollowed: true, isHashing: true)
         try Self.pass(cursor, to: 1)
         return cursor.mark.records == 1 ? cursor.mark.hash : nil
     }
@@ -280,7 +277,7 @@ package final class FileSet {
     }
 
     private func layout(of path: String) throws(ConnectorError) -> InputLayout? {
-        var layout = try FileLook.layout(of: path, in: folders, for: schema, options)
+        var layout = try files.layout(of: path, isFollowed: options.isFollowed)
         if options.isFollowed,
             let earlier = positions.last(where: {
                 $0.layout != nil && ($0.path.hasPrefix(path) || path.hasPrefix($0.path))
@@ -302,7 +299,7 @@ package final class FileSet {
         if position.layout == nil { positions[place].layout = try layout(of: position.path) }
         guard let layout = positions[place].layout else { return nil }
         let cursor = try FileCursor(
-            path: position.path, in: folders, options.reading, layout, isFollowed: options.isFollowed, isHashing: true)
+            path: position.path, of: files, layout, isFollowed: options.isFollowed, isHashing: true)
         try Self.pass(cursor, to: position.mark.records)
         let isShorter = cursor.mark.records < position.mark.records
         if isShorter || position.mark.records > 0 && cursor.mark.hash != position.mark.hash {

@@ -1,5 +1,6 @@
 internal import Dataflow
 internal import Glibc
+internal import Reading
 
 /// Writes each batch of a sink to a file of its own, exactly once.
 ///
@@ -9,7 +10,7 @@ internal import Glibc
 actor FileSink: SinkTarget {
     private let sink: SinkDefinition
     private let folder: String
-    private let format: SinkText.Format
+    private let format: any RecordFormat
     private let folders: FileFolders
     private nonisolated let executor = WorkerExecutor(index: -1)
     /// The sink's name in the form used in file names.
@@ -25,7 +26,7 @@ actor FileSink: SinkTarget {
         self.sink = sink
         self.folders = folders
         folder = try options.required("path")
-        format = SinkText.Format(rawValue: options.text("format") ?? "") ?? .json
+        format = try ConnectorRegistry.format(of: sink)
         name = Self.escaped(sink.name)
     }
 
@@ -52,7 +53,7 @@ actor FileSink: SinkTarget {
     private func path(of record: SinkRecord) -> String {
         let number = "\(record.to.epoch)"
         let zeros = String(repeating: "0", count: max(0, 12 - number.utf8.count))
-        return "\(folder)/\(name)-\(zeros)\(number).\(format == .csv ? "csv" : "ndjson")"
+        return "\(folder)/\(name)-\(zeros)\(number)\(format.description.output?.ending ?? "")"
     }
 
     /// Different writers use different names. So a writer that was wrongly thought dead does no harm.

@@ -45,8 +45,9 @@ package actor FileThread {
         } catch {
             throw ConnectorError(error.description, isFinal: true)
         }
+        let files = TableFiles(schema, format: ConnectorRegistry.formats.format(of: schema), in: folders)
         return try paths.map { path throws(ConnectorError) in
-            try FileLook.layout(of: path, in: folders, for: schema, options) ?? InputLayout.unseen(schema)
+            try files.layout(of: path, isFollowed: options.isFollowed) ?? files.format.assumedLayout(for: schema)
         }
     }
 
@@ -71,8 +72,9 @@ package actor FileThread {
     func openSet(
         _ schema: TableSchema, _ options: FileOptions, partitionCount: Int, recorded: [UInt8]?
     ) throws(ConnectorError) {
+        let files = TableFiles(schema, format: ConnectorRegistry.formats.format(of: schema), in: folders)
         sets[schema.topic] = try FileSet(
-            schema, options, in: folders, partitionCount: partitionCount, recorded: recorded)
+            files, options, partitionCount: partitionCount, recorded: recorded)
     }
 
     func nextOfSet(_ topic: String) throws(ConnectorError) -> FileSet.Step {

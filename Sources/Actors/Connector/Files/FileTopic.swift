@@ -1,5 +1,5 @@
 internal import Glibc
-internal import Dataflow
+package import Dataflow
 internal import Log
 package import Reading
 
@@ -15,6 +15,8 @@ package struct FileTopicOptions: Hashable, Sendable, Codable {
     /// The layout of each file. nil for tables with the first reading rules.
     package var layouts: [InputLayout]?
     package var encoding: String?
+    /// The table that reads them. Older builds do not send it.
+    package var schema: TableSchema?
 
     package init(files: [String], isCSV: Bool, hasHeader: Bool, isFollowed: Bool, appendTime: Int64) {
         self.files = files
@@ -86,11 +88,16 @@ final class FileTopic {
         _ number: Int, _ folders: FileFolders, _ options: FileTopicOptions, isHashing: Bool,
         from mark: FileMark = FileMark()
     ) throws(ConnectorError) -> FileCursor {
-        let layout = options.layouts?[number]
+        var schema =
+            options.schema
+            ?? TableSchema(
+                name: "", topic: "", columns: [], format: options.isCSV ? .csv : .json, connector: "file",
+                rules: options.layouts == nil ? ReadingRules.first : ReadingRules.lenient)
+        schema.options["encoding"] = options.encoding
         return try FileCursor(
-            path: options.files[number], in: folders,
-            layout == nil ? .bytes : .text(named: options.encoding),
-            layout ?? InputLayout.firstOfFiles(isCSV: options.isCSV, hasHeader: options.hasHeader),
+            path: options.files[number],
+            of: TableFiles(schema, format: ConnectorRegistry.formats.format(of: schema), in: folders),
+            options.layouts?[number] ?? schema.logForm.firstLayout(hasHeader: options.hasHeader),
             isFollowed: options.isFollowed, isHashing: isHashing, from: mark)
     }
 

@@ -25,7 +25,7 @@ package enum GeneratorConnector: ConnectorKind {
                 "partitions", .integer(1...Int64(ConnectorOption.partitionsMax)), "How many partitions the topic has.",
                 standard: "4"),
         ],
-        storages: [.virtual, .stored], isText: false,
+        storages: [.virtual, .stored], hasFormat: false,
         columns: { options in
             let kind = options["entity"] ?? ""
             return .init(owner: "the generator's \(kind)", columns: NexmarkGenerator.schemas[kind] ?? [])

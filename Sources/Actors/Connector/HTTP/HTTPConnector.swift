@@ -13,7 +13,6 @@ package enum HTTPConnector: ConnectorKind {
                     "url", .text, "The address to post to.", example: "url = 'https://example.com/orders'"),
                 ConnectorOption(
                     "headers", .secret, "Where more headers for each request are. Each is a line `Name: value`."),
-                .sinkFormat,
                 .interval("1 second"),
                 ConnectorOption(
                     "batch_rows", .integer(1...100_000), "About how many rows one request may have.",

@@ -1,4 +1,5 @@
 internal import Dataflow
+internal import Reading
 
 /// Posts each batch of a sink to a server, at least once. Requests have about the configured number of rows, and are
 /// sent one after the other.
@@ -8,7 +9,7 @@ internal import Dataflow
 actor HTTPSink: SinkTarget {
     private let sink: SinkDefinition
     private let url: String
-    private let format: SinkText.Format
+    private let format: any RecordFormat
     private let rowsMax: Int
     private let poster: any Poster
     private let secrets: Secrets
@@ -26,7 +27,7 @@ actor HTTPSink: SinkTarget {
         secrets = context.secrets
         headers = options.text("headers")
         url = try options.required("url")
-        format = SinkText.Format(rawValue: options.text("format") ?? "") ?? .json
+        format = try ConnectorRegistry.format(of: sink)
         rowsMax = Int(try options.integer("batch_rows") ?? 1)
     }
 
@@ -58,7 +59,7 @@ actor HTTPSink: SinkTarget {
     private func post(_ body: [UInt8], key: String) async throws(ConnectorError) {
         let given = try headers.map { (place) throws(ConnectorError) in try Self.headers(secrets.value(place)) } ?? []
         let own = [
-            (name: "Content-Type", value: format == .csv ? "text/csv" : "application/x-ndjson"),
+            (name: "Content-Type", value: format.description.output?.mediaType ?? "application/octet-stream"),
             (name: "Idempotency-Key", value: Self.printable(key)),
         ].filter { own in !given.contains { $0.name.lowercased() == own.name.lowercased() } }
         let answer = try await poster.post(body, to: url, headers: own + given)

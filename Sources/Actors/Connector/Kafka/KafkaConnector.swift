@@ -1,5 +1,6 @@
 package import Dataflow
 internal import Log
+internal import Reading
 
 /// Copies records from a Kafka topic or reads them in place, and writes changes to one.
 package enum KafkaConnector: ConnectorKind {
@@ -9,10 +10,6 @@ package enum KafkaConnector: ConnectorKind {
         options: [
             KafkaAccess.brokers,
             ConnectorOption(
-                "format", .oneOf(KafkaFormat.allCases.map(\.rawValue)),
-                "The format of the records. `raw` puts the whole record into the table's only column. `debezium` reads changes of rows.",
-                standard: "json"),
-            ConnectorOption(
                 "start", .text,
                 "Where a new table begins to read: `earliest`, `latest`, or a time.",
                 standard: "earliest"),
@@ -21,13 +18,14 @@ package enum KafkaConnector: ConnectorKind {
                 "What to do if records were deleted before they were read. `continue` reports the gap as a dead letter.",
                 standard: "stop"),
         ] + KafkaPart.allCases.map(\.option) + KafkaAccess.properties,
-        storages: [.stored, .virtual], complete: complete, check: check)
+        storages: [.stored, .virtual], columnOptions: KafkaPart.allCases.map(\.name), rules: ReadingRules.messages,
+        complete: complete, check: check)
 
     package static let description = ConnectorDescription(
         name: "kafka", source: tables,
         sink: .init(
             help:
-                "Appends changes to an existing Kafka topic. Each row is a JSON object under the row's key. A removed row is a record without a value, or, if rows have no key, an object with `_deleted` set.",
+                "Appends changes to an existing Kafka topic. Each row is a record under the row's key. A removed row is a record without a value, or, if rows have no key, one that its format marks as removed.",
             options: [
                 KafkaAccess.brokers,
                 ConnectorOption("topic", .text, "The Kafka topic.", example: "topic = 'revenue'"),
@@ -39,8 +37,6 @@ package enum KafkaConnector: ConnectorKind {
             ] + KafkaAccess.writing + KafkaAccess.properties))
 
     @Sendable private static func complete(_ options: inout [String: String], _ table: String) throws(OptionProblem) {
-        // The table itself says these.
-        if let format = options["format"], format == "json" || format == "csv" { options["format"] = nil }
         if let start = options["start"], start != "earliest", start != "latest", OptionType.time(start) == nil {
             throw OptionProblem(
                 "option \"start\" is \"\(start)\", but must be earliest, latest or a timestamp", option: "start")
@@ -92,30 +88,19 @@ package enum KafkaConnector: ConnectorKind {
                 "the primary key of a virtual table must be the record's key",
                 hint: "Name its column with key_column, or leave out storage = 'virtual'.", option: "storage")
         }
-        let others = schema.columns.filter { !taken.contains($0.name) }
-        if schema.format == .csv, schema.columns.prefix(others.count) != others[...] {
-            throw OptionProblem(
-                "columns that options name must be the last ones of a table in CSV",
-                hint: "The others are the fields of a record, in their order.")
-        }
-        guard schema.options["format"] == KafkaFormat.raw.rawValue else { return }
-        guard others.count == 1, [.text, .bytea, .json, .jsonb].contains(others[0].type) else {
-            throw OptionProblem(
-                "a table of format \"raw\" has one column of type text, bytea, json or jsonb for the records",
-                hint: "Others are named by key_column, headers_column, partition_column, offset_column or time_column.",
-                option: "format")
-        }
     }
 
     package static func source(
         _ schema: TableSchema, _ context: SourceContext
     ) throws(OptionError) -> any ConnectorSource {
-        try KafkaSource(schema, context.secrets)
+        try KafkaSource(schema, ConnectorRegistry.formats.format(of: schema), context.secrets)
     }
 
     package static func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
         let access = try KafkaAccess(sink.values, context.secrets)
-        return KafkaSink(sink, output: KafkaTopicOutput(access, topic: try sink.values.required("topic")))
+        return KafkaSink(
+            sink, format: try ConnectorRegistry.format(of: sink),
+            output: KafkaTopicOutput(access, topic: try sink.values.required("topic")))
     }
 }
 

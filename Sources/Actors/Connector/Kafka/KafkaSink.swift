@@ -1,5 +1,6 @@
 internal import Dataflow
 internal import Log
+package import Reading
 
 /// Appends each batch of a sink to a Kafka topic, exactly once or at least once.
 ///
@@ -8,6 +9,7 @@ internal import Log
 /// when the sink is opened. Its transactions are ended, the marks are read to their end, and what is missing goes out.
 package actor KafkaSink: SinkTarget {
     private let sink: SinkDefinition
+    private let format: any RecordFormat
     private let output: any KafkaOutput
     private let isExact: Bool
     /// Of the producer that appends; nil until one has begun.
@@ -40,10 +42,12 @@ package actor KafkaSink: SinkTarget {
     ///   - sliceBytesMax: about how many bytes these rows may have.
     ///   - transactionBytesMax: about how many bytes of rows a transaction may have.
     package init(
-        _ sink: SinkDefinition, output: any KafkaOutput, sliceRowsMax: Int = 1_024, sliceBytesMax: Int = 256 << 10,
+        _ sink: SinkDefinition, format: any RecordFormat = JSONRecordFormat(), output: any KafkaOutput,
+        sliceRowsMax: Int = 1_024, sliceBytesMax: Int = 256 << 10,
         transactionBytesMax: Int = 4 << 20
     ) {
         self.sink = sink
+        self.format = format
         self.output = output
         self.sliceRowsMax = sliceRowsMax
         self.sliceBytesMax = sliceBytesMax
@@ -106,15 +110,15 @@ package actor KafkaSink: SinkTarget {
 
     package func publish(_ batch: SinkBatch) async throws(ConnectorError) {
         guard let producer else { throw ConnectorError("Kafka: a batch was not prepared") }
-        let text = SinkText(batch, of: sink, .json, slices: progress.slices)
+        let text = SinkText(batch, of: sink, format, slices: progress.slices, isMessages: true)
+        let hasKey = !sink.key.isEmpty
         while progress.arrived < progress.slices {
             // The first rows may take minutes. Whoever writes the sink next goes on behind the last mark.
             guard !Task.isCancelled else { throw ConnectorError("Kafka: the sink has stopped") }
             var (rows, next) = (RecordSet(), progress.arrived)
             repeat {
                 text.rows(ofSlice: next).forEach { key, line, isRemoved in
-                    let line = UnsafeRawBufferPointer(rebasing: line.dropLast())
-                    rows.append(key: key.isEmpty ? nil : key, value: isRemoved && !key.isEmpty ? nil : line)
+                    rows.append(key: hasKey ? key : nil, value: isRemoved && hasKey ? nil : line)
                 }
                 next += 1
             } while next < progress.slices && rows.bytes.count < transactionBytes

@@ -1,13 +1,15 @@
 internal import Dataflow
 internal import Log
+internal import Reading
 
 /// Copies the records of a Kafka topic to the table's topic. The position holds the next offset of each Kafka
 /// partition.
 struct KafkaSource: ConnectorSource {
     private let schema: TableSchema
+    private let format: any RecordFormat
     private let access: KafkaAccess
     private let start: KafkaConsumer.Position
-    private let goesOn: Bool
+    private let continuesAfterGaps: Bool
 
     /// How many bytes an append usually has, and how many bytes all partitions together read ahead.
     private static let (appendBytes, aheadBytes) = (8 << 20, 32 << 20)
@@ -18,12 +20,13 @@ struct KafkaSource: ConnectorSource {
     /// How often to look for new partitions.
     private static let partitionsInterval = Duration.seconds(10)
 
-    init(_ schema: TableSchema, _ secrets: Secrets) throws(OptionError) {
+    init(_ schema: TableSchema, _ format: any RecordFormat, _ secrets: Secrets) throws(OptionError) {
         let options = OptionValues(schema, KafkaConnector.tables)
         self.schema = schema
+        self.format = format
         access = try KafkaAccess(options, secrets)
         start = try KafkaConnector.start(options)
-        goesOn = options.text("on_gap") == "continue"
+        continuesAfterGaps = options.text("on_gap") == "continue"
     }
 
     func run(_ writer: ConnectorWriter) async throws(ConnectorError) {
@@ -58,7 +61,7 @@ struct KafkaSource: ConnectorSource {
         _ consumer: KafkaConsumer, _ cursors: inout [KafkaCursor], to writer: ConnectorWriter
     ) async throws(ConnectorError) {
         let placement = schema.primaryKey.isEmpty ? nil : KeyPlacement(schema, partitionCount: writer.partitionCount)
-        let form = KafkaRecordForm(schema)
+        let messages = KafkaMessages(schema, format)
         let recorded = try KafkaPosition(await writer.position)
         var written = recorded
         var looked: ContinuousClock.Instant?
@@ -68,7 +71,7 @@ struct KafkaSource: ConnectorSource {
             if looked.map({ ContinuousClock.now - $0 > Self.partitionsInterval }) ?? true {
                 for gap in try await open(&cursors, recorded, consumer) {
                     writer.note(gap.text)
-                    batches.append((gap.partition % writer.partitionCount, KafkaRecordForm.refusal(gap.text)))
+                    batches.append((gap.partition % writer.partitionCount, KafkaMessages.refusal(gap.text)))
                 }
                 looked = ContinuousClock.now
                 // Where a table begins is settled before its first record comes. And the end of a transaction is no
@@ -77,9 +80,9 @@ struct KafkaSource: ConnectorSource {
             }
             if !isDue {
                 var count = 0
-                for (cursor, records) in zip(cursors, try await next(cursors, withHeaders: form.hasHeaders))
+                for (cursor, records) in zip(cursors, try await next(cursors, withHeaders: messages.hasHeaders))
                 where records.records.count > 0 {
-                    let records = form.records(records, partition: cursor.partition)
+                    let records = messages.records(records, partition: cursor.partition)
                     if let placement {
                         let placed = placement.place(records, from: count)
                         count += records.count
@@ -121,7 +124,7 @@ struct KafkaSource: ConnectorSource {
                 }
                 cursors.append(try await consumer.cursor(schema.topic, number, from: from))
             }
-            guard goesOn || gaps.isEmpty else {
+            guard continuesAfterGaps || gaps.isEmpty else {
                 throw LogError(
                     .offsetOutOfRange,
                     gaps.map(\.text).joined(separator: "; ")

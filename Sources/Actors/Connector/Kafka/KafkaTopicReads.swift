@@ -1,5 +1,6 @@
 internal import Dataflow
 package import Log
+internal import Reading
 internal import Synchronization
 
 /// Reads virtual Kafka topics for the workers of a node.
@@ -18,14 +19,14 @@ final class KafkaTopicReads: Sendable {
         _ partition: TopicPartition, _ options: KafkaTopicOptions, from offset: Int64, bytesMax: Int
     ) async throws(LogError) -> [RecordBatch] {
         let reader = try reader(partition.topic, options)
-        let form = KafkaRecordForm(options.schema)
+        let messages = KafkaMessages(options.schema, ConnectorRegistry.formats.format(of: options.schema))
         guard options.starts.indices.contains(partition.partition) else {
             throw LogError(.partitionUnknown, "nobody knows where \(partition) begins")
         }
         let start = options.starts[partition.partition]
         let (found, end) = try await reader.read(
-            partition.partition, from: start + offset, bytesMax: bytesMax, withHeaders: form.hasHeaders)
-        return form.batches(found, partition: partition.partition, from: start, to: end)
+            partition.partition, from: start + offset, bytesMax: bytesMax, withHeaders: messages.hasHeaders)
+        return messages.batches(found, partition: partition.partition, from: start, to: end)
     }
 
     private func reader(_ name: String, _ options: KafkaTopicOptions) throws(LogError) -> KafkaTopicReader {
@@ -59,7 +60,7 @@ extension KafkaAccess {
     }
 }
 
-extension KafkaRecordForm {
+extension KafkaMessages {
     /// The records as batches of a virtual topic. Its offsets count from `start`, and Kafka's partition was read up to
     /// `end`.
     ///

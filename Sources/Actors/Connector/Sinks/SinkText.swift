@@ -1,24 +1,16 @@
 internal import Dataflow
 internal import Glibc
+package import Reading
 
 /// The rows of a batch as text, in slices of limited size.
 ///
 /// The same changes give the same bytes, whatever the number of workers. For this, rows are divided into slices by the
 /// hash of their key, and sorted.
 package struct SinkText {
-    package enum Format: String, Sendable {
-        /// One JSON object per line.
-        case json
-        /// Comma-separated values, as in RFC 4180.
-        case csv
-    }
-
-    /// A removed row has this column with the value `true`.
-    static let removedColumn = "_deleted"
-
     private let sink: SinkDefinition
-    private let format: Format
-    private let names: [String]
+    private let writer: any RowWriter
+    /// Whether each row becomes a message with a key.
+    private let isMessages: Bool
     private let changes: [Delta]
     /// The places of all rows, one slice after the other.
     private var places: [(delta: Int32, row: Int32)] = []
@@ -26,17 +18,25 @@ package struct SinkText {
     private var starts: [Int]
 
     /// - Parameter rowsMax: about how many rows a slice has.
-    package init(_ batch: SinkBatch, of sink: SinkDefinition, _ format: Format, rowsMax: Int) {
+    package init(_ batch: SinkBatch, of sink: SinkDefinition, _ format: any RecordFormat, rowsMax: Int) {
         self.init(batch, of: sink, format, slices: Self.sliceCount(batch.rowCount, rowsMax: rowsMax))
     }
 
     static func sliceCount(_ rows: Int, rowsMax: Int) -> Int { max(1, (rows + rowsMax - 1) / rowsMax) }
 
-    init(_ batch: SinkBatch, of sink: SinkDefinition, _ format: Format, slices count: Int) {
-        self.sink = sink
-        self.format = format
-        names = sink.columns.map(\.name)
-        changes = batch.changes
+    /// - Parameter isMessages: the transport itself removes a row that has a key.
+    package init(
+        _ batch: SinkBatch, of sink: SinkDefinition, _ format: any RecordFormat, slices count: Int,
+        isMessages: Bool = false
+    ) {
+        let output = FormatOutput(
+            columns: sink.columns, key: sink.key, hasRemovals: !sink.isAppendOnly && !(isMessages && !sink.key.isEmpty),
+            isMessages: isMessages)
+        guard let writer = format.writer(output) else {
+            preconditionFailure("format \(format.description.name) describes an output, but has no writer")
+        }
+        (self.sink, self.writer, self.isMessages) = (sink, writer, isMessages)
+        changes = Self.withoutReplaced(batch.changes, sink)
         let columns = sink.key.isEmpty ? Array(sink.columns.indices) : sink.key
         let encoder = KeyEncoder(types: columns.map { sink.columns[$0].type }, equality: .exact)
         var sizes = [Int](repeating: 0, count: count)
@@ -50,7 +50,7 @@ package struct SinkText {
         starts = [0]
         for size in sizes { starts.append(starts[starts.count - 1] + size) }
         var next = starts
-        places = Array(repeating: (0, 0), count: batch.rowCount)
+        places = Array(repeating: (0, 0), count: starts[count])
         for (index, slice) in slices.enumerated() {
             for (row, number) in slice.enumerated() {
                 places[next[Int(number)]] = (Int32(index), Int32(row))
@@ -61,34 +61,67 @@ package struct SinkText {
 
     package var sliceCount: Int { starts.count - 1 }
 
-    /// The line with the column names, for formats that have one.
-    package var header: [UInt8] {
-        guard format == .csv else { return [] }
-        var text: [UInt8] = []
-        for (index, name) in (names + (sink.isAppendOnly ? [] : [Self.removedColumn])).enumerated() {
-            if index > 0 { text.append(UInt8(ascii: ",")) }
-            Self.appendField(Array(name.utf8), to: &text)
+    /// Leaves out a removed row if its key comes back in another spelling, as 1.0 and 1.00. Otherwise the removal could
+    /// follow the new row, and remove that.
+    private static func withoutReplaced(_ changes: [Delta], _ sink: SinkDefinition) -> [Delta] {
+        let types = sink.key.map { sink.columns[$0].type }
+        guard !sink.isAppendOnly, types.contains(where: \.hasSeveralEncodings) else { return changes }
+        let encoder = KeyEncoder(types: types, equality: .sql)
+        let keys = changes.map { delta in encoder.encode(sink.key.map { delta.columns[$0] }, count: delta.count) }
+        func key(_ delta: Int, _ row: Int) -> Key { Key(keys[delta], row) }
+        return withExtendedLifetime(keys) {
+            var added: Set<Key> = []
+            for (index, delta) in changes.enumerated() {
+                for row in 0..<delta.count where delta.weight(at: row) > 0 { added.insert(key(index, row)) }
+            }
+            return changes.enumerated().map { index, delta in
+                let kept = (0..<Int32(delta.count)).filter {
+                    delta.weight(at: Int($0)) > 0 || !added.contains(key(index, Int($0)))
+                }
+                return kept.count == delta.count ? delta : kept.withUnsafeBufferPointer { delta.gather($0) }
+            }
         }
-        text.append(UInt8(ascii: "\n"))
-        return text
     }
 
-    /// The rows of a slice, sorted by key. Each is a text with a line end.
+    /// An encoded key, as long as its batch lives.
+    private struct Key: Hashable {
+        private let bytes: UnsafeBufferPointer<UInt8>
+
+        init(_ keys: EncodedKeys, _ row: Int) {
+            bytes = UnsafeBufferPointer(
+                start: keys.bytes + keys.offsets[row], count: keys.offsets[row + 1] - keys.offsets[row])
+        }
+
+        static func == (a: Key, b: Key) -> Bool { a.bytes.elementsEqual(b.bytes) }
+        func hash(into hasher: inout Hasher) { hasher.combine(bytes: UnsafeRawBufferPointer(bytes)) }
+    }
+
+    /// What a file or request begins with.
+    package var header: [UInt8] { writer.header }
+
+    /// The rows of a slice, sorted by key. Unless they are messages, each has the format's line end.
     ///
     /// If the row of a key has changed, only the new row is included.
     package func rows(ofSlice slice: Int) -> SinkRows {
-        var rows = SinkRows()
+        var rows = SinkRows(hasKey: !sink.key.isEmpty)
+        let keyNames = sink.key.map { sink.columns[$0].name }
+        let rowEnd = isMessages ? [] : writer.rowEnd
+        // Places are in the order of the deltas.
+        var keys: (delta: Int32, columns: [Column]) = (-1, [])
         for place in places[starts[slice]..<starts[slice + 1]] {
             let delta = changes[Int(place.delta)]
+            if keys.delta != place.delta { keys = (place.delta, sink.key.map { delta.columns[$0] }) }
             let row = Int(place.row)
             let weight = delta.weight(at: row)
             let start = rows.bytes.count
-            if !sink.key.isEmpty {
-                JSONFormat.appendRow(
-                    sink.key.map { names[$0] }, sink.key.map { delta.columns[$0] }, row: row, to: &rows.bytes)
+            if rows.hasKey, isMessages {
+                writer.appendKey(keyNames, keys.columns, row: row, to: &rows.bytes)
+            } else if rows.hasKey {
+                JSONFormat.appendRow(keyNames, keys.columns, row: row, to: &rows.bytes)
             }
             let text = rows.bytes.count
-            append(delta, row, isRemoved: weight < 0, to: &rows.bytes)
+            writer.append(delta.columns, row: row, isRemoved: weight < 0, to: &rows.bytes)
+            rows.bytes.append(contentsOf: rowEnd)
             rows.entries.append(
                 SinkRows.Entry(
                     start: start, text: text, end: rows.bytes.count, isRemoved: weight < 0, times: Int(weight.magnitude)
@@ -97,49 +130,12 @@ package struct SinkText {
         rows.sort()
         return rows
     }
-
-    private func append(_ delta: Delta, _ row: Int, isRemoved: Bool, to text: inout [UInt8]) {
-        switch format {
-        case .json:
-            let start = text.count
-            JSONFormat.appendRow(names, delta.columns, row: row, to: &text)
-            if isRemoved {
-                let mark = "\"\(Self.removedColumn)\":true" + (names.isEmpty ? "" : ",")
-                text.insert(contentsOf: mark.utf8, at: start + 1)
-            }
-        case .csv:
-            var field: [UInt8] = []
-            for (index, column) in delta.columns.enumerated() {
-                if index > 0 { text.append(UInt8(ascii: ",")) }
-                // NULL is empty. An empty text has quotes.
-                guard !column.isNull(row) else { continue }
-                field.removeAll(keepingCapacity: true)
-                TextFormat.append(column, row: row, to: &field)
-                Self.appendField(field, to: &text)
-            }
-            if !sink.isAppendOnly { text.append(contentsOf: (isRemoved ? ",true" : ",false").utf8) }
-        }
-        text.append(UInt8(ascii: "\n"))
-    }
-
-    private static func appendField(_ field: [UInt8], to text: inout [UInt8]) {
-        let needsQuotes =
-            field.isEmpty || field.contains { $0 == 0x22 || $0 == 0x2C || $0 == 0x0A || $0 == 0x0D }
-            || field.first == 0x20 || field.last == 0x20
-        guard needsQuotes else { return text.append(contentsOf: field) }
-        text.append(0x22)
-        for byte in field {
-            if byte == 0x22 { text.append(byte) }
-            text.append(byte)
-        }
-        text.append(0x22)
-    }
 }
 
 /// Rows as text, sorted by their key.
 package struct SinkRows {
     fileprivate struct Entry {
-        /// Where the key begins. It is an object of the key's columns, or empty if there is no key.
+        /// Where the key begins. It is empty if there is no key.
         var start: Int
         var text: Int
         /// The position after the line end.
@@ -149,6 +145,7 @@ package struct SinkRows {
         var times: Int
     }
 
+    fileprivate let hasKey: Bool
     /// The keys and lines, in order of arrival.
     fileprivate var bytes: [UInt8] = []
     fileprivate var entries: [Entry] = []
@@ -171,14 +168,14 @@ package struct SinkRows {
         return order == 0 ? a.count - b.count : Int(order)
     }
 
-    /// Passes on each row: its key as JSON (empty if it has none), its line, and whether it was removed.
+    /// Passes on each row: its key (empty if it has none), its line, and whether it was removed.
     package func forEach(
         _ body: (_ key: UnsafeRawBufferPointer, _ line: UnsafeRawBufferPointer, _ isRemoved: Bool) throws -> Void
     ) rethrows {
         try bytes.withUnsafeBytes { bytes in
             for (index, entry) in entries.enumerated() {
                 let key = bytes[entry.start..<entry.text]
-                if entry.isRemoved, !key.isEmpty, index + 1 < entries.count {
+                if entry.isRemoved, hasKey, index + 1 < entries.count {
                     // The key's new row replaces the old one.
                     let next = entries[index + 1]
                     if !next.isRemoved, Self.compare(key, bytes[next.start..<next.text]) == 0 { continue }

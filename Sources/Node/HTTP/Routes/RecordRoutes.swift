@@ -37,7 +37,10 @@ struct RecordRoutes {
         let body = try bodies.unpacked(try await bodies.read(request, context, in: room), request, in: room)
         let key = try Self.key(request, body)
         let tables: [TableSchema] = await coordinator.tables(of: topic)
-        let ingest = try Ingest(body, tables: tables, charset: request.headers[.contentType].flatMap(Self.charset)) {
+        let ingest = try Ingest(
+            body, tables: tables, formats: ConnectorRegistry.formats,
+            charset: request.headers[.contentType].flatMap(Self.charset)
+        ) {
             try bodies.hold(body.count, records: $0, in: room)
         }
         let receipt: AppendReceipt

@@ -18,11 +18,11 @@ enum TableBinder {
         if let time, primaryKey.isEmpty { columns[time.column].isNullable = false }
         var schema = TableSchema(
             name: name, topic: options.topic ?? name, columns: columns, primaryKey: primaryKey, eventTime: time,
-            format: options.format, connector: options.connector,
-            options: options.options, rules: rules(ofTopic: options.topic ?? name, catalog))
+            format: options.logForm, connector: options.connector,
+            options: options.options, rules: rules(ofTopic: options.topic ?? name, catalog) ?? options.rules)
         schema.id = catalog.newID(for: name)
         do throws(OptionProblem) {
-            try options.source.check?(schema)
+            try options.check(schema)
         } catch {
             throw OptionCheck.failure(error, Dictionary(create.options.map { ($0.name, $0) }) { first, _ in first })
         }
@@ -33,12 +33,12 @@ enum TableBinder {
         return lower(schema, statement, catalog)
     }
 
-    /// Tables of one topic use the same reading rules.
-    private static func rules(ofTopic topic: String, _ catalog: Catalog) -> Int {
+    /// Tables of one topic use the same reading rules. nil for a new topic.
+    private static func rules(ofTopic topic: String, _ catalog: Catalog) -> Int? {
         for relation in catalog.ordered {
             if case .table(let other) = relation.kind, other.topic == topic { return other.rules }
         }
-        return ReadingRules.newest
+        return nil
     }
 
     // MARK: Columns

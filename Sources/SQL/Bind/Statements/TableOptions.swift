@@ -7,7 +7,9 @@ struct TableOptions {
     let connector: String
     let source: ConnectorDescription.Source
     var topic: String?
-    var format = TableSchema.Format.json
+    /// nil if the connector has none.
+    var format: FormatDescription?
+    var logForm = TableSchema.Format.json
     var eventTime: (column: String, location: Int)?
     var lateness: Int64 = 0
     /// nil for no limit.
@@ -60,19 +62,29 @@ struct TableOptions {
     }
 
     private mutating func readFormat(_ given: [String: OptionSyntax]) throws(Failure) {
-        if let format = given["format"]?.value {
-            self.format = format == "csv" ? .csv : .json
-        } else if let path = options["path"] {
-            let isTable = [".csv", ".tsv", ".csv.gz", ".tsv.gz", ".csv.zst", ".tsv.zst"].contains { path.hasSuffix($0) }
-            if isTable { format = .csv }
+        let formats = source.formats
+        let byPath = options["path"].flatMap { path in formats.first { $0.matches(path: path) } }
+        let name = given["format"]?.value ?? byPath?.name ?? FormatDescription.standardName
+        guard let format = formats.first(where: { $0.name == name }) else { return }
+        (self.format, logForm) = (format, format.logForm)
+        options["format"] = name == logForm.rawValue ? nil : name
+        for other in formats {
+            for name in other.options.map(\.name) where !format.options.contains(where: { $0.name == name }) {
+                guard let option = given[name] else { continue }
+                throw Failure(
+                    .invalidParameterValue, "option \"\(name)\" is for \(other.title)", at: option.location,
+                    hint: "Add format = '\(other.name)'.")
+            }
         }
-        // These options describe the fields of a line.
-        for name in ["delimiter", "quote", "null"] where format != .csv {
-            guard let option = given[name] else { continue }
-            throw Failure(
-                .invalidParameterValue, "option \"\(name)\" is for CSV", at: option.location,
-                hint: "Add format = 'csv'.")
-        }
+    }
+
+    /// The reading rules of a new topic.
+    var rules: Int { max(source.rules, format?.rules ?? source.rules) }
+
+    /// Refuses options that do not go with the table's columns.
+    func check(_ table: TableSchema) throws(OptionProblem) {
+        try source.check?(table)
+        try format?.check?(table, source.columnOptions.compactMap { options[$0] })
     }
 
     private mutating func readStorage(_ given: [String: OptionSyntax]) throws(Failure) {
@@ -89,7 +101,7 @@ struct TableOptions {
                 hint: "Add storage = 'stored'.")
         }
         options["storage"] = storage.rawValue
-        if storage == .virtual, !source.isText { format = .native }
+        if storage == .virtual, !source.hasFormat { logForm = .native }
     }
 
     private mutating func complete(

@@ -1,17 +1,14 @@
 internal import CRecords
 internal import Glibc
 
-/// Converts records into the form that the log holds: a JSON object, or comma-separated values in the order of the
-/// table's columns, with decimal points and ISO dates. A record that cannot be read becomes a ``RefusedRecord``.
-package final class RecordForm {
-    package enum Outcome {
-        /// The bytes are the record's value.
-        case value
-        /// The bytes are the key of a row to delete.
-        case deletion
-    }
+/// Converts CSV into the form that the log holds: comma-separated values in the order of the table's columns, with
+/// decimal points and ISO dates.
+final class CSVReader: RecordReader {
+    typealias Outcome = RecordBuilder.Outcome
 
     private let layout: InputLayout
+    private let cutter: CSVCutter
+    /// Whether records are appended unchanged.
     private let isPlain: Bool
     /// The fields of the last record are the first `fieldCount`.
     private var fields: UnsafeMutableBufferPointer<dp_field> = .allocate(capacity: 0)
@@ -25,9 +22,12 @@ package final class RecordForm {
     /// The last date that was converted.
     private var dateText: [UInt8] = []
 
-    package init(_ layout: InputLayout) {
+    init(_ layout: InputLayout) {
         self.layout = layout
-        isPlain = layout.isPlain
+        cutter = CSVCutter(layout)
+        isPlain =
+            layout.delimiter == 0x2C && layout.quote == 0x22 && !layout.isSpaced && layout.fieldCount == 0
+            && layout.null == nil && layout.decimal == 0x2E && layout.dateOrder == nil && layout.refusal == nil
         null = layout.null.map { Array($0.utf8) }
         convertsNumbers = layout.decimal != 0x2E || layout.hasProvenPoint == true
     }
@@ -37,32 +37,17 @@ package final class RecordForm {
         row.deallocate()
     }
 
-    /// Whether the text holds a record. An empty line does not, nor do separators with nothing between them.
-    package func holds(_ record: UnsafeRawBufferPointer) -> Bool {
-        guard let first = record.first else { return false }
-        switch layout.form {
-        case .asIs: return true
-        case .fields:
-            guard first == layout.delimiter || first == layout.quote || first == 0x20, layout.columns.count > 1 else {
-                return true
-            }
-            return !record.allSatisfy { $0 == layout.delimiter || $0 == layout.quote || $0 == 0x20 }
-        default: return first > 0x20 || record.contains { $0 > 0x20 }
-        }
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+        cutter.next(in: text, from: start, isLast: isLast)
     }
 
-    /// Appends the log's form of a record for which ``holds(_:)`` is true.
-    package func append(_ record: UnsafeRawBufferPointer, to bytes: inout [UInt8]) -> Outcome {
-        switch layout.form {
-        case .fields: return appendRow(record, to: &bytes)
-        case .asIs:
-            bytes.append(contentsOf: record)
-            return .value
-        default: return appendObject(record, to: &bytes)
-        }
+    func read(
+        _ record: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer?, into builder: inout RecordBuilder
+    ) -> Outcome {
+        append(record, to: &builder.bytes)
     }
 
-    private func appendRow(_ record: UnsafeRawBufferPointer, to bytes: inout [UInt8]) -> Outcome {
+    func append(_ record: UnsafeRawBufferPointer, to bytes: inout [UInt8]) -> Outcome {
         guard !isPlain || mayGroup(record), record.count <= SourceDecoder.recordBytesMax else {
             bytes.append(contentsOf: record)
             return .value
@@ -81,27 +66,6 @@ package final class RecordForm {
     private func mayGroup(_ record: UnsafeRawBufferPointer) -> Bool {
         guard layout.hasProvenPoint == true, let start = record.baseAddress else { return false }
         return memchr(start, 0x22, record.count) != nil
-    }
-
-    private func appendObject(_ record: UnsafeRawBufferPointer, to bytes: inout [UInt8]) -> Outcome {
-        var end = record.count
-        while end > 0, record[end - 1] <= 0x20 { end -= 1 }
-        let record = UnsafeRawBufferPointer(rebasing: record[..<end])
-        let mark: TombstoneMark.Reading =
-            switch layout.form {
-            case .marked: TombstoneMark.isSet(in: record) ? .deleted : .kept
-            case .objectWithMark: TombstoneMark.read(record, readsDebezium: false)
-            case .objectWithAnyMark: TombstoneMark.read(record, readsDebezium: true)
-            default: .kept
-            }
-        if mark == .malformed {
-            RefusedRecord.append(
-                record, because: "the deletion mark must be true, false, 1 or 0", to: &bytes)
-            return .value
-        }
-        bytes.append(contentsOf: record)
-        // The whole object serves as the key, since only the key's columns of a tombstone are read.
-        return mark == .deleted ? .deletion : .value
     }
 
     // MARK: fields
@@ -201,7 +165,7 @@ package final class RecordForm {
     }
 
     /// Appends a row of values as a record of fields; nil stands for NULL.
-    package static func append(_ columns: [Column?], row: Int, to bytes: inout [UInt8]) {
+    static func append(_ columns: [Column?], row: Int, to bytes: inout [UInt8]) {
         var text: [UInt8] = []
         for (index, column) in columns.enumerated() {
             if index > 0 { bytes.append(0x2C) }
@@ -271,12 +235,5 @@ package final class RecordForm {
             }
             return FieldText(bytes: text, isQuoted: field.is_quoted)
         }
-    }
-
-    struct FieldText {
-        var bytes: [UInt8]
-        var isQuoted: Bool
-        var string: String { String(decoding: bytes, as: UTF8.self) }
-        var isBlank: Bool { bytes.allSatisfy { $0 == 0x20 } }
     }
 }

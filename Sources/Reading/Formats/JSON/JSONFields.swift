@@ -45,6 +45,23 @@ package struct JSONFields {
         }
     }
 
+    /// Finds the elements of an array, as fields without names; false if it is no array.
+    package mutating func read(array text: UnsafeRawBufferPointer) -> Bool {
+        (self.text, position) = (text, 0)
+        fields.removeAll(keepingCapacity: true)
+        guard take(UInt8(ascii: "[")) else { return false }
+        skipBlanks()
+        if take(UInt8(ascii: "]")) { return isAtEnd() }
+        repeat {
+            skipBlanks()
+            let value = position
+            guard skipValue() else { return false }
+            fields.append(Field(name: part(value, value), value: part(value, position)))
+            skipBlanks()
+        } while take(UInt8(ascii: ","))
+        return take(UInt8(ascii: "]")) && isAtEnd()
+    }
+
     private func part(_ start: Int, _ end: Int) -> UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(rebasing: text[start..<end])
     }

@@ -1,102 +1,29 @@
-/// Finds the layout of a file or request from the beginning of its text.
-package struct LayoutFinder {
+/// Finds the layout of CSV from the beginning of its text.
+struct CSVLayoutFinder {
     private let schema: TableSchema
     private let options: ReadingOptions
     private let sample: UnsafeRawBufferPointer
     private let isWhole: Bool
     private var layout: InputLayout
 
-    /// How many bytes and records to look at.
-    package static let sampleBytes = 64 << 10
+    /// How many records to look at.
     private static let recordsMax = 200
     /// The most records above the names of the columns, such as a title.
     private static let titleMax = 30
 
-    /// Finds the layout from the first text of a file or request, without a byte order mark; nil if it has no complete
-    /// line yet.
-    ///
-    /// - Parameter isWhole: no more text will follow.
-    package static func layout(
-        of sample: UnsafeRawBufferPointer, isWhole: Bool, for schema: TableSchema
-    ) -> InputLayout? {
-        var finder = LayoutFinder(sample, isWhole: isWhole, schema)
-        return schema.format == .csv ? finder.fields() : finder.objects().map(finder.notingNames)
-    }
-
-    private init(_ sample: UnsafeRawBufferPointer, isWhole: Bool, _ schema: TableSchema) {
+    init(_ sample: UnsafeRawBufferPointer, isWhole: Bool, for schema: TableSchema) {
         self.schema = schema
         self.sample = sample
         self.isWhole = isWhole
         options = ReadingOptions(schema.options)
-        layout = InputLayout.unseen(schema)
-        layout.lineEnd = Self.lineEnd(of: sample, isWhole: isWhole)
+        layout = CSVRecordFormat().assumedLayout(for: schema)
+        layout.lineEnd = RecordCutter.lineEnd(of: sample, isWhole: isWhole)
     }
-
-    /// A carriage return if lines end with that alone. Quoted fields of such a text may still have line feeds.
-    static func lineEnd(of sample: UnsafeRawBufferPointer, isWhole: Bool) -> UInt8 {
-        let line = sample.prefix { $0 != 0x0A }
-        guard let first = line.firstIndex(of: 0x0D) else { return 0x0A }
-        let hasMore = line[first...].contains { $0 != 0x0D }
-        if line.count == sample.count { return isWhole || hasMore ? 0x0D : 0x0A }
-        func isQuoted(at end: Int) -> Bool { line[..<end].count { $0 == 0x22 } % 2 == 1 }
-        return hasMore && !isQuoted(at: first) && isQuoted(at: line.endIndex) ? 0x0D : 0x0A
-    }
-
-    // MARK: JSON
-
-    private func objects() -> InputLayout? {
-        guard let start = sample.firstIndex(where: { $0 != 0x20 && !(0x09...0x0D).contains($0) }) else {
-            return isWhole ? layout : nil
-        }
-        var documents = layout
-        documents.shape = .documents
-        if sample[start] == 0x5B { return documents }
-        guard sample[start] == 0x7B else { return layout }
-        let line = sample[start...].firstIndex(of: layout.lineEnd)
-        guard let end = RecordCutter.documentEnd(sample, start, sample.count) else {
-            // An object without an end is a broken line, unless more of it may come.
-            if line == nil && !isWhole && sample.count < Self.sampleBytes { return nil }
-            return layout
-        }
-        let lineEnd = line ?? sample.count
-        guard end <= lineEnd else { return documents }
-        // Some programs write no line ends between objects, or the commas of an array behind them.
-        let next = sample[end..<lineEnd].first { $0 > 0x20 }
-        return next == 0x7B || next == 0x2C ? documents : layout
-    }
-
-    /// Adds a note if the first object has unknown fields and also lacks columns. One of the names is probably wrong.
-    private func notingNames(_ layout: InputLayout) -> InputLayout {
-        var object = JSONFields()
-        guard let start = sample.firstIndex(of: 0x7B), let end = RecordCutter.documentEnd(sample, start, sample.count),
-            object.read(UnsafeRawBufferPointer(rebasing: sample[start..<end]))
-        else { return layout }
-        let names = object.fields.map { String(decoding: $0.name, as: UTF8.self) }
-        let given = Set(names.map { $0.lowercased() })
-        let missing = schema.columns.map(\.name).filter { !given.contains($0.lowercased()) }
-        if missing.isEmpty { return layout }
-        let known = Set(schema.columns.map { $0.name.lowercased() } + ["_deleted", "__deleted"])
-        // A name with escapes may be that of a column.
-        let others = names.filter { !known.contains($0.lowercased()) && !$0.utf8.contains(0x5C) }
-        if others.isEmpty { return layout }
-        var layout = layout
-        layout.notes.append(
-            "the first record lacks \(Self.list(missing)), and no column is named \(Self.list(others))")
-        return layout
-    }
-
-    private static func list(_ names: [String]) -> String {
-        let shown = names.prefix(20).map { "\"\($0.prefix(100))\"" }
-        let more = names.count - shown.count
-        return shown.joined(separator: ", ") + (more > 0 ? " and \(more) more" : "")
-    }
-
-    // MARK: CSV
 
     /// How well one delimiter fits the sample.
     private struct Trial {
         var layout: InputLayout
-        var records: [[RecordForm.FieldText]]
+        var records: [[FieldText]]
         var header: HeaderMatch?
         /// The number of the first record with data.
         var first = 0
@@ -104,7 +31,8 @@ package struct LayoutFinder {
         var good = 0
     }
 
-    private mutating func fields() -> InputLayout? {
+    /// nil if there is no complete line yet.
+    mutating func fields() -> InputLayout? {
         var skipped = 0
         if let delimiter = delimiterLine() {
             layout.delimiter = delimiter
@@ -165,14 +93,13 @@ package struct LayoutFinder {
             if index + 1 < line.endIndex, line[index + 1] == 0x20 { blanks.with += 1 } else { blanks.without += 1 }
         }
         trial.layout.isSpaced = blanks.with > 0 && blanks.without == 0
-        let cutter = RecordCutter(trial.layout)
-        let form = RecordForm(trial.layout)
+        let reader = CSVReader(trial.layout)
         var position = 0
         while trial.records.count < Self.recordsMax + skipped,
-            let piece = cutter.next(in: sample, from: position, isLast: isWhole)
+            let piece = reader.next(in: sample, from: position, isLast: isWhole)
         {
             position = piece.end
-            if form.holds(piece.record) { trial.records.append(form.texts(piece.record) ?? []) }
+            if !piece.record.isEmpty { trial.records.append(reader.texts(piece.record) ?? []) }
         }
         guard isWhole || trial.records.count > skipped else { return nil }
         trial.records.removeFirst(min(skipped, trial.records.count))
@@ -229,7 +156,7 @@ package struct LayoutFinder {
     }
 
     /// Whether a line is the header although few of its fields name columns. They may also be values.
-    private func mayBeHeader(_ match: HeaderMatch, at index: Int, of records: [[RecordForm.FieldText]]) -> Bool {
+    private func mayBeHeader(_ match: HeaderMatch, at index: Int, of records: [[FieldText]]) -> Bool {
         if options.header == true, index == 0 { return true }
         if match.others.isEmpty { return match.count > 1 || schema.columns.contains { $0.type != .text } }
         let record = records[index]
@@ -240,13 +167,13 @@ package struct LayoutFinder {
     }
 
     /// Whether a record has values that fit columns of types other than text.
-    private func isData(_ record: [RecordForm.FieldText]) -> Bool {
+    private func isData(_ record: [FieldText]) -> Bool {
         guard fits(record, count: nil, fields: nil) else { return false }
         return zip(record, schema.columns).contains { !$0.isBlank && $1.type != .text }
     }
 
     /// Whether a record may belong to the table, judging by the number and the look of its fields.
-    private func fits(_ record: [RecordForm.FieldText], count: Int?, fields: [Int?]?) -> Bool {
+    private func fits(_ record: [FieldText], count: Int?, fields: [Int?]?) -> Bool {
         let expected = count ?? schema.columns.count
         guard record.count >= expected, record[expected...].allSatisfy(\.isBlank) else { return false }
         for (index, column) in schema.columns.enumerated() {
@@ -256,7 +183,7 @@ package struct LayoutFinder {
         return true
     }
 
-    private static func looksLike(_ type: DataType, _ field: RecordForm.FieldText) -> Bool {
+    private static func looksLike(_ type: DataType, _ field: FieldText) -> Bool {
         if field.isBlank || nulls.contains(field.string) { return true }
         let first = field.bytes.first { $0 != 0x20 } ?? 0
         switch type {
@@ -277,8 +204,8 @@ package struct LayoutFinder {
     /// Finds the field of each column, by name or by position.
     private func settleColumns(_ trial: inout Trial) {
         guard let header = trial.header else { return }
-        let others = Self.list(header.others.map { header.names[$0] })
-        let missing = Self.list(header.missing.map(\.name))
+        let others = InputLayout.list(header.others.map { header.names[$0] })
+        let missing = InputLayout.list(header.missing.map(\.name))
         if trial.first > 1 {
             let lines = trial.first == 2 ? "1 line" : "\(trial.first - 1) lines"
             trial.layout.notes.append("\(lines) above the header: left out")

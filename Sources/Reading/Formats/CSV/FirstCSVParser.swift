@@ -1,6 +1,6 @@
 /// Reads by the first rules: a record is one line of comma-separated values with quotes as in RFC 4180, in the order of
 /// the columns. An empty field without quotes is NULL.
-final class CSVRecordParser: RecordParser {
+final class FirstCSVParser: RecordParser {
     private let columns: [ColumnSchema]
     private let primaryKey: [Int]
     private var builders: [ColumnBuilder]

@@ -1,0 +1,183 @@
+package import Dataflow
+package import Reading
+
+/// Changes of a database's rows in Debezium's JSON: `{"before": row, "after": row, "op": "c", …}`, by itself or as
+/// `payload` beside a `schema`.
+package struct DebeziumRecordFormat: RecordFormat {
+    package let description = FormatDescription(
+        name: "debezium", help: "Changes of rows in [Debezium's JSON](input.md#debezium), with or without a schema.",
+        options: [
+            ConnectorOption(
+                "decimal_handling", .oneOf(["precise", "string"]),
+                "Debezium's `decimal.handling.mode`, for records without a schema.")
+        ],
+        output: .init(mediaType: "application/x-ndjson", ending: ".ndjson"), rules: ReadingRules.messages)
+
+    package init() {}
+
+    package func layout(of sample: UnsafeRawBufferPointer, isWhole: Bool, for table: TableSchema) -> InputLayout? {
+        JSONLayoutFinder(sample, isWhole: isWhole, for: table).objects()
+    }
+
+    package func reader(_ input: FormatInput) -> any RecordReader { DebeziumReader(input) }
+
+    package func writer(_ output: FormatOutput) -> (any RowWriter)? { DebeziumWriter(output) }
+}
+
+private final class DebeziumReader: RecordReader {
+    private typealias Bytes = UnsafeRawBufferPointer
+
+    private let cutter: JSONCutter
+    private let hasKey: Bool
+    private let isKeyedByMessage: Bool
+    /// They decode the values of rows and of keys. nil if the table's rules take values as they are.
+    private let rows: DebeziumRows?
+    private let keys: DebeziumRows?
+    private var fields = JSONFields()
+
+    init(_ input: FormatInput) {
+        cutter = JSONCutter(input.layout)
+        hasKey = !input.table.primaryKey.isEmpty
+        isKeyedByMessage = input.isKeyedByMessage
+        let decodes = input.table.rules >= ReadingRules.messages
+        (rows, keys) = decodes ? (DebeziumRows(input), DebeziumRows(input)) : (nil, nil)
+    }
+
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+        cutter.next(in: text, from: start, isLast: isLast)
+    }
+
+    func read(
+        _ record: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer?, into builder: inout RecordBuilder
+    ) -> RecordBuilder.Outcome {
+        do throws(DebeziumRefusal) {
+            let change = rows == nil ? record : RegistryPrefix.json(in: record)
+            if rows != nil, let reason = RegistryPrefix.refusal(of: change, as: "JSON") {
+                throw DebeziumRefusal(reason)
+            }
+            return try add(change, key, to: &builder)
+        } catch {
+            return builder.addRefusal(record, because: error.message)
+        }
+    }
+
+    func read(onlyKey key: UnsafeRawBufferPointer?, into builder: inout RecordBuilder) -> RecordBuilder.Outcome {
+        guard let key else { return .nothing }
+        do throws(DebeziumRefusal) {
+            return try delete(key, in: &builder)
+        } catch {
+            return builder.addRefusal(key, because: error.message)
+        }
+    }
+
+    /// What Kafka Connect has put beside a schema into the object that was read last. A row may have a column
+    /// `payload`, too.
+    private var wrapped: (schema: Bytes, payload: Bytes)? {
+        guard fields.fields.count == 2, let schema = fields["schema"], let payload = fields["payload"] else {
+            return nil
+        }
+        return (schema, payload)
+    }
+
+    private func add(
+        _ record: Bytes, _ key: Bytes?, to builder: inout RecordBuilder
+    ) throws(DebeziumRefusal) -> RecordBuilder.Outcome {
+        guard fields.read(record) else { return builder.addObject(record) }
+        let wrapped = wrapped
+        if let wrapped, !fields.read(wrapped.payload) { throw DebeziumRefusal("its payload is no JSON object") }
+        guard let operation = fields["op"] else {
+            // A row without its change, as ExtractNewRecordState makes it.
+            rows?.use(wrapped?.schema, isEnvelope: false)
+            return try add(row: wrapped?.payload ?? record, before: nil, to: &builder)
+        }
+        rows?.use(wrapped?.schema, isEnvelope: true)
+        let before = fields["before"].flatMap { $0.first == UInt8(ascii: "{") ? $0 : nil }
+        switch operation.count == 3 && operation[0] == UInt8(ascii: "\"") ? Unicode.Scalar(operation[1]) : " " {
+        case "c", "r",
+            "u" where hasKey:
+            guard let after = fields["after"], after.first == UInt8(ascii: "{") else {
+                throw DebeziumRefusal("it has no row in \"after\"")
+            }
+            return try add(row: after, before: before, to: &builder)
+        case "d" where hasKey:
+            guard let before, !isKeyedByMessage else {
+                if let key { return try delete(key, in: &builder) }
+                return .nothing
+            }
+            guard let rows else { return try delete(before, in: &builder) }
+            try rows.decode(before, before: nil, onlyKey: true)
+            return rows.text.withUnsafeBytes { builder.addDeletion(key: $0) }
+        case "u", "d": throw DebeziumRefusal("the record changes a row, but the table has no primary key")
+        case "t" where rows != nil:
+            throw DebeziumRefusal(
+                "the database's table was truncated, but this one keeps its rows. To be rid of them, create it again "
+                    + "and let it begin behind this record")
+        default:
+            let name = String(decoding: operation, as: UTF8.self)
+            throw DebeziumRefusal("Debezium's operation \(name) is not known here")
+        }
+    }
+
+    private func add(
+        row: Bytes, before: Bytes?, to builder: inout RecordBuilder
+    ) throws(DebeziumRefusal) -> RecordBuilder.Outcome {
+        guard let rows else { return builder.addObject(row) }
+        try rows.decode(row, before: before, onlyKey: false)
+        return rows.text.withUnsafeBytes { builder.addObject($0) }
+    }
+
+    private func delete(
+        _ key: Bytes, in builder: inout RecordBuilder
+    ) throws(DebeziumRefusal) -> RecordBuilder.Outcome {
+        let key = keys == nil ? key : builder.withoutRegistryPrefix(key) ?? key
+        guard !isKeyedByMessage, fields.read(key) else { return builder.addDeletion(key: key) }
+        let wrapped = wrapped
+        let row = wrapped?.payload ?? key
+        guard let keys, row.first == UInt8(ascii: "{") else { return builder.addDeletion(key: row) }
+        keys.use(wrapped?.schema, isEnvelope: false)
+        try keys.decode(row, before: nil, onlyKey: true)
+        return keys.text.withUnsafeBytes { builder.addDeletion(key: $0) }
+    }
+}
+
+/// Why a change becomes a dead letter.
+struct DebeziumRefusal: Error {
+    let message: String
+
+    init(_ message: String) { self.message = message }
+}
+
+/// Writes changes without a schema. A row that replaces the one with its key is a creation, too.
+private final class DebeziumWriter: RowWriter {
+    private let names: [String]
+    private var document: [UInt8] = []
+
+    init(_ output: FormatOutput) { names = output.columns.map(\.name) }
+
+    func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
+        bytes.append(
+            contentsOf: (isRemoved ? #"{"op":"d","after":null,"before":"# : #"{"op":"c","before":null,"after":"#).utf8)
+        appendKey(names, columns, row: row, to: &bytes)
+        bytes.append(UInt8(ascii: "}"))
+    }
+
+    func appendKey(_ names: [String], _ columns: [Column], row: Int, to bytes: inout [UInt8]) {
+        bytes.append(UInt8(ascii: "{"))
+        for index in columns.indices {
+            if index > 0 { bytes.append(UInt8(ascii: ",")) }
+            var name = names[index]
+            name.withUTF8 { JSONFormat.appendString($0, to: &bytes) }
+            bytes.append(UInt8(ascii: ":"))
+            let column = columns[index]
+            guard column.type == .json || column.type == .jsonb, !column.isNull(row) else {
+                JSONFormat.append(column, row: row, to: &bytes)
+                continue
+            }
+            // Debezium has documents in strings.
+            document.removeAll(keepingCapacity: true)
+            TextFormat.append(column, row: row, to: &document)
+            document.withUnsafeBufferPointer { JSONFormat.appendString($0, to: &bytes) }
+        }
+        bytes.append(UInt8(ascii: "}"))
+    }
+}

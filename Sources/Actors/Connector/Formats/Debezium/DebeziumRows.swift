@@ -1,0 +1,115 @@
+internal import Dataflow
+internal import Glibc
+internal import Reading
+
+/// Turns a row as Debezium encodes it into the JSON object that a table reads. Fields without a column stay as they are.
+final class DebeziumRows {
+    /// The row that was decoded last.
+    private(set) var text: [UInt8] = []
+
+    private let columns: [ColumnSchema]
+    private let key: Set<String>
+    private var values: DebeziumValues
+    private var fields = JSONFields()
+    private var former = JSONFields()
+    /// The last schema, and the encodings that it names. Records of a topic rarely differ in it.
+    private var schema: [UInt8] = []
+    private var encodings: [String: DebeziumEncoding] = [:]
+    /// What is known of the field in each place of the last row.
+    private var slots: [Slot] = []
+
+    private struct Slot {
+        var name: [UInt8]
+        /// The column's index. nil if there is none.
+        var column: Int?
+        var isKey: Bool
+        var encoding: DebeziumEncoding
+    }
+
+    init(_ input: FormatInput) {
+        columns = input.columns
+        key = Set(input.table.primaryKey.map { input.table.columns[$0].name })
+        values = DebeziumValues(input.table.options)
+    }
+
+    /// Sets the schema of the next row: that of a whole change, or that of the row itself.
+    func use(_ next: UnsafeRawBufferPointer?, isEnvelope: Bool) {
+        let next = next ?? UnsafeRawBufferPointer(start: nil, count: 0)
+        if next.count == schema.count, next.baseAddress.map({ memcmp($0, schema, next.count) == 0 }) ?? true { return }
+        schema = Array(next)
+        encodings = DebeziumEncoding.fields(of: schema, isEnvelope: isEnvelope)
+        slots = []
+    }
+
+    /// Sets ``text``. `before` is the row as it was, for values that Debezium has left out.
+    func decode(
+        _ row: UnsafeRawBufferPointer, before: UnsafeRawBufferPointer?, onlyKey: Bool
+    ) throws(DebeziumRefusal) {
+        text.removeAll(keepingCapacity: true)
+        guard fields.read(row) else { return text.append(contentsOf: row) }
+        text.append(UInt8(ascii: "{"))
+        for (place, field) in fields.fields.enumerated() {
+            if place >= slots.count || !slots[place].name.elementsEqual(field.name) {
+                slots.replaceSubrange(place..<min(place + 1, slots.count), with: [slot(of: field.name)])
+            }
+            if place > 0 { text.append(UInt8(ascii: ",")) }
+            text.append(UInt8(ascii: "\""))
+            text.append(contentsOf: field.name)
+            text.append(contentsOf: "\":".utf8)
+            guard let index = slots[place].column, slots[place].isKey || !onlyKey else {
+                text.append(contentsOf: field.value)
+                continue
+            }
+            do throws(DebeziumRefusal) {
+                let column = DebeziumValues.Target(type: columns[index].type, scale: columns[index].numeric?.scale)
+                try values.append(try available(field, before), slots[place].encoding, as: column, to: &text)
+            } catch {
+                throw DebeziumRefusal("column \"\(columns[index].name)\": \(error.message)")
+            }
+        }
+        text.append(UInt8(ascii: "}"))
+    }
+
+    private func slot(of field: UnsafeRawBufferPointer) -> Slot {
+        let name = DebeziumEncoding.name(written: field)
+        let column =
+            columns.firstIndex { $0.name == name } ?? columns.firstIndex { $0.name.lowercased() == name.lowercased() }
+        return Slot(
+            name: Array(field), column: column, isKey: column.map { key.contains(columns[$0].name) } ?? false,
+            encoding: encodings[name] ?? .unknown)
+    }
+
+    // MARK: Values that were left out
+
+    /// PostgreSQL does not tell a large value that an update has left as it was. Debezium writes this in its place: as
+    /// a text, as bytes, or in an array or map.
+    private static let marks: [[UInt8]] = {
+        let text = "\"__debezium_unavailable_value\""
+        let numbers = text.utf8.dropFirst().dropLast().map { "\($0)" }.joined(separator: ",")
+        let bytes = "\"X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==\""
+        let map = "{\(text):\(text)}"
+        return [
+            text, bytes, "[\(text)]", "[\(bytes)]", "[\(numbers)]", map, "\"\(map.replacing("\"", with: "\\\""))\"",
+            "[\"b68a35a7-17ad-35b3-af2a-ae46edb4545a\"]",
+        ].map { Array($0.utf8) }
+    }()
+
+    private static func isMark(_ value: UnsafeRawBufferPointer) -> Bool {
+        (30...200).contains(value.count) && marks.contains { value.lazy.filter { $0 > 0x20 }.elementsEqual($0) }
+    }
+
+    private func available(
+        _ field: JSONFields.Field, _ before: UnsafeRawBufferPointer?
+    ) throws(DebeziumRefusal) -> UnsafeRawBufferPointer {
+        guard Self.isMark(field.value) else { return field.value }
+        // A row before that has only the key has NULL in the other columns, and a large value is not NULL.
+        if let before, former.read(before), let old = former.fields.first(where: { $0.name.elementsEqual(field.name) }),
+            !Self.isMark(old.value), old.value.count > 4
+        {
+            return old.value
+        }
+        throw DebeziumRefusal(
+            "Debezium has left out a large value that did not change, so the row stays as it was. "
+                + "Run ALTER TABLE … REPLICA IDENTITY FULL in the database, or leave the column out here")
+    }
+}

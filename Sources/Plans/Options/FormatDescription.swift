@@ -1,0 +1,66 @@
+/// Describes a format of records for statements and for the reference. Its code is a `RecordFormat`.
+package struct FormatDescription: Sendable {
+    /// The value of the option `format`.
+    package var name: String
+    /// Its name in messages.
+    package var title: String
+    /// One line for the reference.
+    package var help: String
+    /// The options that only tables of this format have.
+    package var options: [ConnectorOption]
+    /// Files with these endings have this format, unless their table names another one.
+    package var endings: [String]
+    /// How sinks write it. nil if it can only be read.
+    package var output: Output?
+    /// Whether its bytes are text, which is converted to UTF-8 before it is read.
+    package var isText: Bool
+    /// The form in which the log holds its records.
+    package var logForm: TableSchema.Format
+    /// The last reading rules that changed how it is read.
+    package var rules: Int
+    /// Refuses a table that cannot have this format. `given` are the columns that the transport fills.
+    package var check: (@Sendable (_ table: TableSchema, _ given: [String]) throws(OptionProblem) -> Void)?
+
+    package struct Output: Sendable {
+        /// For the header `Content-Type`.
+        package var mediaType: String
+        /// Of the names of files, with its dot.
+        package var ending: String
+
+        package init(mediaType: String, ending: String) {
+            self.mediaType = mediaType
+            self.ending = ending
+        }
+    }
+
+    package init(
+        name: String, title: String? = nil, help: String, options: [ConnectorOption] = [], endings: [String] = [],
+        output: Output? = nil, isText: Bool = true, logForm: TableSchema.Format = .json,
+        rules: Int = ReadingRules.lenient,
+        check: (@Sendable (TableSchema, [String]) throws(OptionProblem) -> Void)? = nil
+    ) {
+        self.name = name
+        self.title = title ?? "format \"\(name)\""
+        self.help = help
+        self.options = options
+        self.endings = endings
+        self.output = output
+        self.isText = isText
+        self.logForm = logForm
+        self.rules = rules
+        self.check = check
+    }
+
+    /// The format of tables and sinks that name none.
+    package static let standardName = "json"
+
+    /// Whether a file of this name has the format, compressed or not.
+    package func matches(path: String) -> Bool {
+        endings.contains { ending in ["", ".gz", ".zst"].contains { path.hasSuffix(ending + $0) } }
+    }
+}
+
+extension TableSchema {
+    /// The name of the format in which records arrive. ``format`` is the form in which the log holds them.
+    package var formatName: String { options["format"] ?? format.rawValue }
+}

@@ -1,0 +1,104 @@
+/// Finds the records of CSV. A quoted field may contain line ends.
+struct CSVCutter {
+    typealias Piece = RecordCutter.Piece
+
+    private let cutter: RecordCutter
+    private let delimiter: UInt8
+    private let quote: UInt8
+    private let isSpaced: Bool
+    private let hasSeveralColumns: Bool
+
+    init(_ layout: InputLayout) {
+        cutter = RecordCutter(lineEnd: layout.lineEnd)
+        (delimiter, quote, isSpaced) = (layout.delimiter, layout.quote, layout.isSpaced)
+        hasSeveralColumns = layout.columns.count > 1
+    }
+
+    /// See ``RecordReader/next(in:from:isLast:)``. Separators with nothing between them are no record.
+    @inline(__always)
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> Piece? {
+        guard let piece = record(text, start, isLast) else { return nil }
+        let isBlank = hasSeveralColumns && piece.record.allSatisfy { $0 == delimiter || $0 == quote || $0 == 0x20 }
+        return isBlank ? piece.withoutRecord : piece
+    }
+
+    @inline(__always)
+    private func record(_ text: UnsafeRawBufferPointer, _ start: Int, _ isLast: Bool) -> Piece? {
+        guard start < text.count, let base = text.baseAddress else { return nil }
+        let line = cutter.find(cutter.lineEnd, base, start, text.count)
+        if quote != 0, let first: Int = cutter.find(quote, base, start, line ?? text.count),
+            !closesQuotes(base, start, first, line)
+        {
+            return quoted(text, start, line, isLast)
+        }
+        if let line { return piece(text, start, line) }
+        return isLast ? piece(text, start, text.count) : nil
+    }
+
+    /// On Windows, some programs double the carriage return.
+    @inline(__always)
+    private func piece(_ text: UnsafeRawBufferPointer, _ start: Int, _ end: Int) -> Piece {
+        var piece = cutter.piece(text, start, end)
+        if piece.record.last == 0x0D { piece.record = UnsafeRawBufferPointer(rebasing: piece.record.dropLast()) }
+        return piece
+    }
+
+    /// Whether a line is a whole record, as most are: each quote from `first` on opens or closes a field, or is doubled.
+    private func closesQuotes(_ base: UnsafeRawPointer, _ start: Int, _ first: Int, _ line: Int?) -> Bool {
+        guard let line, line - start < RecordCutter.recordBytesMax else { return false }
+        var (next, closed): (Int?, Int) = (first, start - 1)
+        while let opening: Int = next {
+            guard opening == closed + 1 || base.load(fromByteOffset: opening - 1, as: UInt8.self) == delimiter,
+                let closing: Int = cutter.find(quote, base, opening + 1, line)
+            else { return false }
+            (next, closed) = (cutter.find(quote, base, closing + 1, line), closing)
+        }
+        return true
+    }
+
+    /// Reads a record with quotes, which may contain line ends.
+    private func quoted(_ text: UnsafeRawBufferPointer, _ start: Int, _ line: Int?, _ isLast: Bool) -> Piece? {
+        var position = start
+        let limit = min(text.count, start + RecordCutter.recordBytesMax)
+        var isAtField = true
+        var hasClosed = false
+        var isQuoted = false
+        while position < limit {
+            let byte = text[position]
+            if isQuoted {
+                if byte == quote {
+                    if position + 1 < text.count, text[position + 1] == byte { position += 1 } else { isQuoted = false }
+                    hasClosed = !isQuoted
+                }
+            } else if byte == cutter.lineEnd {
+                return piece(text, start, position)
+            } else if byte == quote, isAtField {
+                isQuoted = true
+                isAtField = false
+            } else if let line, position > line, hasClosed, byte != delimiter, byte != 0x0D {
+                // That quote opens a field of a later record. So the first one was never closed.
+                return piece(text, start, line)
+            } else {
+                hasClosed = false
+                isAtField = byte == delimiter || isAtField && isSpaced && byte == 0x20
+            }
+            position += 1
+        }
+        let isTooLong = limit < text.count
+        guard isLast || isTooLong else { return nil }
+        if !isQuoted, !isTooLong { return piece(text, start, text.count) }
+        return piece(text, start, line ?? text.count)
+    }
+
+    /// By the first rules, a record ends at a line end once an even number of quotes has been read.
+    func evenQuotes(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> Piece? {
+        guard start < text.count, let base = text.baseAddress else { return nil }
+        var (from, isQuoted) = (start, false)
+        while let found = cutter.find(cutter.lineEnd, base, from, text.count) {
+            for index in from..<found where text[index] == 0x22 { isQuoted.toggle() }
+            if !isQuoted { return cutter.piece(text, start, found) }
+            from = found + 1
+        }
+        return isLast ? cutter.piece(text, start, text.count) : nil
+    }
+}

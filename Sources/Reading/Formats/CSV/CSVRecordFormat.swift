@@ -1,0 +1,107 @@
+/// Comma-separated values, as in RFC 4180 and as people write them.
+package struct CSVRecordFormat: LogForm {
+    package init() {}
+
+    package var description: FormatDescription { Self.description }
+
+    private static let description = FormatDescription(
+        name: "csv", title: "CSV",
+        help:
+            "Fields between commas or other delimiters. Sinks write a header, and a last column `_deleted` if rows can be removed.",
+        options: [
+            ConnectorOption("delimiter", .delimiter, "The character between fields, or `tab`."),
+            ConnectorOption("quote", .quote, "The mark around fields, or `none`."),
+            ConnectorOption("null", .text, "The text that stands for NULL."),
+        ],
+        endings: [".csv", ".tsv"], output: .init(mediaType: "text/csv", ending: ".csv"), logForm: .csv
+    ) { (table, given) throws(OptionProblem) in
+        guard table.columns.suffix(given.count).allSatisfy({ given.contains($0.name) }) else {
+            throw OptionProblem(
+                "columns that options name must be the last ones of a table in CSV",
+                hint: "The others are the fields of a record, in their order.")
+        }
+    }
+
+    package func assumedLayout(for table: TableSchema) -> InputLayout { Self.layout(table.columns, table.options) }
+
+    static func layout(_ columns: [ColumnSchema], _ options: [String: String]) -> InputLayout {
+        let options = ReadingOptions(options)
+        var layout = InputLayout(.fields, .fields)
+        layout.delimiter = options.delimiter ?? layout.delimiter
+        layout.quote = options.quote ?? layout.quote
+        layout.null = options.null
+        layout.dateOrder = options.dateOrder
+        layout.decimal = options.decimal ?? (layout.delimiter == 0x2C ? 0x2E : 0)
+        layout.columns = columns.enumerated().map { .init(field: $0, kind: .init($1.type)) }
+        return layout
+    }
+
+    package func layout(of sample: UnsafeRawBufferPointer, isWhole: Bool, for table: TableSchema) -> InputLayout? {
+        var finder = CSVLayoutFinder(sample, isWhole: isWhole, for: table)
+        return finder.fields()
+    }
+
+    package func reader(_ input: FormatInput) -> any RecordReader {
+        guard let layout = input.layout else { return CSVMessageReader(input) }
+        return switch layout.shape {
+        case .fields: CSVReader(layout)
+        case .evenQuotes: FirstCSVReader(layout)
+        // By the first rules, requests are lines, whatever the format.
+        case .lines, .documents: JSONReader(input)
+        }
+    }
+
+    package func writer(_ output: FormatOutput) -> (any RowWriter)? { CSVWriter(output) }
+
+    // MARK: In the log
+
+    package func parser(for table: TableSchema) -> any RecordParser {
+        guard table.rules >= ReadingRules.lenient else { return FirstCSVParser(table) }
+        var options = ReadingOptions(table.options)
+        // In the log, numbers have a decimal point.
+        if options.decimal == 0x2C { options.decimal = nil }
+        return TextRecordParser(table, options, readsFields: true)
+    }
+
+    package func keyTable(of table: TableSchema) -> TableSchema {
+        var reduced = table
+        for index in table.columns.indices where !table.primaryKey.contains(index) {
+            reduced.columns[index] = ColumnSchema(name: table.columns[index].name, type: .text)
+        }
+        return reduced
+    }
+
+    package func appendRecord(
+        of table: TableSchema, _ indexes: [Int], _ columns: [Column], row: Int, to bytes: inout [UInt8]
+    ) {
+        guard table.rules >= ReadingRules.lenient else {
+            return JSONRecordFormat().appendRecord(of: table, indexes, columns, row: row, to: &bytes)
+        }
+        let fields = table.columns.indices.map { index in indexes.firstIndex(of: index).map { columns[$0] } }
+        CSVReader.append(fields, row: row, to: &bytes)
+    }
+
+    package func firstLayout(hasHeader: Bool) -> InputLayout {
+        var layout = InputLayout(.evenQuotes, .asIs)
+        layout.skipped = hasHeader ? 1 : 0
+        return layout
+    }
+}
+
+/// Reads files by the first rules, which change nothing.
+private final class FirstCSVReader: RecordReader {
+    private let cutter: CSVCutter
+
+    init(_ layout: InputLayout) { cutter = CSVCutter(layout) }
+
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+        cutter.evenQuotes(in: text, from: start, isLast: isLast)
+    }
+
+    func read(
+        _ record: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer?, into builder: inout RecordBuilder
+    ) -> RecordBuilder.Outcome {
+        builder.bytes.append(contentsOf: record)
+        return .value
+    }
+}

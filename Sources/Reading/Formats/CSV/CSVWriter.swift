@@ -1,0 +1,68 @@
+/// Writes rows as CSV that tables and PostgreSQL's `COPY` read back. NULL is an empty field.
+final class CSVWriter: RowWriter {
+    private let output: FormatOutput
+    /// The places of the key's columns within the key, in the order of the columns.
+    private let keyOrder: [Int]
+    private var field: [UInt8] = []
+
+    /// Without quotes, readers take these for NULL or for the end of the data.
+    private static let words: [[UInt8]] = ["\\N", "NULL", "null", "\\."].map { Array($0.utf8) }
+
+    init(_ output: FormatOutput) {
+        self.output = output
+        keyOrder = output.key.indices.sorted { output.key[$0] < output.key[$1] }
+    }
+
+    var header: [UInt8] {
+        let names = output.columns.map(\.name) + (output.hasRemovals ? [TombstoneMark.name] : [])
+        var text: [UInt8] = []
+        for (index, name) in names.enumerated() {
+            if index > 0 { text.append(UInt8(ascii: ",")) }
+            Self.appendField(Array(name.utf8), to: &text)
+        }
+        return text + rowEnd
+    }
+
+    func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
+        for index in columns.indices {
+            if index > 0 { bytes.append(UInt8(ascii: ",")) }
+            append(columns[index], row, to: &bytes)
+        }
+        if output.hasRemovals { bytes.append(contentsOf: (isRemoved ? ",true" : ",false").utf8) }
+    }
+
+    /// The text of the only column, or else a line of the key's columns.
+    func appendKey(_ names: [String], _ columns: [Column], row: Int, to bytes: inout [UInt8]) {
+        guard columns.count > 1 else {
+            if !columns[0].isNull(row) { TextFormat.append(columns[0], row: row, to: &bytes) }
+            return
+        }
+        for (index, place) in keyOrder.enumerated() {
+            if index > 0 { bytes.append(UInt8(ascii: ",")) }
+            append(columns[place], row, to: &bytes)
+        }
+    }
+
+    private func append(_ column: Column, _ row: Int, to bytes: inout [UInt8]) {
+        guard !column.isNull(row) else { return }
+        field.removeAll(keepingCapacity: true)
+        TextFormat.append(column, row: row, to: &field)
+        Self.appendField(field, to: &bytes)
+    }
+
+    private static func appendField(_ field: [UInt8], to text: inout [UInt8]) {
+        let needsQuotes =
+            field.isEmpty || field.contains { $0 == 0x22 || $0 == 0x2C || $0 == 0x0A || $0 == 0x0D }
+            || field.first == 0x20 || field.last == 0x20 || field.count <= 4 && words.contains(field)
+        if needsQuotes { appendQuoted(field, to: &text) } else { text.append(contentsOf: field) }
+    }
+
+    static func appendQuoted(_ field: some Sequence<UInt8>, to text: inout [UInt8]) {
+        text.append(0x22)
+        for byte in field {
+            if byte == 0x22 { text.append(byte) }
+            text.append(byte)
+        }
+        text.append(0x22)
+    }
+}

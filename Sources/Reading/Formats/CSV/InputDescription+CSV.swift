@@ -1,0 +1,116 @@
+/// Describes CSV.
+extension InputDescription {
+    mutating func readFields(_ text: UnsafeRawBufferPointer, _ isWhole: Bool) -> Bool {
+        schema.format = .csv
+        var best: (records: [[FieldText]], width: Int, share: Double)?
+        let given = ReadingOptions(schema.options).delimiter.map { [$0] }
+        for delimiter in given ?? [0x2C, 0x3B, 0x09, 0x7C] {
+            var layout = CSVRecordFormat().assumedLayout(for: schema)
+            layout.delimiter = delimiter
+            layout.lineEnd = RecordCutter.lineEnd(of: text, isWhole: isWhole)
+            let records = Self.records(text, layout, isWhole)
+            guard !records.isEmpty else { return false }
+            // The number of fields that most records have.
+            var counts: [Int: Int] = [:]
+            for record in records { counts[record.count, default: 0] += 1 }
+            guard let most = counts.max(by: { ($0.value, $0.key) < ($1.value, $1.key) }) else { continue }
+            let share = most.key == 1 ? 0 : Double(most.value) / Double(records.count)
+            if best.map({ share > $0.share || share == $0.share && most.key >= max($0.width, 2) }) ?? true {
+                best = (records, most.key, share)
+            }
+        }
+        guard let best else { return false }
+        let records = Array(best.records.drop { $0.count != best.width || $0.count { !$0.isBlank } * 2 < best.width })
+        guard let first = records.first else { return false }
+        let hasHeader = ReadingOptions(schema.options).header ?? Self.isHeader(records)
+        let data = records.dropFirst(hasHeader ? 1 : 0).filter { $0.count >= best.width }
+        var taken: Set<String> = []
+        // Whether there is a number like 1,234.
+        var hasUnclearNumber = false
+        for index in 0..<best.width {
+            let title = hasHeader ? first[index].string : ""
+            let values = data.map { $0[index] }
+            // A separator at the end of each line gives an unnamed column without values.
+            if hasHeader, first[index].isBlank, values.allSatisfy(\.isBlank) { continue }
+            var name = ColumnName.folded(title)
+            if name.isEmpty || taken.contains(name) { name = "column_\(index + 1)" }
+            taken.insert(name)
+            let (type, reason) = ValueGuess.type(of: values, named: name)
+            if type != .text { assumeOrder(of: values) }
+            if type == .numeric {
+                let isUnclear = values.contains {
+                    $0.bytes.withUnsafeBufferPointer { Numerals.read($0, decimal: nil) } == .ambiguous
+                }
+                hasUnclearNumber = hasUnclearNumber || isUnclear
+            }
+            add(name, written: ColumnName.written(name), type, reason)
+        }
+        // A table takes a single word for a value.
+        if hasHeader, columns.map(\.type) == [.text] { schema.options["header"] = "true" }
+        guard !columns.isEmpty else { return false }
+        findLayout(text, isWhole)
+        if hasUnclearNumber, layout.delimiter == 0x2C, layout.decimal == 0x2E, layout.hasProvenPoint == nil,
+            schema.options["decimal"] == nil
+        {
+            // Most files with commas between their fields have decimal points.
+            schema.options["decimal"] = "."
+            findings.append("commas are taken to separate thousands: check the numbers below")
+        }
+        describeFields()
+        return true
+    }
+
+    private mutating func describeFields() {
+        let names: [UInt8: String] = [0x2C: "commas", 0x3B: "semicolons", 0x09: "tabs", 0x7C: "bars"]
+        let delimiter = names[layout.delimiter] ?? "\"\(Character(Unicode.Scalar(layout.delimiter)))\""
+        findings.append("fields between \(delimiter)")
+        if layout.skipped > 0 {
+            findings.append("a header names the columns")
+        }
+        if layout.decimal == 0x2C { findings.append("numbers with a decimal comma") }
+        if layout.decimal == 0, columns.contains(where: { $0.type == .numeric }) {
+            findings.append("it is not clear whether numbers have a decimal comma: set decimal = ',' or decimal = '.'")
+        }
+        if let order = layout.dateOrder {
+            findings.append("dates with the \(order == .dayFirst ? "day" : "month") first")
+        }
+        if let null = layout.null { findings.append("\(null) stands for NULL") }
+        findings += layout.notes
+    }
+
+    /// Most dates like 05.01.26 begin with the day.
+    private mutating func assumeOrder(of values: [FieldText]) {
+        let date = values.first { $0.bytes.withUnsafeBufferPointer { SpelledDate($0)?.isShortWithPoints == true } }
+        guard let date, schema.options["date_order"] == nil else { return }
+        schema.options["date_order"] = DateOrder.dayFirst.rawValue
+        findings.append("\(date.string) is taken to begin with the day: check the dates below")
+    }
+
+    private static func records(
+        _ text: UnsafeRawBufferPointer, _ layout: InputLayout, _ isWhole: Bool
+    ) -> [[FieldText]] {
+        let reader = CSVReader(layout)
+        var records: [[FieldText]] = []
+        var position = 0
+        while records.count < 200, let piece = reader.next(in: text, from: position, isLast: isWhole) {
+            position = piece.end
+            if !piece.record.isEmpty, let fields = reader.texts(piece.record) { records.append(fields) }
+        }
+        return records
+    }
+
+    /// A header has only words, all different, and some values below it are not words.
+    private static func isHeader(_ records: [[FieldText]]) -> Bool {
+        guard let first = records.first else { return false }
+        let names = first.filter { !$0.isBlank }
+        guard !names.isEmpty, Set(names.map(\.string)).count == names.count,
+            names.allSatisfy({ ValueGuess.type(of: [$0], named: "").0 == .text })
+        else { return false }
+        let data = records.dropFirst()
+        let hasValues = first.indices.contains { index in
+            let values = data.compactMap { index < $0.count ? $0[index] : nil }
+            return values.contains { !$0.isBlank } && ValueGuess.type(of: values, named: "").0 != .text
+        }
+        return hasValues || names.allSatisfy { $0.bytes.count <= 40 && !ColumnName.folded($0.string).isEmpty }
+    }
+}
