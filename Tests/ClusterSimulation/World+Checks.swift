@@ -149,10 +149,10 @@ extension World {
             }
             for (view, since) in notice.activeSince where since <= epoch && view != "t" {
                 guard let first = workers.views[view], first <= epoch else {
-                    return fail("V1", "\(name) shows \(view) at epoch \(epoch), and \(node) has no rows of it")
+                    return fail("V1", "\(name) shows \(view.label) at epoch \(epoch), and \(node) has no rows of it")
                 }
                 if let first = workers.from[view], first != firstRecords[view] ?? 0 {
-                    return fail("V1", "\(name) shows \(view) at epoch \(epoch) without the records below \(first)")
+                    return fail("V1", "\(name) shows \(view.label) at epoch \(epoch) without the records below \(first)")
                 }
             }
         }

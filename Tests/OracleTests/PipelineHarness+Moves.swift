@@ -110,8 +110,8 @@ extension PipelineHarness {
                     guard let old = views[name.rawValue], let new = outlets[index].views[name.rawValue] else {
                         continue
                     }
-                    if new.inherit(old, name: "view \(name)", place: place, undo, on: worker) {
-                        names.insert("view \(name)")
+                    if new.inherit(old, name: "view \(name.rawValue)", place: place, undo, on: worker) {
+                        names.insert("view \(name.rawValue)")
                     }
                 }
                 return (names, undo)
@@ -119,7 +119,7 @@ extension PipelineHarness {
             let views = views(of: worker, index)
             try worker.restore(clock: nil) { tables in
                 try worker.fillDerivedViews(
-                    { name in views.first { $0.name == "view \(name)" } }, inherited: heritage?.0 ?? []
+                    { name in views.first { $0.name == "view \(name.rawValue)" } }, inherited: heritage?.0 ?? []
                 ) {
                     try load(moves.files, former, tables + views.filter { !$0.isDerived }, index, count, heritage)
                 }
@@ -133,7 +133,7 @@ extension PipelineHarness {
         }
         self.moves = moves
         return workers.enumerated().map { index, worker in
-            let moved = worker.tablesMoved(since: point.spread) { "view \($0)" }
+            let moved = worker.tablesMoved(since: point.spread) { "view \($0.rawValue)" }
             return StateUndo(tables(of: worker, index).filter { !moved.contains($0.name) }, of: worker)
         }
     }
