@@ -35,6 +35,9 @@ struct NodeAssembly {
         directory = try DataDirectory(settings.data)
         let memory = MemoryLimit.budget(settings.memory)
         settings.state?.apply(folder: settings.data, logger)
+        StateDisk.backlog.open(
+            folder: settings.data, memory: settings.memory / MemoryLimit.backlogShare, disk: settings.backlogDisk,
+            flag: "--backlog-disk", logger, whenFull: "more dead letters or changes of sinks cannot go to disk")
         let known = KnownLog(directory)
         try known.checkThere(settings)
         if let problem = settings.log.problem { logger.warning("\(problem)") }

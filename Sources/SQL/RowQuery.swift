@@ -89,6 +89,22 @@ package enum SQLText {
         return String(decoding: quoted, as: UTF8.self)
     }
 
+    /// A CREATE statement with another name for what it creates.
+    package static func definition(_ statement: String, named name: String) -> String {
+        let text: [UInt8] = Array(statement.utf8)
+        var rest: ArraySlice<Token> = Lexer.tokens(text).drop { token in
+            !["table", "source", "view", "sink"].contains { token.isWord($0, in: text) }
+        }.dropFirst()
+        if rest.count > 3, zip(["if", "not", "exists"], rest).allSatisfy({ $1.isWord($0, in: text) }) {
+            rest.removeFirst(3)
+        }
+        if rest.dropFirst().first?.isSymbol(".") == true { rest = rest.dropFirst(2) }
+        guard let old: Range<Int> = rest.first?.range else { return statement }
+        let isPlain: Bool = self.name(typed: name) == name && !Token.reserved.contains(name)
+        let typed: String = isPlain ? name : identifier(name)
+        return String(decoding: text[..<old.lowerBound] + typed.utf8 + text[old.upperBound...], as: UTF8.self)
+    }
+
     /// A name as a person types it: in quotes it stays as it is, otherwise it becomes lower case. nil if the text is
     /// not a single name.
     package static func name(typed text: String) -> String? {

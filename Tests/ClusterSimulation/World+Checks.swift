@@ -152,7 +152,8 @@ extension World {
                     return fail("V1", "\(name) shows \(view.label) at epoch \(epoch), and \(node) has no rows of it")
                 }
                 if let first = workers.from[view], first != firstRecords[view] ?? 0 {
-                    return fail("V1", "\(name) shows \(view.label) at epoch \(epoch) without the records below \(first)")
+                    return fail(
+                        "V1", "\(name) shows \(view.label) at epoch \(epoch) without the records below \(first)")
                 }
             }
         }

@@ -137,6 +137,9 @@ final class Lane {
         for part in plan.setAside ?? [] { setAside(part) }
         shardClock.begin(epoch: plan.epoch, forgetBefore: plan.forgetBefore)
         for shard in shards.sinks.values { shard.assumeIsolated { _ = $0.catchUp() } }
+        for (table, ends) in plan.deadBelow ?? [:] {
+            shards.deadLetters[table]?.assumeIsolated { $0.dropDeadLetters(below: ends) }
+        }
         let changed: Set<OperatorID>? = plan.changed?.union(plan.seeds.flatMap(\.consumers))
         worker.beginEpoch(watermarks: plan.watermarks, clock: plan.clock, changed: changed)
         for seed in plan.seeds { apply(seed) }
@@ -227,10 +230,10 @@ final class Lane {
     /// How many bytes the last rows of each view that was set aside take.
     var bytesOfLastRows: [RelationID: Int] { lastRows.mapValues { $0.assumeIsolated { $0.usedBytes } } }
 
-    /// What operators and shards keep on this worker.
+    /// What operators and views keep on this worker.
     var bytes: Int {
         let lastRows = bytesOfLastRows.values.reduce(0, +)
-        return shards.all.reduce(worker.stateBytes + lastRows) { $0 + $1.assumeIsolated { $0.size.bytes } }
+        return shards.views.values.reduce(worker.stateBytes + lastRows) { $0 + $1.assumeIsolated { $0.size.bytes } }
     }
 
     /// The last rows of these views must make room for others.

@@ -33,7 +33,7 @@ final class LaneOutlets: OutletProvider {
         guard sink.connector == BlackholeConnector.description.name else {
             let shard =
                 inherited[sink.id]
-                ?? ViewShard(id: sink.id, worker: worker, types: types, key: [], executor: executor)
+                ?? ViewShard(id: sink.id, worker: worker, types: types, key: [], home: .backlog, executor: executor)
             shards.sinks[sink.id] = shard
             return ShardOutlet(shard)
         }
@@ -46,6 +46,7 @@ final class LaneOutlets: OutletProvider {
         if let shard = shards.errors[owner] { return ShardOutlet(shard) }
         let shard = ViewShard(
             id: owner.deadLetters, worker: worker, types: TableSchema.rowErrorColumns.map(\.type), key: [],
+            home: .backlog,
             executor: executor)
         shards.errors[owner] = shard
         return ShardOutlet(shard)
@@ -53,7 +54,8 @@ final class LaneOutlets: OutletProvider {
 
     func deadLetters(of table: RelationID) -> ViewShard {
         let shard = ViewShard(
-            id: table, worker: worker, types: TableSchema.deadLetterColumns.map(\.type), key: [], executor: executor)
+            id: table, worker: worker, types: TableSchema.deadLetterColumns.map(\.type), key: [], home: .backlog,
+            executor: executor)
         shards.deadLetters[table] = shard
         return shard
     }

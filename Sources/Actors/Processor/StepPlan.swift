@@ -40,6 +40,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     /// In a replay: sinks whose changes up to the end of this step are kept apart from later ones, with the epoch that
     /// ends there.
     package var cuts: [RelationID: Int64]?
+    /// By table and partition, the offset below which dead letters go. nil for none.
+    package var deadBelow: [RelationID: [Int: Int64]]?
     /// What the workers keep at the end of the step goes to a snapshot; nil for no.
     package var snapshot: SnapshotOrder?
     /// The source nodes that have new records. Operators that nothing reaches take no part in the step, and send no

@@ -32,7 +32,7 @@ package final class SnapshotFileWriter {
     struct Piece {
         let key: Key
         let vnodes: ClosedRange<Int>
-        private(set) var bytes: [UInt8] = []
+        var bytes: [UInt8] = []
 
         init(_ block: StateBlock, packs: Bool) {
             let band = block.vnodes.count > StateBlock.bandVNodes ? nil : block.vnodes.lowerBound

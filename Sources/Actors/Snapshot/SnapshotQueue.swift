@@ -4,13 +4,15 @@ internal import Synchronization
 /// What a worker has written of its state, on its way to the worker's file: of one snapshot after the other.
 ///
 /// A worker that is ahead of the disk pauses. Only keys that it must write before it changes them come beyond the
-/// limit. If these become too many, the snapshot is given up.
+/// limit, and tables that are written at once. These wait as a backlog. If that has no room, the snapshot is given up.
 final class SnapshotQueue: Sendable {
     private struct State {
         /// Counts snapshots. Whoever still reads an earlier one gets nothing more.
         var number = 0
         var packs = false
-        var blocks: [SnapshotFileWriter.Piece] = []
+        /// The bytes of a piece are in `kept` if it is a backlog.
+        var blocks: [(piece: SnapshotFileWriter.Piece, kept: ColumnBuffer?)] = []
+        var area: BacklogArea = BacklogArea()
         var bytes = 0
         /// The worker has put everything in.
         var isEnded = false
@@ -32,7 +34,7 @@ final class SnapshotQueue: Sendable {
     private static let wakeBytes = 512 << 10
     /// Bytes of rows from which on the worker pauses.
     private static let bytesMax = 16 << 20
-    /// Bytes of rows that wait at most.
+    /// Bytes of rows that wait at most, unless they can go to disk.
     private static let bytesMost = 256 << 20
 
     init(wake: @escaping @Sendable () -> Void) { self.wake = wake }
@@ -52,9 +54,19 @@ final class SnapshotQueue: Sendable {
         let piece = SnapshotFileWriter.Piece(block, packs: packs)
         let isWorthIt = state.withLock { state in
             guard !state.isAbandoned, !state.isOverfull else { return false }
-            state.blocks.append(piece)
             state.bytes += piece.bytes.count
-            guard state.bytes > Self.bytesMost else { return state.bytes >= Self.wakeBytes }
+            if state.bytes > 2 * Self.bytesMax {
+                var head: SnapshotFileWriter.Piece = piece
+                head.bytes = []
+                state.blocks.append((head, piece.bytes.withUnsafeBytes { state.area.keep($0) }))
+            } else {
+                state.blocks.append((piece, nil))
+            }
+            let disk: StateDisk = .backlog
+            guard state.bytes > Self.bytesMost, disk.memoryMax == nil || disk.problem != nil else {
+                return state.bytes >= Self.wakeBytes
+            }
+            state.area = BacklogArea()
             (state.isOverfull, state.blocks, state.bytes) = (true, [], 0)
             return true
         }
@@ -90,8 +102,17 @@ final class SnapshotQueue: Sendable {
         while true {
             let (blocks, isEnded) = state.withLock { state -> ([SnapshotFileWriter.Piece], Bool) in
                 guard state.number == number else { return ([], true) }
-                defer { (state.blocks, state.bytes) = ([], 0) }
-                return (state.blocks, state.isEnded || state.isOverfull)
+                var (pieces, bytes): ([SnapshotFileWriter.Piece], Int) = ([], 0)
+                for (piece, kept) in state.blocks where bytes < Self.bytesMax / 4 {
+                    var piece: SnapshotFileWriter.Piece = piece
+                    if let kept { piece.bytes = Array(UnsafeRawBufferPointer(start: kept.base, count: kept.capacity)) }
+                    pieces.append(piece)
+                    bytes += piece.bytes.count
+                }
+                state.blocks.removeFirst(pieces.count)
+                state.bytes -= bytes
+                if state.blocks.isEmpty { state.area = BacklogArea() }
+                return (pieces, state.isEnded || state.isOverfull)
             }
             if !blocks.isEmpty {
                 wake()
@@ -105,7 +126,9 @@ final class SnapshotQueue: Sendable {
     /// Nobody takes out what is still to come of a snapshot.
     func abandon(_ number: Int) {
         state.withLock { state in
-            if state.number == number { (state.isAbandoned, state.blocks, state.bytes) = (true, [], 0) }
+            if state.number == number {
+                (state.isAbandoned, state.blocks, state.bytes, state.area) = (true, [], 0, BacklogArea())
+            }
         }
         wake()
     }

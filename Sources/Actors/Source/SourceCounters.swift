@@ -14,6 +14,9 @@ package struct SourceCounters: Hashable, Sendable, Codable {
 
     package init() {}
 
+    /// How many became dead letters.
+    package var refused: Int64 { late + skewed + malformed }
+
     package var isBalanced: Bool { read == applied + late + skewed + malformed + skipped }
 
     package static func += (first: inout SourceCounters, second: SourceCounters) {

@@ -23,11 +23,12 @@ package actor ViewShard {
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
-    init(id: RelationID, worker: Int, types: [DataType], key: [Int], executor: WorkerExecutor) {
+    init(id: RelationID, worker: Int, types: [DataType], key: [Int], home: StateHome = .state, executor: WorkerExecutor)
+    {
         self.id = id
         self.worker = worker
         self.executor = executor
-        table = ViewTable(types: types, key: key)
+        table = ViewTable(types: types, key: key, in: home)
     }
 
     /// From now on, the shard belongs to the lane with this clock.
@@ -49,6 +50,7 @@ package actor ViewShard {
         table.apply(delta, epoch: clock.epoch)
         given?.apply(delta, epoch: .min)
         given?.forget(before: .min)
+        firstOffsets = nil
     }
 
     /// The shard's consolidated rows at a finished epoch. nil if that epoch was forgotten.
@@ -139,10 +141,10 @@ package actor ViewShard {
     private var changes: [(epoch: Int64, changes: [Delta])] {
         var (parts, first): ([(epoch: Int64, changes: [Delta])], Int64) = ([], .min)
         if let taken {
-            parts.append((taken.upTo, taken.table.rows(asOf: taken.upTo)))
+            parts.append((taken.upTo, taken.table.backlog(asOf: taken.upTo)))
             first = taken.upTo + 1
         }
-        parts.append((max(forgotten, first), table.rows(asOf: forgotten)))
+        parts.append((max(forgotten, first), table.backlog(asOf: forgotten)))
         for epoch in table.epochs(after: forgotten) {
             parts.append((max(epoch, first), table.changes(from: epoch - 1, to: epoch)))
         }
@@ -158,11 +160,11 @@ package actor ViewShard {
     private var given: ViewTable?
 
     /// From now on, ``leaveInput()`` takes back what comes.
-    func rememberRows() { given = ViewTable(types: table.types, key: table.key) }
+    func rememberRows() { given = ViewTable(types: table.types, key: table.key, in: table.home) }
 
     /// The changes go on with another input, in another lane.
     func leaveInput() {
-        for delta in given?.rows(asOf: .max) ?? [] { table.apply(delta.negated(), epoch: clock.epoch) }
+        for delta in given?.backlog(asOf: .max) ?? [] { table.apply(delta.negated(), epoch: clock.epoch) }
         given = nil
         forgetVersions()
     }
@@ -176,33 +178,61 @@ package actor ViewShard {
     /// more.
     package func take(after epoch: Int64, upTo end: Int64) -> [Delta]? {
         if let taken, epoch < taken.upTo {
-            if end == taken.upTo { return taken.table.rows(asOf: end) }
+            if end == taken.upTo { return taken.table.backlog(asOf: end) }
             guard end >= forgotten else { return nil }
-            putBack(taken.table.rows(asOf: taken.upTo), epoch: taken.upTo)
+            putBack(taken.table.backlog(asOf: taken.upTo), epoch: taken.upTo)
         }
         taken = nil
         guard epoch < end else { return [] }
         guard end >= forgotten else { return nil }
         cut(upTo: end)
-        return taken?.table.rows(asOf: end)
+        return taken?.table.backlog(asOf: end)
     }
 
     /// Adds older changes back to the later ones.
     private func putBack(_ changes: [Delta], epoch: Int64) {
-        let whole = ViewTable(types: table.types, key: table.key)
+        let whole = ViewTable(types: table.types, key: table.key, in: table.home)
         for delta in changes { whole.apply(delta, epoch: epoch) }
         let settled = max(epoch, forgotten)
-        for delta in table.rows(asOf: settled) { whole.apply(delta, epoch: settled) }
+        for delta in table.backlog(asOf: settled) { whole.apply(delta, epoch: settled) }
         table.copyChanges(after: settled, to: whole)
         table = whole
     }
 
     /// Separates the changes up to an epoch from later ones.
     func cut(upTo end: Int64) {
-        let newer = ViewTable(types: table.types, key: table.key)
+        let newer = ViewTable(types: table.types, key: table.key, in: table.home)
         table.copyChanges(after: end, to: newer)
+        table.forget(before: end)
         taken = (table, end)
         table = newer
+    }
+
+    // MARK: Dead letters of a table
+
+    /// For each partition, the lowest offset of a dead letter. nil if some have come since that was looked up.
+    private var firstOffsets: [Int: Int64]?
+
+    /// Removes the dead letters of records below these offsets, by partition.
+    func dropDeadLetters(below ends: [Int: Int64]) {
+        guard firstOffsets?.contains(where: { $0.value < ends[$0.key] ?? 0 }) != false else { return }
+        var (first, area, gone): ([Int: Int64], BacklogArea, [Delta]) = ([:], BacklogArea(), [])
+        let isLarge: Bool = table.usedByteCount >= BacklogArea.bytesMin
+        table.forEachPart(asOf: .max) { rows in
+            let old: Delta = rows.columns[0].withValues(as: Int32.self) { partitions in
+                rows.columns[1].withValues(as: Int64.self) { offsets in
+                    rows.kept { row in
+                        let (partition, offset): (Int, Int64) = (Int(partitions[row]), offsets[row])
+                        if offset < ends[partition] ?? 0 { return true }
+                        first[partition] = min(first[partition] ?? .max, offset)
+                        return false
+                    }
+                }
+            }
+            if old.count > 0 { gone.append(isLarge ? area.keep(old.negated()) : old.negated()) }
+        }
+        for delta in gone { apply(delta) }
+        firstOffsets = first
     }
 
     // MARK: Queries
@@ -257,9 +287,26 @@ package actor ViewShard {
 
     package var size: Size { Size(rows: table.rowCount, bytes: table.byteCount + (given?.byteCount ?? 0)) }
 
+    /// What waits in a shard of dead letters or of a sink. Changes count whether they add or remove a row.
+    private var backlogSize: Size {
+        [table, taken?.table].reduce(into: Size()) {
+            $0 += Size(rows: $1?.distinctCount ?? 0, bytes: $1?.usedByteCount ?? 0)
+        }
+    }
+
     /// The sizes of shards of the same worker. So a status of thousands of views takes one hop.
     package func sizes(of shards: [RelationID: ViewShard]) -> [RelationID: Size] {
         shards.mapValues { $0.assumeIsolated { $0.size } }
+    }
+
+    /// The same for dead letters and the changes of sinks, added up by relation.
+    package func backlogs(of set: ShardSet) -> [RelationID: Size] {
+        var sizes: [RelationID: Size] = [:]
+        for (id, shard) in [set.errors, set.deadLetters, set.sinks].joined() {
+            let size: Size = shard.assumeIsolated { $0.backlogSize }
+            if size.rows > 0 { sizes[id, default: Size()] += size }
+        }
+        return sizes
     }
 
     /// The memory of rows that no more will join.

@@ -56,6 +56,8 @@ package struct ControlHistory: Sendable {
         case .create(let deployment): (withVerb ? "create " : "") + deployment.relation.name
         case .drop(let ids): (withVerb ? "drop " : "") + ids.map(catalog.name(of:)).joined(separator: ", ")
         case .bind(let id, let name, _): "rename \(catalog.name(of: id)) to \(name)"
+        case .setDeadLetters(let id, let areDropped):
+            "keep dead letters of \(catalog.name(of: id)) " + (areDropped ? "as long as their records" : "for ever")
         }
     }
 

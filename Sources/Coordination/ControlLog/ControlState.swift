@@ -292,7 +292,8 @@ package struct ControlState: Sendable {
                 case .create(let deployment):
                     next.add(deployment, change, sequence, start: start, offset: offset, appendTime: appendTime)
                 case .drop(let ids): next.drop(ids)
-                case .bind(let id, let name, _): next.bind(id, to: name, operation)
+                case .bind(let id, let name, _): next.update(id, operation, naming: name)
+                case .setDeadLetters(let id, _): next.update(id, operation)
                 }
             if let reason { return .rejected(reason) }
         }
@@ -460,10 +461,11 @@ package struct ControlState: Sendable {
         return nil
     }
 
-    /// Returns the reason if the relation cannot have the name.
-    private mutating func bind(_ id: RelationID, to name: String, _ operation: CatalogOperation) -> String? {
+    /// Returns the reason if the relation is not there, or cannot have the name.
+    private mutating func update(_ id: RelationID, _ operation: CatalogOperation, naming name: String? = nil) -> String?
+    {
         guard catalog[id] != nil else { return "relation \"\(id.label)\" does not exist" }
-        guard catalog[named: name] == nil else { return "relation \"\(name)\" exists already" }
+        if let name, catalog[named: name] != nil { return "relation \"\(name)\" exists already" }
         catalog.apply(operation)
         return nil
     }

@@ -310,6 +310,7 @@ package struct EpochDriver: Sendable {
     /// The frontier names of topics with feeds in the main lane.
     var readTopics: Set<String> = []
     var reports = SourceReports()
+    var deadLetters: DeadLetters = DeadLetters()
     /// By frontier name.
     var stoppedSources: [String: StoppedSource] = [:]
 
@@ -481,6 +482,7 @@ package struct EpochDriver: Sendable {
         pinned = look.pinned
         if case .measuring = phase { return replay(&turn) }
         guard case .looking = phase else { preconditionFailure("nobody asked for a look") }
+        noteTrims(turn.fold)
         let decided = clock.handle(.ends(ends, paced: look.paced, isForced: isForced), now: turn.now.microseconds)
         switch decided.first {
         case .begin(_, let frontier, let limited):
@@ -505,6 +507,7 @@ package struct EpochDriver: Sendable {
             watermarks: reports.watermarks(turn.fold), clock: time, seeds: seeds, forgetBefore: forgetLimit,
             setAside: takeAsides())
         plan.viewTime = viewTime(upTo: frontier.offsets, after: committed.frontier, turn.fold)
+        plan.deadBelow = takeDeadBelow()
         plan.snapshot = beginSnapshot(turn)
         // While a change waits, the lane may still feed a table that the fold no longer has.
         if sparesUnchanged, changes.isEmpty, switching.isEmpty {

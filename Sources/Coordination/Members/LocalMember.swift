@@ -128,7 +128,8 @@ package actor LocalMember: Member {
         var facts = MemberFacts()
         facts.members = 1
         for set in shards {
-            guard let shard = set.views.first?.value else { continue }
+            guard let shard = (set.views.first ?? set.deadLetters.first ?? set.sinks.first)?.value else { continue }
+            facts.add(backlogs: await shard.backlogs(of: set))
             for (name, size) in await shard.sizes(of: set.views) {
                 facts.views[name, default: ViewShard.Size()] += size
             }

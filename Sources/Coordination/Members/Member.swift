@@ -28,6 +28,8 @@ package struct MemberFacts: Sendable, Hashable, Codable {
     /// The rows and bytes of views, by name.
     package var views: [RelationID: ViewShard.Size] = [:]
     package var sinks: [RelationID: SinkTotals] = [:]
+    /// Dead letters, and changes that sinks have not written. nil from an earlier build.
+    package var backlogs: [RelationID: ViewShard.Size]?
     package var workers: [WorkerLoad] = []
     /// How many members these facts come from.
     package var members = 0
@@ -36,9 +38,17 @@ package struct MemberFacts: Sendable, Hashable, Codable {
 
     package init() {}
 
+    mutating func add(backlogs more: [RelationID: ViewShard.Size]) {
+        for (id, size) in more {
+            if backlogs == nil { backlogs = [:] }
+            backlogs?[id, default: ViewShard.Size()] += size
+        }
+    }
+
     mutating func merge(_ other: MemberFacts) {
         for (name, size) in other.views { views[name, default: ViewShard.Size()] += size }
         for (name, totals) in other.sinks { sinks[name, default: SinkTotals()] += totals }
+        add(backlogs: other.backlogs ?? [:])
         workers += other.workers
         members += other.members
         for (id, part) in other.operators {

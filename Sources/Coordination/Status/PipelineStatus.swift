@@ -24,6 +24,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
     package var sinks: [String: SinkTotals]
     /// The counters of each table's records (see `SourceCounters`), summed over partitions.
     package var sources: [String: Source]
+    /// The dead letters of tables and views, and the changes that sinks have not written. nil if there are none.
+    package var backlogs: [String: ViewShard.Size]?
     package var connectors: [String: ConnectorStatus]
     package var workers: [WorkerStatus]
     /// The time until an epoch covers a record and is committed. It begins with an append on this node, or with the
@@ -58,6 +60,9 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         package var buffers: Int
         /// What these three may hold together.
         package var othersMax: Int
+        /// What backlogs may keep in memory, and the files that have the rest. nil from an earlier build.
+        package var backlogsMax: Int?
+        package var backlogsOnDisk: Int?
     }
 
     package struct View: Sendable, Hashable, Codable {

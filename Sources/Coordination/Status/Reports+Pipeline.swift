@@ -43,6 +43,11 @@ extension Reports {
     /// What holds up new rows, moves and snapshots. The phase does not show it, because queries are answered meanwhile.
     private var hindrances: [String] {
         var found: [String] = []
+        if let problem: String = StateDisk.backlog.problem {
+            found.append(
+                "dead letters or the changes of a sink stay in memory, because they cannot go to disk: \(problem). Make room, or mend or drop what has the largest backlog"
+            )
+        }
         if context.cluster != nil, served.phase == .ready,
             !served.isReady || (generation.part != nil && !generation.isAtWork)
         {
@@ -96,8 +101,6 @@ extension Reports {
             views[relation.name] = view
         }
         let now = MonotonicClock.nanoseconds
-        var sinks: [String: SinkTotals] = [:]
-        for (id, totals) in facts.sinks { if let sink: Relation = state.catalog[id] { sinks[sink.name] = totals } }
         let rates = served.throughput.rates
         var progress: [String: Progress] = [:]
         for (partition, part) in epochs.replayProgress { progress[partition.description] = part }
@@ -108,11 +111,18 @@ extension Reports {
             committedEpoch: served.serving?.epoch ?? epochs.committed.epoch,
             frontier: (served.serving?.frontier ?? epochs.committed.frontier).token, controlVersion: state.version,
             term: context.cluster == nil ? epochs.term : state.cluster.term,
-            epochsPerSecond: rates.epochs, recordsPerSecond: rates.records, views: views, sinks: sinks,
-            sources: sourceStatus(), connectors: connectors, workers: workerStatus(facts.workers, now),
+            epochsPerSecond: rates.epochs, recordsPerSecond: rates.records, views: views, sinks: named(facts.sinks),
+            sources: sourceStatus(), backlogs: facts.backlogs.map(named), connectors: connectors,
+            workers: workerStatus(facts.workers, now),
             latency: latencyStatus(),
             memoryBytes: Int64(ProcessMemory.residentBytes), memory: memory, appended: appends.records,
             rejections: state.rejections, logTrouble: context.health.trouble)
+    }
+
+    private func named<Value>(_ values: [RelationID: Value]) -> [String: Value] {
+        values.reduce(into: [:]) { named, entry in
+            if let relation: Relation = state.catalog[entry.key] { named[relation.name] = entry.value }
+        }
     }
 
     /// What this node keeps in memory.
@@ -121,7 +131,8 @@ extension Reports {
         let pending = pool?.load.reduce(0) { $0 + $1.pendingBytes } ?? 0
         return PipelineStatus.Memory(
             views: await pool?.viewBytes() ?? 0, viewsMax: budget.views, queries: budget.held(.queries),
-            answers: budget.held(.answers), buffers: budget.held(.buffers) + pending, othersMax: budget.others)
+            answers: budget.held(.answers), buffers: budget.held(.buffers) + pending, othersMax: budget.others,
+            backlogsMax: StateDisk.backlog.memoryMax, backlogsOnDisk: StateDisk.backlog.bytes)
     }
 
     func operators(of views: [RelationID]) async -> OperatorFacts {

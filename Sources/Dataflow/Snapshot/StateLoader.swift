@@ -181,7 +181,7 @@ package final class StateLoader {
 
 extension Delta {
     /// The rows for which `isKept` is true.
-    func kept(_ isKept: (Int) -> Bool) -> Delta {
+    package func kept(_ isKept: (Int) -> Bool) -> Delta {
         let rows = (0..<Int32(count)).filter { isKept(Int($0)) }
         return rows.count == count ? self : rows.withUnsafeBufferPointer { gather($0) }
     }

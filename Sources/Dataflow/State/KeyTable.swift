@@ -93,7 +93,10 @@ package final class KeyTable {
     /// So many keys are looked at to guess how many have changed.
     private static let samples = 64
 
-    package init(encoder: KeyEncoder) {
+    let home: StateHome
+
+    package init(encoder: KeyEncoder, in home: StateHome = .state) {
+        self.home = home
         self.encoder = encoder
         stride = encoder.stride
         mask = Self.placesMin - 1
@@ -110,6 +113,7 @@ package final class KeyTable {
     /// A table with the same keys in the same slots. It only reads the other one.
     init(copying other: KeyTable, into spare: SpareMemory?) {
         precondition(other.snapshotMark == 0 && other.undos.isEmpty, "the table is still in use")
+        home = .state
         (encoder, stride, count, slotEnd) = (other.encoder, other.stride, other.count, other.slotEnd)
         (mask, occupied, entryCapacity, freeSlots) = (other.mask, other.occupied, other.entryCapacity, other.freeSlots)
         (arenaCapacity, arenaUsed, arenaDead, wides) = (
@@ -138,10 +142,10 @@ package final class KeyTable {
     }
 
     deinit {
-        StateMemory.free(table, count: mask + 1)
-        StateMemory.free(entries, count: entryCapacity)
-        StateMemory.free(spans, count: stride == nil ? entryCapacity : 1)
-        StateMemory.free(arena, count: arenaCapacity)
+        StateMemory.free(table, count: mask + 1, in: home)
+        StateMemory.free(entries, count: entryCapacity, in: home)
+        StateMemory.free(spans, count: stride == nil ? entryCapacity : 1, in: home)
+        StateMemory.free(arena, count: arenaCapacity, in: home)
     }
 
     package var byteCount: Int { undos.reduce(ownByteCount) { $0 + $1.byteCount } }
@@ -599,19 +603,19 @@ package final class KeyTable {
     }
 
     private func growEntries() {
-        entries = StateMemory.grow(entries, from: entryCapacity, to: entryCapacity * 2)
+        entries = StateMemory.grow(entries, from: entryCapacity, to: entryCapacity * 2, in: home)
         if let stride {
             arenaUsed = entryCapacity * stride
             growArena(to: entryCapacity * 2 * stride)
         } else {
-            spans = StateMemory.grow(spans, from: entryCapacity, to: entryCapacity * 2)
+            spans = StateMemory.grow(spans, from: entryCapacity, to: entryCapacity * 2, in: home)
         }
         entryCapacity *= 2
         pageMarks.grow(to: entryCapacity >> Self.pageShift + 1, with: 0)
     }
 
     private func growArena(to capacity: Int) {
-        arena = StateMemory.grow(arena, from: arenaCapacity, to: capacity)
+        arena = StateMemory.grow(arena, from: arenaCapacity, to: capacity, in: home)
         arenaCapacity = capacity
     }
 
@@ -634,8 +638,8 @@ package final class KeyTable {
 
     private func rebuild(places capacity: Int) {
         if capacity != mask + 1 {
-            StateMemory.free(table, count: mask + 1)
-            table = StateMemory.allocate(capacity, isHot: true)
+            StateMemory.free(table, count: mask + 1, in: home)
+            table = StateMemory.allocate(capacity, isHot: home == .state, in: home)
         }
         table.initialize(repeating: Place(slot: 0, tag: 0), count: capacity)
         mask = capacity - 1
@@ -658,7 +662,7 @@ package final class KeyTable {
     private func packArena() {
         let live = arenaUsed - arenaDead
         let capacity = max(live + live / 2, 1024)
-        let packed = StateMemory.allocate(capacity, of: UInt8.self)
+        let packed = StateMemory.allocate(capacity, of: UInt8.self, in: home)
         var used = 0
         for slot in 0..<slotEnd where isHeld(slot) {
             let span = spans[Int(slot)]
@@ -666,7 +670,7 @@ package final class KeyTable {
             spans[Int(slot)].offset = used
             used += span.length
         }
-        StateMemory.free(arena, count: arenaCapacity)
+        StateMemory.free(arena, count: arenaCapacity, in: home)
         (arena, arenaCapacity) = (packed, capacity)
         arenaUsed = used
         arenaDead = 0

@@ -7,10 +7,13 @@ struct StateArray<Element>: ~Copyable {
     private var base = StateMemory.growRaw(nil, from: 0, to: 0).assumingMemoryBound(to: Element.self)
     private(set) var count = 0
     private(set) var capacity = 0
+    private let home: StateHome
+
+    init(in home: StateHome = .state) { self.home = home }
 
     deinit {
         base.deinitialize(count: count)
-        StateMemory.freeRaw(base, bytes: capacity * MemoryLayout<Element>.stride)
+        StateMemory.freeRaw(base, bytes: capacity * MemoryLayout<Element>.stride, in: home)
     }
 
     /// Takes the elements of another array in place of its own.
@@ -25,7 +28,7 @@ struct StateArray<Element>: ~Copyable {
         guard end > count else { return }
         if end > capacity {
             let (stride, more) = (MemoryLayout<Element>.stride, max(end, 2 * capacity))
-            base = StateMemory.growRaw(base, from: capacity * stride, to: more * stride)
+            base = StateMemory.growRaw(base, from: capacity * stride, to: more * stride, in: home)
                 .assumingMemoryBound(to: Element.self)
             capacity = more
         }

@@ -7,7 +7,10 @@ internal import Synchronization
 /// Operators use them like any other memory. ``giveBack()`` takes their pages out of the process, and the kernel writes
 /// them to the disk when it needs the room. Nothing here outlives the process; that is what snapshots are for.
 package final class StateDisk: Sendable {
+    /// For operators and views.
     package static let shared = StateDisk()
+    /// For what waits and is seldom read: dead letters, and changes that sinks have not written.
+    package static let backlog: StateDisk = StateDisk()
 
     package struct Limits: Sendable {
         var folder: String
@@ -29,12 +32,18 @@ package final class StateDisk: Sendable {
         /// The pages of files that the process had before the first block got one: those of its code, mostly.
         var otherFileBytes = 0
         var problem: String?
+        var whenUsed: (@Sendable () -> Void)?
     }
 
     private let state = Mutex(State())
 
-    /// From now on, blocks may go to disk.
-    package func open(_ limits: Limits) { state.withLock { $0.limits = limits } }
+    /// From now on, blocks may go to disk. `whenUsed` is called before the first one does.
+    package func open(_ limits: Limits, whenUsed: (@Sendable () -> Void)? = nil) {
+        state.withLock { ($0.limits, $0.whenUsed) = (limits, whenUsed) }
+    }
+
+    /// The bytes of large blocks that may be in memory. nil if none goes to disk.
+    package var memoryMax: Int? { state.withLock { $0.limits?.memory } }
 
     package var bytes: Int { state.withLock { $0.onDisk } }
 
@@ -56,6 +65,7 @@ package final class StateDisk: Sendable {
     /// A new block on disk. nil if there is no room.
     func map(_ bytes: Int, beginningWith content: UnsafeRawBufferPointer) -> UnsafeMutableRawPointer? {
         guard let folder = state.withLock({ $0.limits?.folder }) else { return nil }
+        state.withLock { $0.whenUsed.take() }?()
         var path = Array("\(folder)/state-XXXXXX".utf8CString)
         let descriptor = mkstemp(&path)
         guard descriptor >= 0 else { return fail(errno) }
@@ -116,7 +126,8 @@ package final class StateDisk: Sendable {
     private func reserve(_ range: Range<Int>, of descriptor: Int32) -> Bool {
         state.withLock { state in
             guard let limit = state.limits?.disk, state.onDisk + range.count <= limit else {
-                state.problem = "it would exceed the \((state.limits?.disk ?? 0) >> 20) MB of --state-disk"
+                state.problem =
+                    "it would exceed the \((state.limits?.disk ?? 0) >> 20) MB of \(self === Self.shared ? "--state-disk" : "--backlog-disk")"
                 return false
             }
             let number = range.isEmpty ? 0 : posix_fallocate(descriptor, range.lowerBound, range.count)
@@ -133,15 +144,24 @@ package final class StateDisk: Sendable {
     }
 
     /// Gives the files' pages back to the kernel if they exceed the budget. Those that are in use come back from the
-    /// kernel's cache. Call it every few milliseconds, from any thread.
-    package func giveBack() {
+    /// kernel's cache. Call it every few milliseconds, from any thread. Returns whether there were too many.
+    @discardableResult
+    package func giveBack() -> Bool {
         state.withLock { state in
             guard !state.files.isEmpty, let budget = state.limits?.memory,
                 ProcessMemory.fileBytes - state.otherFileBytes > max(budget / 8 * 7 - state.inMemory, budget / 8)
-            else { return }
+            else { return false }
             for (address, file) in state.files {
                 madvise(UnsafeMutableRawPointer(bitPattern: address), file.bytes, MADV_DONTNEED)
             }
+            return true
         }
     }
+}
+
+/// Which budget large blocks count against.
+package enum StateHome: BitwiseCopyable, Sendable {
+    case state, backlog
+
+    var disk: StateDisk { self == .state ? .shared : .backlog }
 }

@@ -21,9 +21,9 @@ enum StateMemory {
     /// Allocates a block for `count` elements, aligned to at least 16 bytes and not initialised.
     /// `isHot` says that all its parts are needed equally often, so it never goes to disk.
     static func allocate<Element: BitwiseCopyable>(
-        _ count: Int, of _: Element.Type = Element.self, isHot: Bool = false
+        _ count: Int, of _: Element.Type = Element.self, isHot: Bool = false, in home: StateHome = .state
     ) -> UnsafeMutablePointer<Element> {
-        growRaw(nil, from: 0, to: count * MemoryLayout<Element>.stride, isHot: isHot)
+        growRaw(nil, from: 0, to: count * MemoryLayout<Element>.stride, isHot: isHot, in: home)
             .assumingMemoryBound(to: Element.self)
     }
 
@@ -41,16 +41,17 @@ enum StateMemory {
     /// Grows a block from `oldCount` elements to `count`, which must not be less. Its elements stay; the new ones are
     /// not initialised. The block may move.
     static func grow<Element: BitwiseCopyable>(
-        _ block: UnsafeMutablePointer<Element>?, from oldCount: Int, to count: Int
+        _ block: UnsafeMutablePointer<Element>?, from oldCount: Int, to count: Int, in home: StateHome = .state
     ) -> UnsafeMutablePointer<Element> {
         let stride = MemoryLayout<Element>.stride
         let raw = block.map { UnsafeMutableRawPointer($0) }
-        return growRaw(raw, from: oldCount * stride, to: count * stride).assumingMemoryBound(to: Element.self)
+        return growRaw(raw, from: oldCount * stride, to: count * stride, in: home).assumingMemoryBound(to: Element.self)
     }
 
     /// Like ``grow(_:from:to:)``, in bytes.
     static func growRaw(
-        _ block: UnsafeMutableRawPointer?, from oldBytes: Int, to bytes: Int, isHot: Bool = false
+        _ block: UnsafeMutableRawPointer?, from oldBytes: Int, to bytes: Int, isHot: Bool = false,
+        in home: StateHome = .state
     ) -> UnsafeMutableRawPointer {
         tune()
         guard bytes >= mappedBytesMin else {
@@ -58,7 +59,7 @@ enum StateMemory {
             return grown
         }
         let mapped = oldBytes >= mappedBytesMin ? block : nil
-        let disk = StateDisk.shared
+        let disk: StateDisk = home.disk
         let isOnDisk = mapped.map(disk.has) == true
         if isOnDisk, let mapped, let grown = disk.grow(mapped, to: pages(bytes)) { return grown }
         let own = isOnDisk ? nil : mapped
@@ -66,7 +67,7 @@ enum StateMemory {
         if !isHot, !disk.fitsInMemory(more),
             let file = disk.map(pages(bytes), beginningWith: UnsafeRawBufferPointer(start: block, count: oldBytes))
         {
-            if let block { freeRaw(block, bytes: oldBytes) }
+            if let block { freeRaw(block, bytes: oldBytes, in: home) }
             return file
         }
         let mapping =
@@ -80,21 +81,23 @@ enum StateMemory {
         madvise(mapping, pages(bytes), MADV_HUGEPAGE)
         if own == nil, let block {
             mapping.copyMemory(from: block, byteCount: oldBytes)
-            freeRaw(block, bytes: oldBytes)
+            freeRaw(block, bytes: oldBytes, in: home)
         }
         return mapping
     }
 
     /// Frees a block of this many elements.
-    static func free<Element: BitwiseCopyable>(_ block: UnsafeMutablePointer<Element>, count: Int) {
-        freeRaw(UnsafeMutableRawPointer(block), bytes: count * MemoryLayout<Element>.stride)
+    static func free<Element: BitwiseCopyable>(
+        _ block: UnsafeMutablePointer<Element>, count: Int, in home: StateHome = .state
+    ) {
+        freeRaw(UnsafeMutableRawPointer(block), bytes: count * MemoryLayout<Element>.stride, in: home)
     }
 
-    static func freeRaw(_ block: UnsafeMutableRawPointer, bytes: Int) {
+    static func freeRaw(_ block: UnsafeMutableRawPointer, bytes: Int, in home: StateHome = .state) {
         guard bytes >= mappedBytesMin else { return Glibc.free(block) }
-        if StateDisk.shared.free(block) { return }
+        if home.disk.free(block) { return }
         munmap(block, pages(bytes))
-        StateDisk.shared.countMemory(-pages(bytes))
+        home.disk.countMemory(-pages(bytes))
     }
 
     private static func pages(_ bytes: Int) -> Int { (bytes + pageBytes - 1) & ~(pageBytes - 1) }

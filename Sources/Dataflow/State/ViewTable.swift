@@ -15,7 +15,8 @@ package final class ViewTable {
     /// values may have different bytes.
     private let keyEncoder: KeyEncoder?
     private var rows: KeyTable
-    private var weights = StateArray<Int64>()
+    private var weights: StateArray<Int64>
+    package let home: StateHome
     private let encoded = EncodedKeys()
     private var history: [Change] = []
     private var historyBytes = 0
@@ -35,7 +36,9 @@ package final class ViewTable {
         var byteCount: Int { delta.byteCount + slots.count * 12 }
     }
 
-    package init(types: [DataType], key: [Int]) {
+    package init(types: [DataType], key: [Int], in home: StateHome = .state) {
+        self.home = home
+        weights = StateArray(in: home)
         self.types = types
         self.key = key
         order = key + types.indices.filter { !key.contains($0) }
@@ -43,11 +46,14 @@ package final class ViewTable {
         keyEncoder = isFindable ? KeyEncoder(types: key.map { types[$0] }, equality: .exact) : nil
         rows = KeyTable(
             encoder: KeyEncoder(
-                types: order.map { types[$0] }, equality: .exact, hashed: isFindable ? key.count : nil))
+                types: order.map { types[$0] }, equality: .exact, hashed: isFindable ? key.count : nil), in: home)
     }
 
     /// The number of rows, each counted by its weight.
     package var rowCount: Int { Int(rowTotal) }
+    /// The number of different rows.
+    package var distinctCount: Int { rows.count }
+
     package var byteCount: Int { rows.byteCount + weights.capacity * 8 + historyBytes }
     /// The same without room for more rows.
     package var usedByteCount: Int { rows.usedByteCount + Int(rows.slotEnd) * 8 + historyBytes }
@@ -79,8 +85,8 @@ package final class ViewTable {
             }
         }
         if rows.count == 0, rows.byteCount > Self.emptyBytesMax {
-            rows = KeyTable(encoder: rows.encoder)
-            weights = StateArray()
+            rows = KeyTable(encoder: rows.encoder, in: home)
+            weights = StateArray(in: home)
         }
     }
 
@@ -119,6 +125,18 @@ package final class ViewTable {
 
     /// The consolidated rows at the end of an epoch that has not been forgotten.
     package func rows(asOf epoch: Int64) -> [Delta] { rows(asOf: epoch, slots: 0..<Int32.max) }
+
+    /// The same, a few megabytes at a time.
+    package func forEachPart(asOf epoch: Int64, needed: Set<Int>? = nil, _ body: (Delta) -> Void) {
+        // Each part costs a look at all later changes.
+        let parts: Int = min(1 + usedByteCount / Self.partBytes, Self.partsMax)
+        let (end, step): (Int, Int) = (Int(slotEnd), Int(slotEnd) / parts + 1)
+        for start in stride(from: 0, to: end, by: step) {
+            rows(asOf: epoch, slots: Int32(start)..<Int32(min(start + step, end)), needed: needed).forEach(body)
+        }
+    }
+
+    private static let (partBytes, partsMax): (Int, Int) = (2 << 20, 256)
 
     /// Changes when rows have moved to other slots. Whoever reads by ranges must then start again.
     package private(set) var layout = 0
@@ -184,9 +202,9 @@ package final class ViewTable {
         }
         let kept = epoch == nil ? [] : batches(rows.liveSlots(), nil)
         let epoch = epoch ?? .min
-        rows = KeyTable(encoder: rows.encoder)
+        rows = KeyTable(encoder: rows.encoder, in: home)
         layout += 1
-        weights = StateArray()
+        weights = StateArray(in: home)
         rowTotal = 0
         for delta in kept { apply(delta, epoch: epoch) }
         (history, historyBytes) = ([], 0)

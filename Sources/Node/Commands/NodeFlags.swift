@@ -37,6 +37,12 @@ struct NodeFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
+            "How much of that disk dead letters and the unwritten changes of sinks may take (default: half of what is free).",
+            valueName: "size"))
+    var backlogDisk: String?
+
+    @Option(
+        help: ArgumentHelp(
             "A folder that file sources may read (default: all folders); may be repeated.", valueName: "dir")
     )
     var files: [String] = []
@@ -135,7 +141,7 @@ extension NodeFlags {
         let settings = try await NodeSettings.load(
             NodeSettings.Flags(
                 data: data, log: log, http: serve?.http, workers: workers, memory: memory, stateMemory: stateMemory,
-                stateDisk: stateDisk,
+                stateDisk: stateDisk, backlogDisk: backlogDisk,
                 insecure: serve?.insecure ?? false,
                 allowOrigin: serve?.allowOrigin ?? [], files: files, postTo: postTo,
                 snapshots: snapshots, snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept,

@@ -11,6 +11,8 @@ enum MemoryLimit {
     private static let addressShare = 0.4
     /// What views may keep of it; the rest is for queries, answers and buffers, which need no more than `othersMax` bytes.
     private static let viewShare = 0.7
+    /// Dead letters and the changes of sinks go to disk beyond this fraction of it.
+    static let backlogShare: Int = 16
     private static let othersMax = QueryRunner.memoryMax
     private static let units: [(String, Int)] = [
         ("KB", 1 << 10), ("MB", 1 << 20), ("GB", 1 << 30), ("TB", 1 << 40), ("K", 1 << 10), ("M", 1 << 20),

@@ -19,6 +19,8 @@ struct NodeSettings: Sendable {
     var memory = MemoryLimit.standard
     /// nil if all state stays in memory.
     var state: StateLimit?
+    /// The bytes of files that backlogs may take. nil for half of what is free at the start.
+    var backlogDisk: Int?
     /// Without this, the node refuses to serve on an address other than loopback, because there is no authentication.
     var isInsecure: Bool
     /// Web pages from these sites may use the node (``OriginCheck``).
@@ -48,6 +50,7 @@ struct NodeSettings: Sendable {
         var memory: String?
         var stateMemory: String?
         var stateDisk: String?
+        var backlogDisk: String?
         var insecure = false
         var allowOrigin: [String] = []
         var files: [String] = []
@@ -60,7 +63,7 @@ struct NodeSettings: Sendable {
 
     static let keys = [
         "data", "log", "http", "workers", "memory", "insecure", "allow-origin", "files", "post-to", "snapshots",
-        "snapshot-interval", "snapshots-kept", "state-memory", "state-disk",
+        "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk",
     ]
 
     /// Searches the places in their order. An invalid value is refused with its place and key.
@@ -166,6 +169,8 @@ struct NodeSettings: Sendable {
         let stateMemory = if let given = flags.stateMemory { given } else { try await text("state-memory") }
         let stateDisk = if let given = flags.stateDisk { given } else { try await text("state-disk") }
         settings.state = try StateLimit(memory: stateMemory, disk: stateDisk, all: settings.memory)
+        let backlogDisk: String? = if let given = flags.backlogDisk { given } else { try await text("backlog-disk") }
+        if let backlogDisk { settings.backlogDisk = try MemoryLimit.bytes(backlogDisk, for: "backlog-disk") }
         guard settings.snapshots != "" else {
             throw ConfigurationFailure("snapshots: the name of the folder is empty; leave it out, or say none")
         }

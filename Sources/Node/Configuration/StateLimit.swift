@@ -9,9 +9,6 @@ struct StateLimit: Sendable, Equatable {
     /// nil for half of what is free at the start.
     let disk: Int?
 
-    /// Milliseconds between two looks at the pages: while state is on disk, and while none is.
-    private static let (busyPause, idlePause): (Int32, Int32) = (4, 50)
-
     /// nil if state stays in memory. `all` is the node's memory.
     init?(memory: String?, disk: String?, all: Int) throws(ConfigurationFailure) {
         guard let memory else {
@@ -29,27 +26,37 @@ struct StateLimit: Sendable, Equatable {
 
     /// Lets state go to files in this folder, for as long as the process lives.
     func apply(folder: String, _ logger: Logger) {
+        StateDisk.shared.open(
+            folder: folder, memory: memory, disk: disk, flag: "--state-disk", logger,
+            whenFull: "more state cannot go to disk; once memory is full too, a view is suspended")
+    }
+}
+
+extension StateDisk {
+    /// Milliseconds between two looks at the pages: while they are in use, and while they are not.
+    private static let (busyPause, idlePause): (Int32, Int32) = (2, 16)
+
+    /// `disk` is the value of `flag`: nil for half of what is free now.
+    func open(folder: String, memory: Int, disk: Int?, flag: String, _ logger: Logger, whenFull: Logger.Message) {
         var space = statvfs()
         let free = statvfs(folder, &space) == 0 ? Int(space.f_bavail) * Int(space.f_frsize) : 0
         if let disk, disk > free {
             logger.warning(
-                "--state-disk is more than the disk has free, so state may take the log's room",
+                "\(flag) is more than the disk has free, so it may take the log's room",
                 metadata: ["free": "\(free >> 20) MB"])
         }
-        let files = StateDisk.shared
-        files.open(StateDisk.Limits(folder: folder, memory: memory, disk: disk ?? free / 2))
-        Thread.detachNewThread {
-            var told: String?
-            while true {
-                poll(nil, 0, files.bytes > 0 ? Self.busyPause : Self.idlePause)
-                files.giveBack()
-                let problem = files.problem
-                if let problem, problem != told {
-                    logger.warning(
-                        "more state cannot go to disk; once memory is full too, the largest view is suspended",
-                        metadata: ["folder": "\(folder)", "reason": "\(problem)"])
+        open(Limits(folder: folder, memory: memory, disk: disk ?? free / 2)) {
+            Thread.detachNewThread {
+                var (told, pause): (String?, Int32) = (nil, Self.busyPause)
+                while true {
+                    poll(nil, 0, pause)
+                    pause = self.giveBack() ? Self.busyPause : min(pause + 1, Self.idlePause)
+                    let problem: String? = self.problem
+                    if let problem, problem != told {
+                        logger.warning(whenFull, metadata: ["folder": "\(folder)", "reason": "\(problem)"])
+                    }
+                    told = problem
                 }
-                told = problem
             }
         }
     }

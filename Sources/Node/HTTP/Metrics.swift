@@ -20,6 +20,16 @@ enum Metrics {
         metrics.gauge("memory_bytes", "Resident memory of the process.", status.memoryBytes)
         metrics.gauge(
             "state_disk_bytes", "State that is on disk because it exceeds --state-memory.", StateDisk.shared.bytes)
+        metrics.gauge(
+            "backlog_disk_bytes", "Files with dead letters and the changes that sinks have not written.",
+            StateDisk.backlog.bytes)
+        let backlogs: [(key: String, value: ViewShard.Size)] = (status.backlogs ?? [:]).sorted { $0.key < $1.key }
+        metrics.family(
+            "backlog_rows", "gauge", "Dead letters of a table or view, or changes that a sink has not written.",
+            backlogs.map { (label("relation", $0.key), "\($0.value.rows)") })
+        metrics.family(
+            "backlog_bytes", "gauge", "Bytes that a backlog takes, in memory or on disk.",
+            backlogs.map { (label("relation", $0.key), "\($0.value.bytes)") })
         if let memory = status.memory {
             metrics.family(
                 "memory_kept_bytes", "gauge",

@@ -72,6 +72,7 @@ package struct Catalog: Sendable {
             guard let before: String = relations[id]?.name else { return }
             (bindings[before], bindings[name]) = (nil, id)
             update(id) { $0.rename(to: name, statement: statement) }
+        case .setDeadLetters(let id, let areDropped): update(id) { $0.dropsDeadLetters = areDropped ? true : nil }
         }
     }
 
@@ -185,6 +186,8 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case drop([RelationID])
     /// Gives the relation another name. `statement` is its CREATE statement with that name.
     case bind(RelationID, name: String, statement: String)
+    /// Says whether a table's dead letters go with their records.
+    case setDeadLetters(RelationID, areDropped: Bool)
 }
 
 extension [CatalogOperation] {

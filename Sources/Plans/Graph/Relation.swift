@@ -48,6 +48,8 @@ package struct Relation: Hashable, Sendable, Codable {
     package var cut: Cut?
     /// It may lack records up to this append time, because they were deleted before it was created. nil if it has all.
     package var since: Int64?
+    /// For a table with a retention: whether dead letters go with their records. nil for no.
+    package var dropsDeadLetters: Bool?
     /// For a materialized view, the bytes that it may keep on one node. nil if only the node's limit holds.
     package var memory: Int?
     /// For a sink that goes on where another one has stopped. nil if it is the first.

@@ -53,6 +53,11 @@ package struct ConnectorOption: Sendable {
             "retention", .interval(orNone: false),
             "How long the log keeps a record. Views keep what they have made of it. Without it, records stay for ever."),
         ConnectorOption(
+            "dead_letters", .oneOf(["retention", "forever"]),
+            "How long dead letters stay: as long as their records, or for ever. `ALTER TABLE … SET` changes it.",
+            standard: "retention"
+        ).kept(as: nil),
+        ConnectorOption(
             "event_time", .text,
             "The column with each record's time. It decides which records are late. Without it, no record is late. Upsert tables also accept late records."
         ).kept(as: nil),

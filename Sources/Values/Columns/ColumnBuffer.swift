@@ -7,17 +7,25 @@ package final class ColumnBuffer: @unchecked Sendable {
     package let base: UnsafeMutableRawPointer
     /// How many bytes are allocated.
     package let capacity: Int
+    /// Whose memory it is. nil if it is its own.
+    private let owner: AnyObject?
+
+    /// Memory that stays as it is for as long as `owner` lives.
+    package init(_ memory: UnsafeMutableRawPointer, capacity: Int, owner: AnyObject) {
+        (base, self.capacity, self.owner) = (memory, capacity, owner)
+    }
 
     /// Allocates `capacity` bytes without initialising them.
     package init(capacity: Int) {
         self.capacity = capacity
+        owner = nil
         // The allocator has no fast path for wider alignments.
         base = UnsafeMutableRawPointer.allocate(byteCount: max(capacity, 1), alignment: capacity < 1024 ? 16 : 64)
         if capacity >= LargeBuffers.bytesMin { LargeBuffers.note(self) }
     }
 
     deinit {
-        base.deallocate()
+        if owner == nil { base.deallocate() }
     }
 }
 

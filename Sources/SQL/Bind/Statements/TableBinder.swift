@@ -30,7 +30,14 @@ enum TableBinder {
         if !primaryKey.isEmpty, options.source.isPushed, options.options["partitions"] != "1" {
             schema.hasPlaces = true
         }
-        return lower(schema, statement, catalog)
+        var (deployment, lowering): (Deployment, Lowering) = lower(schema, statement, catalog)
+        // Nodes of wire version 6 would not know it.
+        if schema.retention != nil, catalog.numbersIDs,
+            !create.options.contains(where: { $0.name == "dead_letters" && $0.value == "forever" })
+        {
+            deployment.relation.dropsDeadLetters = true
+        }
+        return (deployment, lowering)
     }
 
     /// Tables of one topic use the same reading rules. nil for a new topic.

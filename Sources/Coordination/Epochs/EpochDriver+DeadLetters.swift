@@ -1,0 +1,38 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// Dead letters that go with their records.
+extension EpochDriver {
+    /// Asks for an epoch if records were trimmed since the last one, and some may have been dead letters.
+    mutating func noteTrims(_ fold: ControlState) {
+        guard deadLetters.version != fold.catalogVersion else { return }
+        deadLetters.version = fold.catalogVersion
+        var ends: [RelationID: [Int: Int64]] = [:]
+        for topic in fold.orderedTopics where !topic.trimmed.isEmpty {
+            for id in topic.tables.map(\.schema.id) where fold.catalog[id]?.dropsDeadLetters == true {
+                if topic.partitions.contains(where: { reports[id, $0]?.counters.refused ?? 0 > 0 }) {
+                    ends[id] = topic.trimmed
+                }
+            }
+        }
+        if ends.contains(where: { deadLetters.below[$0.key] != $0.value }) {
+            (isForced, deadLetters.isDue) = (true, true)
+        }
+        deadLetters.below = ends
+    }
+
+    /// What goes with the step that begins.
+    mutating func takeDeadBelow() -> [RelationID: [Int: Int64]]? {
+        defer { deadLetters.isDue = false }
+        return deadLetters.isDue ? deadLetters.below : nil
+    }
+
+    struct DeadLetters: Sendable {
+        /// Of the catalog, when `below` was worked out. A trim changes it.
+        var version: Int64?
+        /// By table and partition.
+        var below: [RelationID: [Int: Int64]] = [:]
+        var isDue: Bool = false
+    }
+}

@@ -1,0 +1,76 @@
+/// Copies of rows or bytes that have to wait. They count against the budget of backlogs, and go to disk beyond it.
+///
+/// What it returns keeps its block alive, so it may outlive the area. Use one value at a time: its copies share a block.
+package struct BacklogArea: Sendable {
+    // SAFETY: each part of the memory is written once, before it is shared.
+    private final class Block: @unchecked Sendable {
+        let base: UnsafeMutableRawPointer
+        let capacity: Int
+
+        init(capacity: Int) {
+            self.capacity = capacity
+            base = StateMemory.growRaw(nil, from: 0, to: capacity, in: .backlog)
+        }
+
+        deinit { StateMemory.freeRaw(base, bytes: capacity, in: .backlog) }
+    }
+
+    private var block: Block?
+    /// Bytes of the newest block that are taken, and the bytes of all blocks.
+    private var (used, total): (Int, Int) = (0, 0)
+
+    /// Fewer bytes than this are not worth a copy.
+    package static let bytesMin: Int = 8 << 20
+    /// What columns are aligned to. Loops may read so many bytes beyond their end.
+    private static let alignment: Int = 64
+
+    package init() {}
+
+    package mutating func keep(_ bytes: UnsafeRawBufferPointer) -> ColumnBuffer {
+        let size: Int = (bytes.count / Self.alignment + 1) * Self.alignment
+        let block: Block
+        if let newest: Block = self.block, used + size <= newest.capacity {
+            block = newest
+        } else {
+            // Each block on disk is an open file, so there are few.
+            block = Block(capacity: max(size, StateMemory.mappedBytesMin, total / 4))
+            (self.block, used, total) = (block, 0, total + block.capacity)
+        }
+        defer { used += size }
+        UnsafeMutableRawBufferPointer(start: block.base + used, count: bytes.count).copyMemory(from: bytes)
+        return ColumnBuffer(block.base + used, capacity: bytes.count, owner: block)
+    }
+
+    package mutating func keep(_ delta: Delta) -> Delta {
+        Delta(columns: delta.columns.map { keep($0) }, weights: delta.weights.map { keep($0) }, count: delta.count)
+    }
+
+    /// Wide numbers point into their blocks, so those stay where they are.
+    private mutating func keep(_ column: Column) -> Column {
+        Column(
+            type: column.type, count: column.count, validity: column.validity, values: keep(column.values),
+            bytes: column.bytes.map { keep($0) }, wides: column.wides)
+    }
+
+    private mutating func keep(_ buffer: ColumnBuffer) -> ColumnBuffer {
+        withExtendedLifetime(buffer) { keep(UnsafeRawBufferPointer(start: buffer.base, count: buffer.capacity)) }
+    }
+
+    /// The same rows, within the budget of backlogs if they are many.
+    package static func holding(_ deltas: consuming [Delta]) -> [Delta] {
+        guard deltas.reduce(0, { $0 + $1.byteCount }) >= bytesMin else { return deltas }
+        var area: BacklogArea = BacklogArea()
+        for index in deltas.indices { deltas[index] = area.keep(deltas[index]) }
+        return deltas
+    }
+}
+
+extension ViewTable {
+    /// The rows at the end of an epoch, within the budget of backlogs if they are many.
+    package func backlog(asOf epoch: Int64) -> [Delta] {
+        guard usedByteCount >= BacklogArea.bytesMin else { return rows(asOf: epoch) }
+        var (area, kept): (BacklogArea, [Delta]) = (BacklogArea(), [])
+        forEachPart(asOf: epoch) { kept.append(area.keep($0)) }
+        return kept
+    }
+}

@@ -1,0 +1,38 @@
+internal import Dataflow
+internal import SQL
+
+/// Gives a relation another name. Its rows, its readers, and a table's topic and a sink's files stay as they are.
+struct Rename: OwnStatement {
+    static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name RENAME TO new_name"
+    private static let kinds: [String] = ["TABLE", "SOURCE", "VIEW", "MATERIALIZED VIEW", "SINK"]
+    private let kind: String
+    private let ifExists: Bool
+    private let name: NameSyntax
+    private let newName: NameSyntax
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        guard let kind: String = Self.kinds.first(where: { parser.take($0) }) else { throw parser.unexpected() }
+        self.kind = kind
+        ifExists = parser.take("IF EXISTS")
+        name = try parser.name()
+        try parser.expect("RENAME TO")
+        newName = try parser.name()
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        if ifExists, binder.catalog[named: name.text] == nil {
+            return .nothing(notice: "relation \"\(name.text)\" does not exist, skipping")
+        }
+        // As in PostgreSQL, ALTER TABLE also renames views.
+        let relation: Relation = try binder.relation(name, kind.lowercased()) { relation in
+            let own: String = relation.kind.statementName
+            return own == kind || kind == "TABLE" && own != "SINK" || kind == "SOURCE" && own == "TABLE"
+        }
+        try StatementBinder.checkName(newName)
+        guard binder.catalog[named: newName.text] == nil else {
+            throw Failure(.duplicateTable, "relation \"\(newName.text)\" already exists", at: newName.location)
+        }
+        let statement: String = SQLText.definition(relation.statement, named: newName.text)
+        return .change([.bind(relation.id, name: newName.text, statement: statement)], tag: "ALTER \(kind)")
+    }
+}
