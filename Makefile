@@ -27,7 +27,7 @@ package: build ## makes a Debian package that needs no Swift: apt install ./data
 
 PREFIX ?= /usr/local
 install: TARGET = $(abspath $(patsubst ~%,$(HOME)%,$(PREFIX)))
-install: build ## installs the command, completions, a systemd unit and an example below PREFIX (/usr/local)
+install: build ## installs the command, its manual, completions, a systemd unit and an example below PREFIX (/usr/local)
 	@folder=$$(mktemp -d) && trap 'rm -rf "$$folder"' EXIT && \
 	  packaging/link "$$folder/dataprism" && packaging/stage "$$folder/dataprism" "$(TARGET)" "$(DESTDIR)"
 	@echo "$(DESTDIR)$(TARGET)/bin/dataprism"

@@ -55,6 +55,11 @@ import Testing
                 "cpu/cpu.cfs_quota_us": "-1\n", "cpu/cpu.cfs_period_us": "100000\n",
                 "cpu/jobs/a/cpu.cfs_quota_us": "300000\n", "cpu/jobs/a/cpu.cfs_period_us": "100000\n",
             ], processors: 3),
+        Case(
+            testDescription: "version 2, behind the many mounts of a Kubernetes node", groups: "0::/\n",
+            mounts: (100..<400).map { "\($0) 1 0:\($0) / /var/lib/kubelet/pods/\($0) rw - tmpfs tmpfs rw\n" }.joined()
+                + "31 23 0:28 / ROOT/cgroup ro - cgroup2 cgroup rw\n",
+            files: ["cgroup/memory.max": "536870912\n"], memory: 536_870_912),
         Case(testDescription: "no control groups", groups: "", mounts: "", files: [:], processors: nil),
     ]
 
@@ -75,6 +80,12 @@ import Testing
         #expect(found.memory == example.memory)
         // A service with a limit of its own is no larger than that, whatever the machine has.
         if let memory = example.memory { #expect(MemoryLimit.standard(in: found) <= memory * 4 / 5) }
+    }
+
+    /// The kernel gives such files page by page, and says that they are empty. `smaps` is one that is always long.
+    @Test func aLongFileOfTheKernelIsReadToItsEnd() throws {
+        let text = try #require(ControlGroups.text("/proc/self/smaps"))
+        #expect(text.utf8.count > 3 * 4096 && text.contains("[stack]"))
     }
 
     @Test func workersByDefault() {

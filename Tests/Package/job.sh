@@ -9,6 +9,9 @@ is() { if [ "$2" = "$3" ]; then echo "ok: $1"; else printf 'WRONG: %s\n  expecte
 is "the version" "dataprism" "$(dataprism --version | cut -d ' ' -f 1)"
 bash -c '. /usr/share/bash-completion/completions/dataprism && complete -p dataprism' >/dev/null
 grep -q '^ExecStart=/usr/bin/dataprism node$' /lib/systemd/system/dataprism.service
+test -s /etc/ssl/certs/ca-certificates.crt
+test -s /usr/share/man/man1/dataprism.1.gz
+test -s /usr/share/doc/dataprism/docs/operating.md
 dataprism dev /usr/share/dataprism/examples/auctions.sql --data example --check >/dev/null
 
 printf 'id,customer,amount\n1,Zoë,12.50\n2,Bob,7.25\n3,Zoë,1.00\n' >orders.csv
@@ -33,6 +36,7 @@ for _ in $(seq 600); do [ "$(ask 'SELECT * FROM revenue' | wc -l)" = 2 ] && brea
 is "a file's view" "Bob,7.25 Zoë,13.50" "$(ask 'SELECT * FROM revenue ORDER BY customer' | xargs)"
 for _ in $(seq 600); do [ "$(ask 'SELECT * FROM visitors' | wc -l)" = 2 ] && break; sleep 0.1; done
 is "a view of events" "Bob,1 Zoë,2" "$(ask 'SELECT * FROM visitors ORDER BY customer' | xargs)"
+is "a time zone" 14 "$(ask "SELECT extract(hour FROM timestamptz '2026-07-01 12:00Z' AT TIME ZONE 'Europe/Berlin')")"
 kill $node
 wait $node
 echo "ok: it stops when asked to"

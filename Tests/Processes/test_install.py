@@ -1,6 +1,11 @@
 """The command as `make install` and the package have it. Tests/Package/run tries the package itself."""
 
+import gzip
+import re
+from pathlib import Path
+
 import pytest
+from node import ROOT, binary
 from support import succeed
 
 
@@ -18,3 +23,14 @@ def test_installed_command_needs_no_swift(folder):
           WITH (connector = 'file', path = '{folder}/orders.csv', format = 'csv');
         CREATE MATERIALIZED VIEW revenue AS SELECT customer, sum(amount) AS total FROM orders GROUP BY customer""")
     assert "13.50" in succeed(command, "run", folder / "job.sql", "--data", folder / "data")
+
+
+def test_manual_and_man_page_are_installed(folder):
+    succeed("packaging/stage", binary(), folder)
+    reference = (folder / "share/doc/dataprism/docs/commands.md").read_text()
+    assert reference == Path(ROOT, "docs/commands.md").read_text()
+    page = gzip.decompress((folder / "share/man/man1/dataprism.1.gz").read_bytes()).decode("ascii").replace("\\-", "-")
+    names = re.findall(r"^#+ (dataprism .*)", reference, re.MULTILINE)
+    assert len(names) > 20
+    assert [name for name in names if f"\n.SS {name}" not in page] == []
+    assert "--snapshot-interval SECONDS" in page

@@ -75,7 +75,7 @@ struct ControlGroups {
         return []
     }
 
-    private static func text(_ path: String) -> String? {
+    static func text(_ path: String) -> String? {
         // A file of /proc gives one page for each read. `contents(atPath:)` takes that for the end.
         guard let file: FileHandle = FileHandle(forReadingAtPath: path) else { return nil }
         var bytes: Data = Data()
