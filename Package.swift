@@ -96,12 +96,13 @@ let package = Package(
         .target(
             name: "Connectors",
             dependencies: [
-                "Log", "Dataflow", "Reading", "Cluster", "Actors", "CZstd", "CZlib",
+                "Log", "Dataflow", "Reading", "Cluster", "Actors", "CCrypto", "CZstd", "CZlib",
                 .product(name: "AsyncHTTPClient", package: "async-http-client"),
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
+                .product(name: "NIOSSL", package: "swift-nio-ssl"),
             ],
             swiftSettings: strict
         ),

@@ -7,6 +7,7 @@ The bucket is PyPI's moto on loopback. In front of it, botocore checks every sig
 some requests fail at their first try.
 """
 
+import base64
 import collections
 import hashlib
 import io
@@ -63,6 +64,8 @@ class Bucket:
 
         time = request["HTTP_X_AMZ_DATE"]
         headers = {"X-Amz-Date": time, "X-Amz-Content-SHA256": hashlib.sha256(body).hexdigest(), "X-Amz-Security-Token": TOKEN}
+        if request["REQUEST_METHOD"] == "PUT" or body:
+            headers["Content-MD5"] = base64.b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
         same = AWSRequest(request["REQUEST_METHOD"], f"http://{request['HTTP_HOST']}{request['RAW_URI']}", headers)
         same.context["timestamp"] = time
         signer = S3SigV4Auth(Credentials(KEY, SECRET), "s3", REGION)

@@ -240,6 +240,19 @@ package import Logging
         try await snapshots.export(epoch)
     }
 
+    /// The first piece of a snapshot's export. Its files follow, which have these sizes. The node need not run.
+    package func exportHead(of manifest: SnapshotManifest, sizes: [Int]) async throws(CoordinationError) -> [UInt8] {
+        await control.readNews()
+        return try await snapshots.exportHead(of: manifest, sizes: sizes)
+    }
+
+    /// Lets sinks and sources run that are no longer held.
+    package func release(to holds: Holds) {
+        (sinks.holds, connectors.holds) = (holds, holds)
+        sinks.update()
+        connectors.update()
+    }
+
     /// Begins to take an exported snapshot.
     package nonisolated func importSnapshot() -> SnapshotImport {
         SnapshotImport(context, control: control, served: served, snapshots: snapshots)

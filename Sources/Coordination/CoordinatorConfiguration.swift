@@ -43,6 +43,9 @@ package struct CoordinatorConfiguration: Sendable {
     /// Where snapshots are, and how often one is made. nil for none.
     package var snapshots: SnapshotSettings?
 
+    /// Sinks and sources that stay stopped.
+    package var holds = Holds()
+
     /// The trap that ended this node's last process. nil if none did.
     package var trap: TrapFile?
 
@@ -62,6 +65,8 @@ package struct SnapshotSettings: Sendable {
     package var interval: Duration?
     /// So many of the newest stay, besides daily ones.
     package var kept: Int
+    /// In a drill, none is made, deleted or imported.
+    package var isReadOnly = false
 
     package static let keptDefault = 3
     /// A damaged one needs another to fall back on. All manifests must fit into one record of the control log.

@@ -10,8 +10,10 @@ struct KnownLog {
     private let path: String
     private let known: (id: String, place: String)?
 
-    init(_ directory: DataDirectory) {
-        path = directory.path + "/log-id"
+    init(_ directory: DataDirectory) { self.init(directory.path) }
+
+    init(_ directory: String) {
+        path = directory + "/log-id"
         let text = FileManager.default.contents(atPath: path).map { String(decoding: $0, as: UTF8.self) } ?? ""
         let lines = text.split(separator: "\n", maxSplits: 1).map(String.init)
         known = lines.first.map { ($0, lines.count > 1 ? lines[1].trimmingCharacters(in: .newlines) : "") }
@@ -50,10 +52,16 @@ struct KnownLog {
         }
     }
 
+    /// Accepts a new log in the place of the known one.
+    func forget(_ settings: NodeSettings) { if isAt(settings) { unlink(path) } }
+
+    /// Whether the data directory has had its log in this place before.
+    func isAt(_ settings: NodeSettings) -> Bool { known?.place == Self.place(settings.log) }
+
     /// Whether the data directory is tied to its log. A node of a cluster always is. A single node may get another log
     /// in another place.
     private func isBound(_ settings: NodeSettings) -> Bool {
-        settings.cluster != nil || known?.place == Self.place(settings.log)
+        settings.cluster != nil || isAt(settings)
     }
 
     /// The absolute path of an embedded log. For a log in Kafka, it is just `kafka`: the brokers may change, but the
@@ -65,13 +73,13 @@ struct KnownLog {
     private func failure(_ id: String, _ settings: NodeSettings, _ found: String) -> ConfigurationFailure {
         let restore =
             settings.log.directory.map {
-                ", or restore a backup with: dataprism log restore BACKUP --log embedded:\($0)"
+                ", or restore a backup with: dataprism backup restore (or log restore) BACKUP --log embedded:\($0)"
             }
             ?? ""
         return ConfigurationFailure(
             """
             \(found), but the data directory \(settings.data) belongs to log \(id), so all records would be missing. Put that log back\(restore). \
-            To accept the loss, delete \(path)
+            If only a snapshot is left, see `dataprism snapshot found`. To accept the loss, delete \(path)
             """)
     }
 }

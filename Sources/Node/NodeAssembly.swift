@@ -22,6 +22,8 @@ struct NodeAssembly {
     private let log: any StoredLog
     private let logger: Logger
     private let link: ClusterLink?
+    /// Whether a restore has stopped sinks or sources.
+    private let isHeld: Bool
     /// The port, once the server takes requests.
     private let port = AsyncStream.makeStream(of: Int.self, bufferingPolicy: .bufferingNewest(1))
 
@@ -41,8 +43,8 @@ struct NodeAssembly {
         let known = KnownLog(directory)
         try known.checkThere(settings)
         if let problem = settings.log.problem { logger.warning("\(problem)") }
-        log = try await settings.log.openForNode(readAheadBytes: memory.others / 8, logger)
-        try await known.check(log, settings)
+        let opening = try await LogOpening(settings, for: .node(known, readAheadBytes: memory.others / 8), logger)
+        log = opening.log
         if let cluster = settings.cluster {
             link = await ClusterLink(cluster, logger: logger)
         } else {
@@ -56,34 +58,12 @@ struct NodeAssembly {
         configuration.fileFolders = settings.files
         configuration.memory = memory
         configuration.poster = HTTPPoster(targets: settings.postTargets)
-        configuration.snapshots = try await Self.snapshots(settings, log)
+        configuration.snapshots = try opening.snapshots()
+        configuration.holds = opening.home.holds(settings.log)
+        isHeld = opening.home.held != nil
         configuration.trap = TrapFile.watch(path: settings.data + "/trap")
         coordinator = Coordinator(log: log, configuration: configuration, logger: logger, cluster: seat)
         sessions = Sessions(coordinator) { [queries] in queries.record($0) }
-    }
-
-    static func snapshots(_ settings: NodeSettings, _ log: any StoredLog) async throws -> SnapshotSettings? {
-        var identity = ""
-        if let given = settings.snapshots, given != NodeSettings.noSnapshots {
-            do throws(LogError) {
-                identity = try await log.identity()
-            } catch {
-                throw ConfigurationFailure("the log in \(settings.log.place): \(error)")
-            }
-        }
-        let (interval, kept) = (settings.snapshotInterval.map { Duration.seconds($0) }, settings.snapshotsKept)
-        guard let location = settings.snapshotBucket else {
-            return settings.snapshotFolder(identity).map {
-                SnapshotSettings(folder: $0, interval: interval, kept: kept)
-            }
-        }
-        var snapshots = SnapshotSettings(folder: settings.data + "/transfers", interval: interval, kept: kept)
-        snapshots.bucket = S3Bucket(location, folder: identity)
-        // A process that was killed may have left files there.
-        if FileManager.default.fileExists(atPath: snapshots.folder) {
-            try FileManager.default.removeItem(atPath: snapshots.folder)
-        }
-        return snapshots
     }
 
     /// Runs the coordinator, the HTTP server and `body`, until one of them ends or a signal asks to stop.
@@ -104,6 +84,7 @@ struct NodeAssembly {
                     port: port.continuation, bound: bound.continuation))
         }
         let assembly = self
+        if isHeld { services.append(BodyService { await assembly.followHolds() }) }
         services.append(
             BodyService {
                 do {
@@ -133,6 +114,23 @@ struct NodeAssembly {
 }
 
 extension NodeAssembly {
+    /// Tells the coordinator what `backup resume` has changed in the log, until the task is cancelled.
+    private func followHolds() async {
+        var known: LogHome?
+        while !Task.isCancelled {
+            do {
+                try await Task.sleep(for: .seconds(1))
+                guard known == nil || known?.held != nil, let home = try await LogHome.read(log), home != known else {
+                    continue
+                }
+                known = home
+                await coordinator.release(to: home.holds(settings.log))
+            } catch {
+                logger.debug("the log's holds were not read", metadata: ["error": "\(error)"])
+            }
+        }
+    }
+
     /// Waits until the server takes requests, and returns its port. If the settings say port 0, the system chose it.
     /// Call this once.
     ///

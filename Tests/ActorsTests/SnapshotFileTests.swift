@@ -1,6 +1,6 @@
 // Files of snapshots: finds damage that is read as if it were state, and files that are cut, swapped or of another
 // kind.
-import Actors
+@testable import Actors
 import Dataflow
 import Foundation
 import Testing
@@ -106,19 +106,9 @@ import Testing
         }
     }
 
-    /// A node may delete them while the log is copied.
-    @Test func aCopyHasFilesThatWereDeletedMeanwhile() throws {
-        try Self.withFolder { folder in
-            try Self.write(Self.table(0..<20_000), "\(folder)/3-x-5-1.state")
-            let whole = try Data(contentsOf: URL(fileURLWithPath: "\(folder)/3-x-5-1.state"))
-            let copy = try SnapshotCopy(of: folder)
-            unlink("\(folder)/3-x-5-1.state")
-            #expect(try copy.write(to: "\(folder)/copy") == 1)
-            #expect(try Data(contentsOf: URL(fileURLWithPath: "\(folder)/copy/3-x-5-1.state")) == whole)
-            #expect(throws: SnapshotError.self) { try copy.write(to: "\(folder)/copy") }
-            #expect(try SnapshotCopy(of: "\(folder)/nowhere").write(to: "\(folder)/b") == 0)
-            try FileManager.default.removeItem(atPath: "\(folder)/copy")
-        }
+    @Test(arguments: [(ESTALE, true), (EIO, true), (EMFILE, true), (ENOENT, false), (EISDIR, false)])
+    func anErrorOfTheDiskIsNoDamage(number: Int32, isTemporary: Bool) {
+        #expect(SnapshotError("file", "cannot be read", number).isTemporary == isTemporary)
     }
 
     /// A driver that is late deletes nothing of a later one, whose files begin with a higher number.

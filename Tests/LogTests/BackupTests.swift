@@ -152,3 +152,16 @@ import Testing
         await log.close()
     }
 }
+
+extension LogCopy {
+    /// Copies a log from which nothing is deleted meanwhile.
+    convenience init(from directory: String, to target: String) throws(LogError) {
+        let source = try LogSource(directory: directory)
+        try self.init(in: target)
+        let cut = try source.cut()
+        for var rest in cut.compare([]).lacking {
+            while !rest.isEmpty, let (_, piece) = try source.take(from: &rest, of: cut) { try add(piece) }
+        }
+        try publish(cut)
+    }
+}

@@ -62,7 +62,7 @@ import Testing
         // One that is alone may be.
         try await place.open(place.settings("other", isClustered: false))
         // A backup that has come back is the same log, wherever it is.
-        _ = try LogCopy(from: place.path + "/other", to: place.path + "/restored")
+        try LogCopy(in: place.path + "/restored").publish(try LogSource(directory: place.path + "/other").cut())
         try await place.open(place.settings("restored", isClustered: true))
     }
 }

@@ -7,7 +7,7 @@ package protocol SnapshotBucket: Sendable {
     func put(_ name: String, from path: String) async throws(SnapshotError)
     /// Writes what is stored under a name to a new local file.
     func get(_ name: String, to path: String) async throws(SnapshotError)
-    /// The sizes of the files whose names begin with `prefix`, by name.
+    /// The sizes of the files whose names begin with `prefix`, by name. Names of folders end with a slash.
     func sizes(prefix: String) async throws(SnapshotError) -> [String: Int]
     /// The file may be gone already.
     func delete(_ name: String) async throws(SnapshotError)

@@ -1,43 +1,81 @@
 internal import Glibc
 
-/// Copies the files of snapshots, as a part of a log's copy. A log whose records were deleted is of no use without them.
-///
-/// All files are opened first. So they can be copied even if a node deletes them meanwhile.
-package final class SnapshotCopy {
-    private var files: [(name: String, descriptor: Int32)] = []
+/// Files that go from one store to another, for backups and for copies of a log.
+extension SnapshotStore {
+    /// For messages.
+    package nonisolated var address: String { bucket?.address ?? folder }
 
-    /// - Parameter folder: it may be missing.
-    package init(of folder: String) throws(SnapshotError) {
-        for name in try SnapshotStore.files(in: folder) where name.hasSuffix(SnapshotStore.ending) {
-            let descriptor = open("\(folder)/\(name)", O_RDONLY | O_CLOEXEC)
-            if descriptor < 0, errno == ENOENT { continue }
-            guard descriptor >= 0 else { throw SnapshotError("\(folder)/\(name)", "cannot be opened", errno) }
-            files.append((name, descriptor))
+    /// Copies a file of a snapshot, and checks all of it on the way. A node may delete it meanwhile.
+    ///
+    /// - Returns: its size, or why the source cannot give it.
+    /// - Throws: if this store cannot take it.
+    package func copy(_ name: String, from source: SnapshotStore) async throws(SnapshotError) -> Result<
+        Int, SnapshotError
+    > {
+        let local: LocalFiles
+        let file: SnapshotFile
+        do throws(SnapshotError) {
+            local = try await source.local([name])
+            file = try SnapshotFile(path: "\(local.folder)/\(name)")
+            try file.checkName()
+            _ = try file.verify()
+        } catch {
+            return .failure(error)
         }
+        defer { withExtendedLifetime(local) {} }
+        try await write(name, count: file.size) { offset throws(SnapshotError) in
+            try file.bytes(at: offset, count: min(1 << 20, file.size - offset))[...]
+        }
+        return .success(file.size)
     }
 
-    deinit { for (_, descriptor) in files { close(descriptor) } }
+    /// Stores any bytes under a name, whole or not at all.
+    package func write(_ bytes: [UInt8], as name: String) async throws(SnapshotError) {
+        try await write(name, count: bytes.count) { bytes[$0...] }
+    }
 
-    /// Returns the number of files.
-    package func write(to folder: String) throws(SnapshotError) -> Int {
-        guard !files.isEmpty else { return 0 }
-        guard mkdir(folder, 0o700) == 0 || errno == EEXIST else { throw SnapshotError(folder, "cannot be made", errno) }
-        for (name, source) in files {
-            let path = "\(folder)/\(name)"
-            let target = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-            guard target >= 0 else { throw SnapshotError(path, "cannot be made", errno) }
-            defer { close(target) }
-            var (from, status) = (off_t(0), stat())
-            guard fstat(source, &status) == 0 else { throw SnapshotError(path, "cannot be copied", errno) }
-            while from < status.st_size {
-                let count = sendfile(target, source, &from, 1 << 20)
-                guard count > 0 || count < 0 && errno == EINTR else {
-                    throw SnapshotError(path, "cannot be copied", errno)
-                }
-            }
-            guard fsync(target) == 0 else { throw SnapshotError(path, "cannot be synced", errno) }
+    /// All bytes of a file.
+    package func bytes(of name: String) async throws(SnapshotError) -> [UInt8] {
+        let local = try await local([name])
+        defer { withExtendedLifetime(local) {} }
+        let file = try SnapshotFile.OpenFile("\(local.folder)/\(name)")
+        return try file.read(0, file.size)
+    }
+
+    /// The sizes of all files, by name. Names of folders end with a slash.
+    package func sizes() async throws(SnapshotError) -> [String: Int] {
+        if let bucket { return try await bucket.sizes(prefix: "") }
+        var sizes: [String: Int] = [:]
+        for name in try Self.files(in: folder) {
+            var status = stat()
+            guard !name.hasPrefix("."), stat("\(folder)/\(name)", &status) == 0 else { continue }
+            sizes[status.st_mode & S_IFMT == S_IFDIR ? name + "/" : name] = Int(status.st_size)
+        }
+        return sizes
+    }
+
+    /// - Parameter part: some bytes from an offset on.
+    private func write(
+        _ name: String, count: Int, _ part: (Int) throws(SnapshotError) -> ArraySlice<UInt8>
+    ) async throws(SnapshotError) {
+        try Self.make(folder)
+        let (path, hidden) = ("\(folder)/\(name)", "\(folder)/\(name)\(SnapshotFileWriter.hiddenEnding)")
+        let descriptor = Glibc.open(hidden, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
+        guard descriptor >= 0 else { throw SnapshotError(hidden, "cannot be made", errno) }
+        defer {
+            close(descriptor)
+            unlink(hidden)
+        }
+        var done = 0
+        while done < count {
+            let written = try part(done).withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
+            guard written > 0 || errno == EINTR else { throw SnapshotError(hidden, "cannot be written", errno) }
+            done += max(written, 0)
+        }
+        if let bucket { return try await bucket.put(name, from: hidden) }
+        guard fsync(descriptor) == 0, rename(hidden, path) == 0 else {
+            throw SnapshotError(path, "cannot be saved", errno)
         }
         try SnapshotFileWriter.sync(folder: folder)
-        return files.count
     }
 }

@@ -23,6 +23,14 @@ package struct SnapshotFile {
             (self.run, self.epoch, self.worker) = (run, epoch, worker)
         }
 
+        /// nil if no snapshot has a file of this name.
+        package init?(file: String) {
+            let parts = file.dropLast(SnapshotStore.ending.count).split(separator: "-")
+            guard parts.count >= 3, let epoch = Int64(parts[2]) else { return nil }
+            self.init(run: "\(parts[0])-\(parts[1])", epoch: epoch, worker: parts.count > 3 ? Int(parts[3]) ?? -1 : -1)
+            guard self.file == file else { return nil }
+        }
+
         /// The file's name.
         package var file: String { "\(run)-\(epoch)" + (worker < 0 ? "" : "-\(worker)") + SnapshotStore.ending }
     }
@@ -252,7 +260,7 @@ package struct SnapshotFile {
     }
 
     /// A file that is read at any place.
-    private final class OpenFile: Sendable {
+    final class OpenFile: Sendable {
         private let path: String
         private let descriptor: Int32
         let size: Int
@@ -262,9 +270,10 @@ package struct SnapshotFile {
             descriptor = Glibc.open(path, O_RDONLY | O_CLOEXEC)
             guard descriptor >= 0 else { throw SnapshotError(path, "cannot be opened", errno) }
             var status = stat()
-            guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
+            let number = fstat(descriptor, &status) == 0 ? 0 : errno
+            guard number == 0, status.st_mode & S_IFMT == S_IFREG else {
                 close(descriptor)
-                throw SnapshotError(path, "is no file")
+                throw SnapshotError(path, number == 0 ? "is no file" : "cannot be read", number)
             }
             size = Int(status.st_size)
         }
@@ -303,7 +312,11 @@ package struct SnapshotError: Error, Equatable, CustomStringConvertible {
 
     init(_ path: String, _ problem: String, _ number: Int32 = 0) {
         message = "snapshot file \"\(path)\" \(problem)" + (number == 0 ? "" : ": \(String(cString: strerror(number)))")
+        isTemporary = Self.passing.contains(number)
     }
+
+    /// Errors of the disk, of the network to it, or of this process. The file itself may be whole.
+    private static let passing = [ESTALE, EIO, ETIMEDOUT, ENOTCONN, EHOSTDOWN, EAGAIN, ENOMEM, EMFILE, ENFILE]
 
     package var description: String { message }
 }

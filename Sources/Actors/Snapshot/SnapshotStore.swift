@@ -51,16 +51,23 @@ package actor SnapshotStore {
         }
     }
 
-    /// The table of a file that has a text.
-    private static let textTable = "text"
+    /// The texts that belong to a snapshot. Each is a table of one file.
+    package enum Text: String, Sendable {
+        /// What a start needs besides the workers' files.
+        case content = "text"
+        /// What a new log needs to go on from the snapshot. Earlier releases leave it out.
+        case origin
+    }
 
-    /// Writes a text that belongs to a snapshot, as carefully as the state.
-    package func write(_ text: String, run: String, epoch: Int64) async throws(SnapshotError) {
+    /// Writes the texts that belong to a snapshot, as carefully as the state.
+    package func write(_ text: String, origin: String? = nil, run: String, epoch: Int64) async throws(SnapshotError) {
         try makeFolder()
         let owner = SnapshotFile.Owner(run: run, epoch: epoch, worker: -1)
         let writer = try SnapshotFileWriter(path: path(owner.file), owner: owner, packs: false)
-        try writer.add(
-            StateBlock(table: Self.textTable, kind: .rows, rows: SnapshotFile.delta([.text], [[.text(text)]])))
+        for case (let kind, let text?) in [(Text.content, text), (.origin, origin)] {
+            try writer.add(
+                StateBlock(table: kind.rawValue, kind: .rows, rows: SnapshotFile.delta([.text], [[.text(text)]])))
+        }
         try writer.finish()
         try await upload(owner.file)
     }
@@ -141,13 +148,13 @@ package actor SnapshotStore {
         return try SnapshotFile(path: "\(local.folder)/\(name)")
     }
 
-    /// The text that belongs to a snapshot.
-    package func text(run: String, epoch: Int64) async throws(SnapshotError) -> String {
+    /// A text that belongs to a snapshot.
+    package func text(_ kind: Text = .content, run: String, epoch: Int64) async throws(SnapshotError) -> String {
         let file = try await open(SnapshotFile.Owner(run: run, epoch: epoch, worker: -1).file)
         try file.checkName()
-        guard let row = try file.rows(of: Self.textTable).first, row.count == 1,
+        guard let row = try file.rows(of: kind.rawValue).first, row.count == 1,
             case .text(let text) = row.columns[0].datum(at: 0)
-        else { throw SnapshotError("snapshot file \"\(file.path)\" has no text") }
+        else { throw SnapshotError("snapshot file \"\(file.path)\" has no \(kind.rawValue)") }
         return text
     }
 
@@ -205,7 +212,8 @@ package actor SnapshotStore {
         guard let entries = opendir(folder) else {
             if errno == ENOENT { return [] }
             throw SnapshotError(
-                "the folder of snapshots, \"\(folder)\", cannot be read: \(String(cString: strerror(errno)))")
+                "the folder of snapshots, \"\(folder)\", cannot be read: \(String(cString: strerror(errno)))",
+                isTemporary: true)
         }
         defer { closedir(entries) }
         var names: [String] = []

@@ -5,7 +5,7 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
 
-/// The files of one log's snapshots, in a bucket that speaks S3's protocol. They travel in parts, so that a failure
+/// Files of snapshots or backups, in a bucket that speaks S3's protocol. They travel in parts, so that a failure
 /// repeats one part, and no file is ever in memory whole.
 package struct S3Bucket: SnapshotBucket {
     private let location: S3Location
@@ -16,19 +16,11 @@ package struct S3Bucket: SnapshotBucket {
     private static let (partBytes, partsMax) = (8 << 20, 10_000)
     /// A request is made so many times. The waits between them take six seconds together.
     private static let triesMax = 6
+    /// A list that brings no new name in so many pages has no end.
+    private static let idlePagesMax = 1_000
     private static let requestLimit = TimeAmount.seconds(60)
 
-    private static let http: HTTPClient = {
-        var configuration = HTTPClient.Configuration(
-            redirectConfiguration: .disallow, timeout: .init(connect: .seconds(5), read: .seconds(30)))
-        configuration.connectionPool.retryConnectionEstablishment = false
-        return HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
-    }()
-
-    package init(_ location: S3Location, folder: String) {
-        self.location = location
-        prefix = location.prefix + folder + "/"
-    }
+    package init(_ location: S3Location) { (self.location, prefix) = (location, location.prefix) }
 
     package var address: String { "s3://\(location.bucket)/\(prefix)" }
 
@@ -46,13 +38,15 @@ package struct S3Bucket: SnapshotBucket {
             try await send(.PUT, name, body: try await part(at: 0))
             return
         }
-        let id = Self.values("UploadId", try await send(.POST, name, ["uploads": ""]).text).first ?? ""
+        guard let id = try await send(.POST, name, ["uploads": ""]).xml?["UploadId"] else {
+            throw SnapshotError("the bucket gives no id for an upload of \(address)\(name)", isTemporary: true)
+        }
         do throws(SnapshotError) {
             var parts = ""
             for (number, offset) in zip(1..., stride(from: 0, to: size, by: step)) {
                 let query = ["uploadId": id, "partNumber": "\(number)"]
                 let tag = try await send(.PUT, name, query, body: try await part(at: offset)).headers["etag"].first
-                parts += "<Part><PartNumber>\(number)</PartNumber><ETag>\(tag ?? "")</ETag></Part>"
+                parts += "<Part><PartNumber>\(number)</PartNumber><ETag>\(XMLTree.escaped(tag ?? ""))</ETag></Part>"
             }
             let list = ByteBuffer(string: "<CompleteMultipartUpload>\(parts)</CompleteMultipartUpload>")
             try await send(.POST, name, ["uploadId": id], body: list)
@@ -82,22 +76,29 @@ package struct S3Bucket: SnapshotBucket {
     package func sizes(prefix start: String) async throws(SnapshotError) -> [String: Int] {
         var sizes: [String: Int] = [:]
         var query = ["list-type": "2", "prefix": prefix + start, "delimiter": "/"]
-        var tokens: Set<String> = []
-        repeat {
-            let page = try await send(.GET, nil, query).text
-            for (key, size) in zip(Self.values("Key", page), Self.values("Size", page)) {
-                sizes[String(key.split(separator: "/").last ?? "")] = Int(size)
+        var (tokens, idlePages): (Set<String>, Int) = ([], 0)
+        func failure(_ problem: String) -> SnapshotError {
+            SnapshotError("the bucket's list of \"\(prefix + start)\" \(problem); check the server", isTemporary: true)
+        }
+        while true {
+            guard let page = try await send(.GET, nil, query).xml, page.name == "ListBucketResult" else {
+                throw failure("is no list")
             }
-            let token: String? = Self.values("NextContinuationToken", page).first { !$0.isEmpty }
-            let isTruncated: Bool = Self.values("IsTruncated", page).first.map { $0 == "true" } ?? (token != nil)
-            guard !isTruncated || token.map({ tokens.insert($0).inserted }) == true else {
-                throw SnapshotError(
-                    "the bucket's list of \"\(prefix + start)\" goes on, but has no new continuation token; check the server",
-                    isTemporary: true)
+            let count = sizes.count
+            for entry in page.children {
+                guard let key = entry["Key"] ?? entry["Prefix"], key.utf8.starts(with: prefix.utf8) else { continue }
+                sizes[String(decoding: key.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)] =
+                    entry["Size"].flatMap { Int($0) } ?? 0
             }
-            query["continuation-token"] = isTruncated ? token : nil
-        } while query["continuation-token"] != nil
-        return sizes
+            let token = page["NextContinuationToken"].flatMap { $0.isEmpty ? nil : $0 }
+            guard page["IsTruncated"].map({ $0.lowercased().contains("true") }) ?? (token != nil) else { return sizes }
+            guard let token, tokens.insert(token).inserted else {
+                throw failure("goes on, but has no new continuation token")
+            }
+            idlePages = sizes.count > count ? 0 : idlePages + 1
+            guard idlePages < Self.idlePagesMax else { throw failure("goes on, but has no new names") }
+            query["continuation-token"] = token
+        }
     }
 
     package func delete(_ name: String) async throws(SnapshotError) { try await send(.DELETE, name) }
@@ -105,7 +106,7 @@ package struct S3Bucket: SnapshotBucket {
     private struct Answer {
         var headers: HTTPHeaders
         var body: ByteBuffer
-        var text: String { String(buffer: body) }
+        var xml: XMLTree? { XMLTree.root(of: body.readableBytesView) }
     }
 
     /// Makes a request until it succeeds, is refused, or has failed too often.
@@ -116,48 +117,41 @@ package struct S3Bucket: SnapshotBucket {
     ) async throws(SnapshotError) -> Answer {
         var backoff = Backoff(first: .milliseconds(200), most: .seconds(4))
         var (problem, isTemporary) = ("it is no longer needed", true)
+        var refused: AWSCredentials.Key?
         for attempt in 1...Self.triesMax where !Task.isCancelled {
             do {
                 if attempt > 1 { try await Task.sleep(for: backoff.next()) }
+                let key = try await location.credentials.key(after: refused)
+                if key == refused { break }
                 let signed = body.withUnsafeReadableBytes {
                     location.request(
-                        method.rawValue, object: name.map { prefix + $0 }, query: query, body: $0, at: .now)
+                        method.rawValue, object: name.map { prefix + $0 }, query: query, body: $0, key: key, at: .now)
                 }
                 var request = HTTPClientRequest(url: signed.url)
                 (request.method, request.headers) = (method, HTTPHeaders(signed.headers))
                 if let range { request.headers.add(name: "range", value: range) }
                 if body.readableBytes > 0 { request.body = .bytes(body) }
-                let response = try await Self.http.execute(request, timeout: Self.requestLimit)
+                let response = try await location.route.client.execute(request, timeout: Self.requestLimit)
                 let answer = Answer(
                     headers: response.headers, body: try await response.body.collect(upTo: Self.partBytes))
                 let status = response.status.code
                 // The end of an upload can still fail after its status was sent.
-                if status < 300, method != .POST || !answer.text.contains("<Error>") { return answer }
+                if status < 300, method != .POST || answer.xml?.name != "Error" { return answer }
                 if status == 404, method == .DELETE { return answer }
-                let code = Self.values("Code", answer.text).first ?? response.status.reasonPhrase
-                problem = (["\(status) \(code)"] + Self.values("Message", answer.text)).joined(separator: ": ")
+                let xml = answer.xml
+                let code = xml?["Code"] ?? response.status.reasonPhrase
+                problem = "\(status) \(code)" + (xml?["Message"].map { ": " + $0 } ?? "")
                 // The file is missing or empty.
                 isTemporary = code != "NoSuchKey" && status != 416
-                if (300..<500).contains(status), status != 408, status != 429, code != "RequestTimeout" { break }
+                // The key's source may have another one by now.
+                refused = status == 403 || code.hasSuffix("Token") || code == "TokenRefreshRequired" ? key : nil
+                let isFinal = (300..<500).contains(status) && status != 408 && status != 429 && code != "RequestTimeout"
+                if isFinal, refused == nil { break }
             } catch {
                 problem = RequestFailure.reason(error)
             }
         }
         throw SnapshotError("\(method.rawValue) \(address)\(name ?? "") failed: \(problem)", isTemporary: isTemporary)
-    }
-
-    /// The texts of all XML elements with this name.
-    private static func values(_ name: String, _ xml: String) -> [String] {
-        xml.components(separatedBy: "<\(name)>").dropFirst().map {
-            String($0.prefix { $0 != "<" }).replacing(/&(#?\w+);/) { character($0.1) ?? String($0.0) }
-        }
-    }
-
-    /// What `&name;` stands for in XML.
-    private static func character(_ name: Substring) -> String? {
-        guard name.first == "#" else { return ["amp": "&", "apos": "'", "quot": "\"", "lt": "<", "gt": ">"][name] }
-        let number: UInt32? = name.hasPrefix("#x") ? UInt32(name.dropFirst(2), radix: 16) : UInt32(name.dropFirst())
-        return number.flatMap(Unicode.Scalar.init).map(String.init)
     }
 
     /// Does work on a thread that may wait for the disk.

@@ -1,10 +1,11 @@
 package import Actors
+internal import CCrypto
 internal import Cluster
 internal import Foundation
 
 /// Where a bucket is, and how requests to it are signed (AWS Signature Version 4).
 ///
-/// The address is `s3://BUCKET/PREFIX`. Everything else comes from the variables that AWS's own tools read.
+/// The address is `s3://BUCKET/PREFIX`. Everything else comes from the variables and files that AWS's own tools read.
 package struct S3Location: Sendable {
     let bucket: String
     /// Empty, or with a slash at its end.
@@ -15,24 +16,26 @@ package struct S3Location: Sendable {
     /// The path of the bucket on that host, without a slash at its end.
     private let root: String
     private let region: String
-    private let key: (id: String, secret: String, token: String?)
+    let route: S3Route
+    let credentials: AWSCredentials
 
     package init(_ address: String, environment: [String: String]) throws(ConnectorError) {
         let parts = address.dropFirst("s3://".count).split(separator: "/")
         // The message leaves the address out, because it may have a password.
         guard address.hasPrefix("s3://"), let name = parts.first, Self.escaped(name) == name,
             !address.contains(where: "?@".contains)
-        else { throw ConnectorError("snapshots: the address must be s3://BUCKET or s3://BUCKET/PREFIX") }
+        else { throw ConnectorError("the address of a bucket must be s3://BUCKET or s3://BUCKET/PREFIX") }
         let variables = environment.filter { !$0.value.isEmpty }
-        guard let id = variables["AWS_ACCESS_KEY_ID"], let secret = variables["AWS_SECRET_ACCESS_KEY"] else {
-            throw ConnectorError(
-                "snapshots: a bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; set them")
-        }
         bucket = String(name)
         prefix = parts.dropFirst().map { $0 + "/" }.joined()
-        key = (id, secret, variables["AWS_SESSION_TOKEN"])
-        region = variables["AWS_REGION"] ?? variables["AWS_DEFAULT_REGION"] ?? "us-east-1"
-        guard let endpoint = variables["AWS_ENDPOINT_URL_S3"] ?? variables["AWS_ENDPOINT_URL"] else {
+        let profile = AWSProfile(variables)
+        // A key in the variables does not go with the settings of a profile that nobody has named.
+        let settings = profile.isNamed || variables["AWS_ACCESS_KEY_ID"] == nil ? profile.read() : [:]
+        region = variables["AWS_REGION"] ?? variables["AWS_DEFAULT_REGION"] ?? settings["region"] ?? "us-east-1"
+        let endpoint = variables["AWS_ENDPOINT_URL_S3"] ?? variables["AWS_ENDPOINT_URL"] ?? settings["endpoint_url"]
+        route = try S3Route(variables, bundle: settings["ca_bundle"], usesTLS: endpoint?.hasPrefix("http:") != true)
+        credentials = try AWSCredentials(variables, profile, settings: settings, region: region, route: route)
+        guard let endpoint else {
             let service = "s3.\(region).amazonaws.com"
             scheme = "https"
             // Amazon's certificate does not fit a host with more dots.
@@ -41,7 +44,7 @@ package struct S3Location: Sendable {
         }
         guard let url = URLComponents(string: endpoint), let scheme = url.scheme, ["http", "https"].contains(scheme),
             let server = url.encodedHost, !server.isEmpty, url.user == nil
-        else { throw ConnectorError("snapshots: AWS_ENDPOINT_URL must be like https://HOST:PORT") }
+        else { throw ConnectorError("AWS_ENDPOINT_URL must be like https://HOST:PORT") }
         self.scheme = scheme
         host = server + (url.port.map { ":\($0)" } ?? "")
         root = (url.path.split(separator: "/") + [name]).map { "/" + Self.escaped($0) }.joined()
@@ -49,14 +52,15 @@ package struct S3Location: Sendable {
 
     /// The URL and the headers of a request. Without an object, it is about the bucket.
     func request(
-        _ method: String, object: String?, query: [String: String], body: UnsafeRawBufferPointer, at date: Date
+        _ method: String, object: String?, query: [String: String], body: UnsafeRawBufferPointer,
+        key: AWSCredentials.Key, at date: Date
     ) -> (url: String, headers: [(String, String)]) {
         let path = root + "/" + (object ?? "").split(separator: "/").map(Self.escaped).joined(separator: "/")
-        let query = query.sorted { $0.key < $1.key }.map { "\($0.key)=\(Self.escaped($0.value[...]))" }
-            .joined(separator: "&")
+        let query = Self.query(query)
         let time = date.ISO8601Format(.init(dateSeparator: .omitted, timeSeparator: .omitted))
         let content = Self.hexadecimal(SHA256.hash(body))
         var headers = [("host", host), ("x-amz-content-sha256", content), ("x-amz-date", time)]
+        if method == "PUT" || !body.isEmpty, let sum = Self.md5(body) { headers.insert(("content-md5", sum), at: 0) }
         if let token = key.token { headers.append(("x-amz-security-token", token)) }
         let names = headers.map(\.0).joined(separator: ";")
         let canonical = [method, path, query, headers.map { "\($0):\($1)\n" }.joined(), names, content]
@@ -70,6 +74,18 @@ package struct S3Location: Sendable {
         let fields = "Credential=\(key.id)/\(scope), SignedHeaders=\(names), Signature=\(Self.hexadecimal(signature))"
         headers.append(("authorization", "AWS4-HMAC-SHA256 " + fields))
         return ("\(scheme)://\(host)\(path)" + (query.isEmpty ? "" : "?" + query), headers)
+    }
+
+    /// Names and values as a URL or a form has them, in order.
+    static func query(_ values: [String: String]) -> String {
+        values.sorted { $0.key < $1.key }.map { "\($0.key)=\(escaped($0.value[...]))" }.joined(separator: "&")
+    }
+
+    /// The checksum that all stores know. Buckets with Object Lock demand one. nil where libcrypto forbids MD5.
+    private static func md5(_ body: UnsafeRawBufferPointer) -> String? {
+        var sum = [UInt8](repeating: 0, count: 16)
+        return EVP_Digest(body.baseAddress, body.count, &sum, nil, EVP_md5(), nil) == 1
+            ? Data(sum).base64EncodedString() : nil
     }
 
     private static func escaped(_ text: Substring) -> String {

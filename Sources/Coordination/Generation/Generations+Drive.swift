@@ -108,9 +108,13 @@ extension Generations {
             do throws(CoordinationError) {
                 try await group.perform(RestoreLane(source: source))
             } catch {
-                guard error.code == .sourceFailed, !Task.isCancelled else { throw error }
+                // If its disk fails to give the files, a single node has nobody to wait for.
+                let isDamage = error.code == .sourceFailed
+                guard isDamage || error.code == .superseded && context.cluster == nil, !Task.isCancelled else {
+                    throw error
+                }
                 // What the workers have taken is of no use. New ones begin with an older snapshot.
-                snapshots.giveUp(source.epoch, error)
+                snapshots.giveUp(source.epoch, error, isDamage: isDamage)
                 throw CoordinationError(
                     .superseded, "the snapshot of epoch \(source.epoch) cannot be read: \(error.message)")
             }

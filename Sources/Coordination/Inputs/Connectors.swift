@@ -17,6 +17,7 @@ internal import Logging
     private(set) var failures: [RelationID: String] = [:]
     /// Tables whose connectors on this node have nothing more to read, with the reason.
     private(set) var idle: [RelationID: String] = [:]
+    lazy var holds: Holds = context.configuration.holds
     /// Rings when other connectors must run.
     private nonisolated let bell = Doorbell()
 
@@ -37,7 +38,7 @@ internal import Logging
     var state: ControlState { control.state }
 
     /// Starts the connectors of active tables, and stops those of dropped tables.
-    private func update() {
+    func update() {
         var wanted: [RelationID: (table: ControlState.Topic.Table, topic: ControlState.Topic)] = [:]
         for topic in state.orderedTopics {
             for table in topic.tables
@@ -54,6 +55,10 @@ internal import Logging
         }
         for name in wanted.keys.sorted() where running[name] == nil {
             guard let (table, topic) = wanted[name] else { continue }
+            if let reason = state.catalog[name].flatMap({ holds.reasons[$0.sequence] }) {
+                failures[name] = reason
+                continue
+            }
             do throws(OptionError) {
                 running[name] = Connector(
                     name: table.schema.connector, log: context.log, topic: topic.plan.name,

@@ -24,6 +24,7 @@ internal import Logging
     private var begun: [Int64: Int64] = [:]
     /// Sinks for which a snapshot was requested, by number.
     private var waiting: Set<Int64> = []
+    lazy var holds: Holds = context.configuration.holds
     /// Rung at each commit, by sink.
     private var bells: [RelationID: Doorbell] = [:]
     /// Rings when other sinks must run.
@@ -134,6 +135,7 @@ internal import Logging
 
     private func start(_ sink: SinkDefinition, _ part: Part) async -> SinkTask? {
         do {
+            if let reason = holds.allSinks ?? holds.reasons[sink.id] { throw ConnectorError(reason) }
             let configuration = context.configuration
             let target = try ConnectorRegistry.target(
                 sink, SinkContext(folders: configuration.fileFolders, poster: configuration.poster ?? NoPoster()))

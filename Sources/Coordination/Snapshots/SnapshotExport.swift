@@ -14,10 +14,14 @@ struct SnapshotLabel: Codable {
 
     /// Whether it names only files in the store, and has no numbers that no node writes.
     var isValid: Bool {
-        manifest.run.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") }
-            && manifest.time >= 0 && (-1..<Int64.max).contains(manifest.controlVersion)
-            && (1...65_536).contains(manifest.workers) && sizes.count == 1 + manifest.workers * manifest.files.count
+        Self.isValid(manifest) && sizes.count == 1 + manifest.workers * manifest.files.count
             && sizes.allSatisfy { $0 > 0 && $0 < 1 << 40 }
+    }
+
+    static func isValid(_ manifest: SnapshotManifest) -> Bool {
+        manifest.run.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") }
+            && manifest.time >= 0 && (-1..<Int64.max / 2).contains(manifest.controlVersion)
+            && (1...65_536).contains(manifest.workers)
     }
 }
 
@@ -45,10 +49,14 @@ extension Snapshots {
         } catch {
             throw CoordinationError(error.isTemporary ? .log : .sourceFailed, error.message)
         }
+        let head = try await exportHead(of: manifest, sizes: sizes)
+        return SnapshotExport(head: head, bytes: sizes.reduce(head.count, +), files: files)
+    }
+
+    func exportHead(of manifest: SnapshotManifest, sizes: [Int]) async throws(CoordinationError) -> [UInt8] {
         let label = SnapshotLabel(
             log: try await logIdentity(), manifest: manifest, sizes: sizes, times: try await lastTimes(of: manifest))
-        let head = SnapshotArchive.head(label: try ControlCodec.encodeValue(label))
-        return SnapshotExport(head: head, bytes: sizes.reduce(head.count, +), files: files)
+        return SnapshotArchive.head(label: try ControlCodec.encodeValue(label))
     }
 
     func logIdentity() async throws(CoordinationError) -> String {

@@ -61,6 +61,7 @@ internal import Log
     }
 
     private func begin(_ text: [UInt8]) async throws(CoordinationError) {
+        try snapshots.checkWritable()
         let label: SnapshotLabel
         do throws(CoordinationError) {
             label = try ControlCodec.decodeValue(text)

@@ -49,6 +49,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     private var unreadable: Set<SnapshotManifest> = []
     /// What was wrong with kept snapshots when this node last read their files.
     private var damage: [SnapshotManifest: String] = [:]
+    private var stateLine: SnapshotOrigin.StateLine?
     /// A generation failed because of one of them.
     private var hasFailed = false
     /// The last snapshot that this generation tried, if it could not be written.
@@ -193,6 +194,12 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         throw CoordinationError(.refused, "this node has no folder for snapshots; set one with --snapshots")
     }
 
+    func checkWritable() throws(CoordinationError) {
+        guard context.configuration.snapshots?.isReadOnly == true else { return }
+        throw CoordinationError(
+            .refused, "this log is a drill, so its snapshots are read-only; restore without --drill")
+    }
+
     /// The store on another thread, so that no snapshot waits.
     func storeAside() throws(CoordinationError) -> SnapshotStore {
         let store = try ownStore()
@@ -200,9 +207,11 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     }
 
     /// A worker could not read the snapshot's files. The next generation begins with an older one.
-    func giveUp(_ epoch: Int64, _ error: CoordinationError) {
+    func giveUp(_ epoch: Int64, _ error: CoordinationError, isDamage: Bool) {
         unreadable.formUnion(state.snapshots.filter { $0.epoch == epoch })
-        for manifest in state.snapshots where manifest.epoch == epoch { note(manifest, damage: error.message) }
+        for manifest in state.snapshots where manifest.epoch == epoch && isDamage {
+            note(manifest, damage: error.message)
+        }
         hasFailed = true
         context.logger.error(
             "a snapshot cannot be read", metadata: ["epoch": "\(epoch)", "error": "\(error.message)"])
@@ -264,9 +273,12 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         content.owners = part.placement.owners
         let text = String(decoding: try ControlCodec.encodeValue(content), as: UTF8.self)
         (manifest.run, manifest.term, manifest.workers) = (run.name, run.term, written.count)
+        manifest.time = WallClock.microseconds
+        if stateLine?.isOf(state) != true { stateLine = try await SnapshotOrigin.StateLine(state) }
+        let origin = state.isComplete ? try stateLine?.origin(of: manifest) : nil
         var missing: SnapshotPart?
         do throws(SnapshotError) {
-            try await store.write(text, run: run.name, epoch: draft.epoch)
+            try await store.write(text, origin: origin, run: run.name, epoch: draft.epoch)
             // Others may have written to another disk.
             for part in written where try await !store.has(part) { missing = part }
             if manifest.files.count > 1, let lost = Set(manifest.allFiles).subtracting(try await store.names()).min() {
@@ -282,7 +294,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             )
         }
         manifest.bytes = text.utf8.count + written.reduce(0) { $0 + $1.bytes }
-        manifest.time = WallClock.microseconds
         return (manifest, written.reduce(0) { $0 + ($1.grown ?? 0) })
     }
 
@@ -333,6 +344,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
 
     /// Makes a snapshot now, on the node that drives the epochs. Returns its epoch.
     func make() async throws(CoordinationError) -> Int64 {
+        try checkWritable()
         guard context.configuration.snapshots?.interval != nil else {
             throw CoordinationError(
                 .refused, "the node that drives the epochs has no folder for snapshots; start it with --snapshots")
@@ -403,6 +415,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
 
     /// A snapshot is no longer kept. Its files go, unless others need them.
     func delete(_ epoch: Int64) async throws(CoordinationError) {
+        try checkWritable()
         let manifest = try manifest(of: epoch)
         let record = ControlRecord.snapshot(.init(made: nil, gone: [epoch], author: seat.own?.incarnation))
         try control.trial(record)

@@ -60,7 +60,7 @@ package final class EmbeddedLog: EventLog {
         notifier.signal()
     }
 
-    static func makeDirectory(_ directory: String) throws(LogError) {
+    package static func makeDirectory(_ directory: String) throws(LogError) {
         var made = ""
         for part in directory.split(separator: "/", omittingEmptySubsequences: false) {
             made += made.isEmpty && part.isEmpty ? "/" : (made.isEmpty || made == "/" ? "" : "/") + part

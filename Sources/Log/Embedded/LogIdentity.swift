@@ -1,3 +1,5 @@
+import Glibc
+
 extension EmbeddedLog {
     /// A random number that identifies this log. It is created when it is first needed. Copies and backups keep it.
     package func identity() async throws(LogError) -> String {
@@ -12,8 +14,37 @@ extension EmbeddedLog {
                 return drawn
             }
         }
+        return Self.text(ofIdentity: id)
+    }
+
+    static func text(ofIdentity id: Int64) -> String {
         let digits = String(id, radix: 16)
-        return String(repeating: "0", count: 8 - digits.count) + digits
+        return String(repeating: "0", count: max(0, 8 - digits.count)) + digits
+    }
+
+    /// Tells the log in a directory from its copies: the number of its file, and when that was made. A move within a
+    /// file system keeps it, and so does a clone of the whole disk.
+    package static func original(in directory: String) -> String {
+        var status = stat()
+        stat(directory + "/log.sqlite", &status)
+        return "\(status.st_ino)-\(birth(of: directory + "/log.sqlite"))"
+    }
+
+    /// When a file was made, as text. Empty if its file system does not say. Swift's Glibc lacks `statx`.
+    private static func birth(of path: String) -> String {
+        typealias Call = @convention(c) (Int32, UnsafePointer<CChar>, Int32, UInt32, UnsafeMutableRawPointer) -> Int32
+        let (wanted, place): (UInt32, Int) = (0x800, 20)
+        var words = [UInt32](repeating: 0, count: 64)
+        guard let symbol = dlsym(nil, "statx"),
+            unsafeBitCast(symbol, to: Call.self)(AT_FDCWD, path, 0, wanted, &words) == 0, words[0] & wanted != 0
+        else { return "" }
+        return "\(words[place]).\(words[place + 2])"
+    }
+
+    /// Whether a process has the log in this directory open for appends.
+    package static func isInUse(_ directory: String) throws(LogError) -> Bool {
+        guard access(directory + "/locks", F_OK) == 0 else { return false }
+        return try !LogLocks(path: directory + "/locks").tryLock(.open)
     }
 
     /// 0 if the log has no identity yet. It is stored in the database's header, where earlier builds leave it alone.

@@ -1,13 +1,14 @@
 internal import Actors
 internal import ArgumentParser
+internal import Coordination
 internal import Log
 
 extension LogCommand {
-    struct Verify: ParsableCommand {
+    struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Reads all records and compares them with their checksums.",
+            abstract: "Reads all records and snapshots, and checks that a node would start on them.",
             discussion: """
-                Nodes can go on using the log. If records are missing or damaged, the command names each place and exits with code 1.
+                Nodes can go on using the log. If records or snapshots are damaged, or a start would miss something, the command names each place and exits with code 1.
 
                 Examples:
                   dataprism log verify --log embedded:data/log
@@ -15,8 +16,9 @@ extension LogCommand {
                 """)
 
         @OptionGroup var place: Place
+        @OptionGroup var snapshots: SnapshotsFlag
 
-        func run() throws {
+        func run() async throws {
             let found: LogVerification
             let directory = try place.directory()
             do throws(LogError) {
@@ -32,11 +34,22 @@ extension LogCommand {
                     print(TableText.printable((name.map { $0 + ": " } ?? "") + damage.message))
                 }
             }
+            var findings = SnapshotFiles.Findings()
+            if found.damages.isEmpty { findings = try await reporting { try await checkStart(directory) } }
+            let faults = findings.damages + (findings.failure.map { ["no node would start: \($0)"] } ?? [])
+            for fault in faults {
+                if place.json {
+                    print(json: ["partition": .null, "damage": JSON(fault)])
+                } else {
+                    print(TableText.printable(fault))
+                }
+            }
+            for warning in findings.warnings where findings.failure == nil { complain("warning: \(warning)") }
             if place.json {
                 print(json: [
                     "partitions": JSON(found.partitions), "batches": JSON(found.batches),
                     "records": JSON(found.records),
-                    "bytes": JSON(found.bytes), "damages": JSON(found.damages.count),
+                    "bytes": JSON(found.bytes), "damages": JSON(found.damages.count + faults.count),
                 ])
             } else {
                 print(
@@ -46,17 +59,32 @@ extension LogCommand {
             guard found.damages.isEmpty else {
                 let count = found.damages.count
                 throw CommandFailure(
-                    "the log is damaged\(count == 1 ? "" : " in \(count) places"): restore a backup with `dataprism log restore`, or give up the damaged records with `dataprism log accept-loss`"
+                    "the log is damaged\(count == 1 ? "" : " in \(count) places"): restore a backup with `dataprism backup restore` or `dataprism log restore`, or give up the damaged records with `dataprism log accept-loss`"
                 )
             }
+            guard faults.isEmpty else {
+                let what = findings.failure == nil ? "snapshots are damaged" : "no node would start on this log"
+                throw CommandFailure("\(what). \(BackupWriter.remedy)")
+            }
+        }
+
+        private func checkStart(_ directory: String) async throws -> SnapshotFiles.Findings {
+            let (source, scratch) = (try LogSource(directory: directory), ScratchFolder())
+            defer { withExtendedLifetime(scratch) {} }
+            var files = SnapshotFiles(in: try snapshots.stores(directory, try source.cut(), scratch))
+            for _ in 0..<LogSource.roundsMax {
+                let check = try StartCheck(try source.cut().outline)
+                if try await files.read(check) { return files.findings(check) }
+            }
+            throw LogCapture.tooSlow
         }
     }
 
-    struct Backup: ParsableCommand {
+    struct Backup: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Copies a log into a new directory, also while nodes use it.",
+            abstract: "Copies a log and its snapshots into a new directory, also while nodes use them.",
             discussion: """
-                The copy holds the log as it was when copying began. It is a complete log: you can check it with `log verify` and read it with `log read`.
+                The copy holds both as they were at one moment. It is a complete log: you can check it with `log verify`, read it with `log read`, and start a node on it. The command fails unless a node would start. For regular backups, use `dataprism backup`, which copies only what is new.
 
                 Example:
                   dataprism log backup /backups/monday --log embedded:data/log
@@ -64,15 +92,20 @@ extension LogCommand {
 
         @Argument(help: "A new or empty directory.") var directory: String
         @OptionGroup var place: Place
+        @OptionGroup var snapshots: SnapshotsFlag
 
-        func run() throws { try LogCommand.copy(from: place.directory(), to: directory, place) }
+        func run() async throws {
+            let findings = try await LogCommand.copy(from: place.directory(), to: directory, as: nil, place, snapshots)
+            guard let failure = findings.failure else { return }
+            throw CommandFailure("no node would start on this copy: \(failure). \(BackupWriter.remedy)")
+        }
     }
 
-    struct Restore: ParsableCommand {
+    struct Restore: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Restores a log from a backup.",
+            abstract: "Restores a log from a copy that `log backup` made.",
             discussion: """
-                Stop the nodes and move the current log away first. Records that were appended after the backup are lost.
+                Stop the nodes and move the current log away first. Records that were appended after the backup are lost. Sinks stay stopped until you run `dataprism backup resume`.
 
                 Example:
                   mv data/log data/log.old
@@ -81,38 +114,65 @@ extension LogCommand {
 
         @Argument(help: "A directory that `log backup` made.") var backup: String
         @OptionGroup var place: Place
+        @OptionGroup var snapshots: SnapshotsFlag
+        @Flag(help: "Only try the backup: on this log, sinks are off and snapshots are read-only.") var drill = false
 
-        func run() throws { try LogCommand.copy(from: backup, to: place.directory(), place) }
-    }
-
-    private static func copy(from source: String, to target: String, _ place: Place) throws {
-        let (copied, snapshots) = try files(from: source, to: target)
-        if place.json {
-            print(
-                json: [
-                    "directory": JSON(target), "records": JSON(copied.records), "bytes": JSON(copied.bytes),
-                    "snapshotFiles": JSON(snapshots),
-                ])
-        } else {
-            let others = snapshots == 0 ? "" : " and \(snapshots) files of snapshots"
-            print("copied \(Display.count(copied.records)) records\(others) to \(TableText.printable(target))")
+        func run() async throws {
+            let findings = try await LogCommand.copy(
+                from: backup, to: place.directory(), as: drill ? .drill : .restored, place, snapshots)
+            // Backups of earlier releases lack the snapshots that were not beside the log.
+            guard let failure = findings.failure else { return }
+            complain(
+                "warning: \(failure). A node starts only if its --snapshots still has one, or after: dataprism snapshot import FILE --offline"
+            )
         }
     }
 
-    /// Copies a log, and the snapshots beside it. Returns how many files these have.
-    static func files(from source: String, to target: String) throws -> (log: LogCopy, snapshots: Int) {
-        let folder = "/" + NodeSettings.snapshotsName
-        do throws(SnapshotError) {
-            let snapshots = try SnapshotCopy(of: source + folder)
-            let log: LogCopy
-            do throws(LogError) {
-                log = try LogCopy(from: source, to: target)
-            } catch {
-                throw SnapshotError(error.message)
+    struct SnapshotsFlag: ParsableArguments {
+        @Option(help: ArgumentHelp("The nodes' --snapshots (default: where they have noted it).", valueName: "place"))
+        var snapshots: String?
+
+        func stores(_ directory: String, _ cut: LogCut, _ scratch: ScratchFolder) throws -> [SnapshotStore] {
+            try LogHome.stores(
+                of: .embedded(directory: directory), try LogHome.read(cut.outline), identity: cut.identity,
+                given: snapshots, scratch)
+        }
+    }
+
+    /// - Parameter kind: nil if it follows from the source.
+    private static func copy(
+        from directory: String, to target: String, as kind: CopyMark.Kind?, _ place: Place, _ snapshots: SnapshotsFlag
+    ) async throws -> SnapshotFiles.Findings {
+        try await reporting {
+            let (source, scratch) = (try LogSource(directory: directory), ScratchFolder())
+            defer { withExtendedLifetime(scratch) {} }
+            let (first, wasInUse) = (try source.cut(), try EmbeddedLog.isInUse(directory))
+            let stores = try snapshots.stores(directory, first, scratch)
+            let copy = try NewLog(in: target)
+            var files = SnapshotFiles(in: stores, to: copy.snapshots)
+            let capture = try await LogCapture(source, &files) { try copy.log.add($1) }
+            let needed = files.needed(capture.check)
+            _ = try await copy.snapshots.delete(files.whole.keys.filter { needed[$0] == nil })
+            // A copy of a copy is what that is, unless a node has acted on its mark.
+            let home = try LogHome.read(capture.cut.outline)
+            let pending = CopyMark(in: directory).flatMap { $0.token == home?.mark ? nil : $0.kind }
+            let isAhead = try home?.isDrill != true && (wasInUse || EmbeddedLog.isInUse(directory))
+            let kind = kind ?? pending ?? (isAhead ? .restored : .moved)
+            try await copy.publish(capture.cut, CopyMark(kind))
+            let (records, findings) = (capture.cut.records, files.findings(capture.check))
+            if place.json {
+                print(json: [
+                    "directory": JSON(target), "records": JSON(records), "bytes": JSON(copy.log.bytes),
+                    "snapshotFiles": JSON(needed.count),
+                ])
+            } else {
+                let others = needed.isEmpty ? "" : " and \(needed.count) files of snapshots"
+                print("copied \(Display.count(records)) records\(others) to \(TableText.printable(target))")
             }
-            return (log, try snapshots.write(to: target + folder))
-        } catch {
-            throw CommandFailure(error.message)
+            for warning in findings.damages + findings.warnings where findings.failure == nil {
+                complain("warning: \(warning)")
+            }
+            return findings
         }
     }
 }

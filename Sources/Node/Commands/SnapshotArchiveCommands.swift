@@ -17,7 +17,7 @@ extension SnapshotCommand {
         static let configuration = CommandConfiguration(
             abstract: "Copies a snapshot into one file.",
             discussion: """
-                The node checks the snapshot first. The file does not have the log's records: see `dataprism log backup`.
+                The node checks the snapshot first. The file does not have the log's records: see `dataprism backup`.
 
                 Example:
                   dataprism snapshot export 1234 monday.snapshot
@@ -114,6 +114,13 @@ extension SnapshotCommand {
         private func store(_ source: ArchiveFile) async throws -> SnapshotImport.Outcome {
             let settings = try await NodeSettings.load(
                 NodeSettings.Flags(data: data, log: log, insecure: true, snapshots: snapshots, configuration: config))
+            return try await Self.store(settings) { try source.read() }
+        }
+
+        /// Imports without a node. `next` gives the export piece by piece, and then nil.
+        static func store(
+            _ settings: NodeSettings, _ next: () async throws -> [UInt8]?
+        ) async throws -> SnapshotImport.Outcome {
             guard !settings.log.isMissing else {
                 throw ConfigurationFailure("log: no log found in \(settings.log.place); name it with --data or --log")
             }
@@ -121,12 +128,13 @@ extension SnapshotCommand {
             let directory = settings.snapshotBucket == nil ? nil : try DataDirectory(settings.data)
             defer { withExtendedLifetime(directory) {} }
             let logger = Logger(label: "import")
-            let log = try await settings.log.openForNode(readAheadBytes: 16 << 20, logger)
+            let opening = try await LogOpening(settings, for: .snapshots, logger)
+            let log = opening.log
             do {
                 var configuration = CoordinatorConfiguration(workers: 1)
-                configuration.snapshots = try await NodeAssembly.snapshots(settings, log)
+                configuration.snapshots = try opening.snapshots()
                 let intake = Coordinator(log: log, configuration: configuration, logger: logger).importSnapshot()
-                while let piece = try source.read() { try await intake.add(piece) }
+                while let piece = try await next() { try await intake.add(piece) }
                 let outcome = try await intake.finish()
                 await log.close()
                 return outcome
@@ -140,7 +148,7 @@ extension SnapshotCommand {
 }
 
 /// An operator's file. While it is read or written, standard error gets the progress every few seconds.
-private final class ArchiveFile: Sendable {
+final class ArchiveFile: Sendable {
     private let path: String
     private let descriptor: Int32
     /// When it was opened. Negative for a pipe.

@@ -15,7 +15,9 @@ struct SnapshotCommand: AsyncParsableCommand {
               dataprism snapshot verify 1234     reads the snapshot of epoch 1234 and compares its checksums
               dataprism snapshot export 1234 monday.snapshot
             """,
-        subcommands: [Create.self, List.self, Show.self, Verify.self, Delete.self, Export.self, Import.self])
+        subcommands: [
+            Create.self, List.self, Show.self, Verify.self, Delete.self, Export.self, Import.self, Found.self,
+        ])
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(

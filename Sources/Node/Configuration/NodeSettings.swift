@@ -175,7 +175,9 @@ struct NodeSettings: Sendable {
             throw ConfigurationFailure("snapshots: the name of the folder is empty; leave it out, or say none")
         }
         if let address = settings.snapshots, address.contains("://") {
-            settings.snapshotBucket = try ConfigurationFailure.of { try S3Location(address, environment: environment) }
+            settings.snapshotBucket = try ConfigurationFailure.of("snapshots: ") {
+                try S3Location(address, environment: environment)
+            }
         } else if let folder = settings.snapshots, folder != noSnapshots {
             var isFolder: ObjCBool = false
             if FileManager.default.fileExists(atPath: folder, isDirectory: &isFolder), !isFolder.boolValue {
@@ -270,11 +272,11 @@ struct ConfigurationFailure: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 
     /// The value of a connector's setting. What the connector refuses is given wrongly.
-    static func of<Value>(_ make: () throws -> Value) throws(ConfigurationFailure) -> Value {
+    static func of<Value>(_ key: String = "", _ make: () throws -> Value) throws(ConfigurationFailure) -> Value {
         do {
             return try make()
         } catch {
-            throw ConfigurationFailure("\(error)")
+            throw ConfigurationFailure("\(key)\(error)")
         }
     }
 }

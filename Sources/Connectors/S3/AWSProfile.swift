@@ -1,0 +1,47 @@
+internal import Foundation
+
+/// A profile in the two files that AWS's own tools read.
+struct AWSProfile: Sendable {
+    let name: String
+    /// Whether a variable names it or its file. If not, it is used only where nothing else is named.
+    let isNamed: Bool
+    private let credentials: String?
+    private let config: String?
+
+    init(_ variables: [String: String]) {
+        name = variables["AWS_PROFILE"] ?? "default"
+        isNamed = ["AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"].contains { variables[$0] != nil }
+        credentials = variables["AWS_SHARED_CREDENTIALS_FILE"] ?? variables["HOME"].map { $0 + "/.aws/credentials" }
+        config = variables["AWS_CONFIG_FILE"] ?? variables["HOME"].map { $0 + "/.aws/config" }
+    }
+
+    /// For messages.
+    var description: String {
+        "profile \"\(name)\" in " + [credentials, config].compactMap { $0 }.joined(separator: " or ")
+    }
+
+    /// Its settings as the files have them now. Empty if they lack it.
+    func read() -> [String: String] {
+        let sections = name == "default" ? [name, "profile default"] : ["profile \(name)"]
+        return Self.settings(of: sections, in: config).merging(Self.settings(of: [name], in: credentials)) { $1 }
+    }
+
+    private static func settings(of sections: [String], in path: String?) -> [String: String] {
+        let text = String(decoding: path.flatMap(FileManager.default.contents) ?? Data(), as: UTF8.self)
+        var (settings, isInside, isNested): ([String: String], Bool, Bool) = ([:], false, false)
+        for line in text.split(whereSeparator: \.isNewline) {
+            let plain = line.trimmingCharacters(in: .whitespaces)
+            if plain.hasPrefix("[") {
+                let words = plain.dropFirst().prefix { $0 != "]" }.split(whereSeparator: \.isWhitespace)
+                (isInside, isNested) = (sections.contains(words.joined(separator: " ")), false)
+            } else if isInside, !plain.hasPrefix("#"), !plain.hasPrefix(";"), let equals = plain.firstIndex(of: "=") {
+                // Indented lines below a name without a value belong to that name.
+                if isNested, line.first?.isWhitespace == true { continue }
+                let value = plain[equals...].dropFirst().trimmingCharacters(in: .whitespaces)
+                isNested = value.isEmpty
+                settings[plain[..<equals].trimmingCharacters(in: .whitespaces).lowercased()] = isNested ? nil : value
+            }
+        }
+        return settings
+    }
+}

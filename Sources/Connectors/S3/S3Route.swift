@@ -1,0 +1,64 @@
+internal import Actors
+internal import AsyncHTTPClient
+internal import Foundation
+internal import NIOCore
+internal import NIOSSL
+internal import Synchronization
+
+/// How requests reach a bucket: through which proxy, and whose certificates they trust.
+struct S3Route: Hashable, Sendable {
+    private var proxy: HTTPClient.Configuration.Proxy?
+    /// A file with the only authorities, and one with some besides the system's.
+    private let onlyAuthorities: String?
+    private let moreAuthorities: String?
+
+    /// A client must not end before the process does.
+    private static let clients = Mutex<[S3Route: HTTPClient]>([:])
+
+    /// - Parameter usesTLS: whether the files of authorities must be readable now.
+    init(_ variables: [String: String], bundle: String?, usesTLS: Bool) throws(ConnectorError) {
+        onlyAuthorities = variables["AWS_CA_BUNDLE"] ?? bundle
+        moreAuthorities = onlyAuthorities == nil ? variables["SSL_CERT_FILE"] : nil
+        if usesTLS, let path = onlyAuthorities ?? moreAuthorities {
+            var count = 0
+            do { count = try NIOSSLCertificate.fromPEMFile(path).count } catch { count = 0 }
+            guard count > 0 else {
+                let name = onlyAuthorities == nil ? "SSL_CERT_FILE" : "AWS_CA_BUNDLE"
+                throw ConnectorError("\(name): \(path) cannot be read, or has no certificates; name a PEM file")
+            }
+        }
+        guard let address = variables["DATAPRISM_S3_PROXY"] else { return }
+        // The message leaves the address out, because it may have a password.
+        guard let url = URLComponents(string: address), url.scheme == "http", let host = url.host, !host.isEmpty,
+            (1...65_535).contains(url.port ?? 80)
+        else {
+            throw ConnectorError("DATAPRISM_S3_PROXY must be like http://HOST:PORT or http://USER:PASSWORD@HOST:PORT")
+        }
+        proxy = .server(
+            host: host.trimmingCharacters(in: ["[", "]"]), port: url.port ?? 80,
+            authorization: url.user.map { .basic(username: $0, password: url.password ?? "") })
+    }
+
+    /// The same without a proxy.
+    var direct: S3Route {
+        var route = self
+        route.proxy = nil
+        return route
+    }
+
+    var client: HTTPClient {
+        Self.clients.withLock { clients in
+            if let client = clients[self] { return client }
+            var tls = TLSConfiguration.makeClientConfiguration()
+            if let onlyAuthorities { tls.trustRoots = .file(onlyAuthorities) }
+            if let moreAuthorities { tls.additionalTrustRoots = [.file(moreAuthorities)] }
+            var configuration = HTTPClient.Configuration(
+                tlsConfiguration: tls, redirectConfiguration: .disallow,
+                timeout: .init(connect: .seconds(5), read: .seconds(30)), proxy: proxy)
+            configuration.connectionPool.retryConnectionEstablishment = false
+            let client = HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
+            clients[self] = client
+            return client
+        }
+    }
+}

@@ -1,0 +1,28 @@
+internal import Actors
+internal import Dataflow
+
+/// Sinks and sources that must not run, because the log no longer knows how far they had got.
+package struct Holds: Sendable, Equatable {
+    /// Why each stays stopped, by its place in the order of creation.
+    package var reasons: [Int64: String] = [:]
+    /// Why no sink runs at all, not even a new one.
+    package var allSinks: String?
+
+    package init() {}
+}
+
+extension ControlState {
+    /// The names of sinks with a target, by their places in the order of creation.
+    var holdableSinks: [Int64: String] {
+        let sinks = catalog.ordered.filter { SinkDefinition($0, catalog) != nil }
+        return Dictionary(uniqueKeysWithValues: sinks.map { ($0.sequence, $0.name) })
+    }
+
+    /// The same for tables that a connector feeds.
+    var holdableSources: [Int64: String] {
+        let tables = catalog.ordered.filter {
+            if case .table(let schema) = $0.kind { ConnectorRegistry.hasTask(schema) } else { false }
+        }
+        return Dictionary(uniqueKeysWithValues: tables.map { ($0.sequence, $0.name) })
+    }
+}

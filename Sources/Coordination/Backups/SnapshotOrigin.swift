@@ -1,0 +1,134 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+package import Log
+
+/// What a snapshot says of the log that it was made of. That is enough to found a new log.
+///
+/// As a text, it is a line with the manifest and a line with the folded state. This is a stored format.
+package struct SnapshotOrigin: Sendable {
+    package let manifest: SnapshotManifest
+    private let folded: FoldedState
+
+    /// The line of a state. With many views it is long, so it is kept until the catalog changes.
+    struct StateLine: Sendable {
+        private let catalogVersion: Int64
+        private let suspended: Int
+        private let text: String
+
+        @concurrent init(_ state: ControlState) async throws(CoordinationError) {
+            var folded = state.folded
+            (folded.cluster, folded.snapshots, folded.traps) = (ClusterState(), nil, nil)
+            (catalogVersion, suspended) = (state.catalogVersion, state.suspended.hashValue)
+            text = String(decoding: try ControlCodec.encodeValue(folded), as: UTF8.self)
+        }
+
+        func isOf(_ state: ControlState) -> Bool {
+            (catalogVersion, suspended) == (state.catalogVersion, state.suspended.hashValue)
+        }
+
+        func origin(of manifest: SnapshotManifest) throws(CoordinationError) -> String {
+            String(decoding: try ControlCodec.encodeValue(manifest), as: UTF8.self) + "\n" + text
+        }
+    }
+
+    package init(_ text: String) throws(CoordinationError) {
+        let lines = text.utf8.split(separator: UInt8(ascii: "\n"))
+        manifest = try ControlCodec.decodeValue(Array(lines.first ?? text.utf8[...]))
+        folded = try ControlCodec.decodeValue(Array(lines.dropFirst().joined()))
+        guard folded.wire ?? 1 <= WireVersions.current.highest else {
+            throw CoordinationError(.log, "it is of a later release; use that release")
+        }
+        guard SnapshotLabel.isValid(manifest), (-1..<Int64.max / 2).contains(folded.version) else {
+            throw CoordinationError(.log, "its manifest is not valid")
+        }
+    }
+
+    /// The files that the label of an export names.
+    package static func files(ofExport label: [UInt8]) throws(CoordinationError) -> (names: [String], sizes: [Int]) {
+        let label: SnapshotLabel = try ControlCodec.decodeValue(label)
+        guard label.isValid else { throw CoordinationError(.refused, "its manifest is not valid") }
+        return (label.manifest.allFiles, label.sizes)
+    }
+
+    /// A new log, and what it lacks. All lists have names, in order.
+    package struct Founding {
+        package var cut: LogCut
+        /// Tables that have lost their rows.
+        package var emptied: [String]
+        /// Views and sinks that the snapshot does not have.
+        package var lacking: [String]
+        /// Sinks and sources of which nobody knows how far they had got.
+        package var stopped: [String]
+    }
+
+    /// The log as if all records that the snapshot covers had been deleted, and no others had come.
+    ///
+    /// - Parameter content: the snapshot's other text.
+    package func found(content: String) throws -> Founding {
+        let content: SnapshotContent = try ControlCodec.decodeValue(Array(content.utf8))
+        guard let frontier = Frontier(token: manifest.frontier) else {
+            throw CoordinationError(.log, "it has no frontier")
+        }
+        let state = try trimmed(to: frontier, content.reports)
+        var folded = state.folded
+        folded.snapshots = [manifest]
+        // Topics of dropped tables keep their offsets, too. Virtual ones have an @ in their names.
+        var offsets = frontier.offsets.filter { !$0.key.topic.contains("@") }
+        for topic in state.orderedTopics where topic.plan.origin.isStored {
+            for partition in topic.partitions {
+                let starts = topic.tables.compactMap { topic.start(of: $0)[partition.partition] }
+                offsets[partition] = max(frontier[partition], starts.max() ?? 0)
+            }
+        }
+        let (now, tick) = (WallClock.microseconds, offsets[PlatformTopic.clock] ?? 0)
+        let epoch = EpochRecord(
+            epoch: manifest.epoch, frontier: frontier, controlVersion: state.version, generation: 1, term: manifest.term
+        )
+        (offsets[PlatformTopic.control], offsets[PlatformTopic.epochs]) = (state.nextOffset, 0)
+        var records = [
+            PlatformTopic.control: (try ControlCodec.encode(.state(folded)), now),
+            PlatformTopic.epochs: (try ControlCodec.encode(epoch), now),
+        ]
+        if let clock = manifest.clock, tick > 0 {
+            offsets[PlatformTopic.clock] = tick - 1
+            records[PlatformTopic.clock] = (Array("\(clock)".utf8), clock)
+        }
+        let emptied = state.orderedTopics.filter(\.plan.origin.isStored).flatMap { topic in
+            topic.tables.map(\.schema).filter { $0.primaryKey.isEmpty || !state.needsSnapshot(topic) }
+        }
+        let lacking = state.catalog.ordered.filter {
+            [.materializedView, .sink].contains($0.kind) && !manifest.has($0)
+        }
+        return Founding(
+            cut: try LogCut(
+                beginningAt: offsets, with: records, writers: [PlatformTopic.prefix + "coordinator": manifest.term]),
+            emptied: emptied.map(\.name).sorted(), lacking: lacking.map(\.name).sorted(),
+            stopped: (Array(state.holdableSinks.values) + state.holdableSources.values).sorted())
+    }
+
+    /// The state after a trim of all that the snapshot covers.
+    private func trimmed(to frontier: Frontier, _ reports: [SourceReport]) throws(CoordinationError) -> ControlState {
+        var (folded, whole, state) = (folded, manifest, ControlState())
+        // The records are gone, whether or not the fold would allow that.
+        (whole.controlVersion, whole.without) = (.max, [])
+        folded.snapshots = [whole]
+        func apply(_ record: ControlRecord) throws(CoordinationError) {
+            let offset = max(state.nextOffset, folded.version + 1, manifest.controlVersion + 1)
+            guard state.apply(.record(record), offset: offset, appendTime: manifest.time) != .accepted else { return }
+            throw CoordinationError(.log, "this build cannot use its relations: \(state.rejections.last?.reason ?? "")")
+        }
+        try apply(.state(folded))
+        let stored = Set(state.orderedTopics.filter(\.plan.origin.isStored).flatMap(\.partitions))
+        let below = frontier.offsets.filter { stored.contains($0.key) && $0.value > 0 }
+        guard !below.isEmpty else { return state }
+        var trim = ControlRecord.Trim(below: Frontier(below))
+        trim.time = manifest.time
+        trim.highest = reports.reduce(into: [:]) { highest, report in
+            guard let time = report.highestEventTime else { return }
+            highest[report.table, default: [:]][report.partition.partition] = time
+        }
+        try apply(.trim(trim))
+        return state
+    }
+}

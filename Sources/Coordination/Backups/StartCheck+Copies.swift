@@ -1,0 +1,32 @@
+internal import Cluster
+package import Log
+
+/// What a copy of a log needs before its first node starts. Nothing else may use the log meanwhile.
+extension StartCheck {
+    /// Ends the lives of the original's nodes. Otherwise the copy's nodes would call them, and wait for them.
+    package func endLives(in log: any EventLog) async throws {
+        var records = RecordSet()
+        for life in state.cluster.lives {
+            let leave = ClusterRecord.Leave(author: life.node.incarnation, reason: "this is a copy of its log")
+            records.append(value: try ControlCodec.encode(.cluster(.leave(leave))))
+        }
+        guard records.count > 0 else { return }
+        _ = try await log.openWriter(PlatformTopic.prefix + "copy").append(
+            [PartitionAppend(partition: PlatformTopic.control, records: records)], idempotency: nil)
+    }
+
+    /// Leaves out the numbers of all epochs that the original can have reached since: one for each 100 microseconds,
+    /// and some for clocks that differ. Sinks name their files and requests by epochs, and must not use a name twice.
+    package func skipEpochs(in log: any EventLog) async throws {
+        guard var (record, time) = last else { return }
+        time = max(WallClock.microseconds - time, 0)
+        let writer = try await log.openWriter(PlatformTopic.prefix + "coordinator")
+        record.epoch += time / 100 + 1_000_000
+        record.term = writer.epoch
+        var records = RecordSet()
+        records.append(value: try ControlCodec.encode(record))
+        // It does not follow the earlier ones, so these go.
+        _ = try await writer.append(
+            [PartitionAppend(partition: PlatformTopic.epochs, records: records, neededFrom: .max)], idempotency: nil)
+    }
+}

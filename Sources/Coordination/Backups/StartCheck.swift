@@ -1,0 +1,131 @@
+internal import Actors
+internal import Dataflow
+package import Log
+
+/// Says whether a node could start on a log and its snapshots, without starting one. It folds the control log and chooses
+/// a snapshot as a start does.
+package struct StartCheck: Sendable {
+    let state: ControlState
+    /// The newest epoch, and when it was recorded.
+    let last: (record: EpochRecord, time: Int64)?
+    private let sinkRecords: [RelationID: SinkRecord]
+
+    /// The topics whose records it needs. Those of a log in use must be read in this order.
+    package static var topics: [(String) -> Bool] {
+        [
+            { $0 == PlatformTopic.control.topic }, { $0.hasPrefix(PlatformTopic.prefix + "sink.") },
+            { $0 == PlatformTopic.epochs.topic },
+        ]
+    }
+
+    /// - Throws: why no node starts on this log, whatever snapshots it has.
+    package init(_ outline: LogOutline) throws(CoordinationError) {
+        let state = try Self.fold(outline)
+        (self.state, last) = (state, try Self.lastEpoch(outline))
+        for partition in state.orderedTopics.filter(\.plan.origin.isStored).flatMap(\.partitions) {
+            let (covered, end) = (last?.record.frontier[partition] ?? 0, outline.bounds[partition]?.end ?? 0)
+            guard end >= covered else {
+                throw CoordinationError(
+                    .log, "\(partition) ends at offset \(end), but views have read up to \(covered)")
+            }
+        }
+        var records: [RelationID: SinkRecord] = [:]
+        for sink in state.catalog.ordered.compactMap({ SinkDefinition($0, state.catalog) }) {
+            let partition = outline.batches.keys.first { Self.topics[1]($0.topic) && $0.topic.hasSuffix(".\(sink.id)") }
+            guard let bytes = partition.flatMap({ outline.values(of: $0).last?.value }) else { continue }
+            guard let record = SinkRecord(bytes) else {
+                throw CoordinationError(.log, "the record of sink \"\(sink.name)\" is of a later release")
+            }
+            records[sink.relation] = record
+        }
+        sinkRecords = records
+    }
+
+    private static func fold(_ outline: LogOutline) throws(CoordinationError) -> ControlState {
+        var state = ControlState()
+        let topic = PlatformTopic.control.topic
+        for (offset, time, value) in outline.values(of: PlatformTopic.control) where offset >= state.nextOffset {
+            let isFirstLeft = state.nextOffset == 0 && offset > 0
+            _ = state.apply(ControlCodec.decode(value), offset: offset, appendTime: time)
+            if let gap = state.gap {
+                throw CoordinationError(
+                    .log, "\(topic) has relations that this build cannot read (\(gap)): \(ControlCodec.laterRelease)")
+            }
+            if isFirstLeft, state.foldedAt == nil {
+                throw CoordinationError(
+                    .log, "\(topic) begins at offset \(offset) without a state that this build reads")
+            }
+        }
+        return state
+    }
+
+    private static func lastEpoch(_ outline: LogOutline) throws(CoordinationError) -> (EpochRecord, Int64)? {
+        var last: (record: EpochRecord, time: Int64)?
+        for (_, time, value) in outline.values(of: PlatformTopic.epochs) {
+            guard let next = try ControlCodec.decodeEpoch(value), last == nil || next.follows(last?.record) else {
+                continue
+            }
+            last = (next, time)
+        }
+        return last
+    }
+
+    /// The log's last epoch. 0 before the first.
+    package var epoch: Int64 { last?.record.epoch ?? 0 }
+
+    /// The snapshots that the log keeps, the newest last.
+    package var snapshots: [SnapshotManifest] { state.snapshots }
+
+    /// Tables whose records are in files or in topics of others. The log has no copy of them.
+    package var outsideTables: [String] {
+        state.orderedTopics.filter { topic in
+            switch topic.plan.origin {
+            case .files, .kafka: true
+            case .stored, .generator: false
+            }
+        }.flatMap { $0.tables.map(\.schema.name) }
+    }
+
+    /// Sinks with a target: their names by their ``Holds`` numbers.
+    package var sinks: [Int64: String] { state.holdableSinks }
+
+    /// The same for tables that a connector feeds.
+    package var sources: [Int64: String] { state.holdableSources }
+
+    /// The epoch of the snapshot that a start would begin with, or nil if it would replay the log. And what it would
+    /// lack, if anything.
+    ///
+    /// - Parameter contents: by epoch, the text of each snapshot whose files are all whole, or else what is wrong.
+    /// - Throws: if no node would start.
+    package func start(
+        _ contents: [Int64: Result<String, CoordinationError>]
+    ) throws(CoordinationError) -> (epoch: Int64?, lack: String?) {
+        var reason: String?
+        for isComplete in state.hasCutTables ? [true, false] : [true] {
+            for manifest in state.snapshots.reversed() {
+                do throws(CoordinationError) {
+                    guard let text = try contents[manifest.epoch]?.get() else { continue }
+                    try check(manifest, try ControlCodec.decodeValue(Array(text.utf8)), isComplete: isComplete)
+                    return (manifest.epoch, isComplete ? nil : reason)
+                } catch {
+                    reason = reason ?? "the snapshot of epoch \(manifest.epoch) cannot be used: \(error.message)"
+                }
+            }
+        }
+        guard let table = state.cutTable(neededFor: Set(state.catalog.relations.keys)) else { return (nil, nil) }
+        throw CoordinationError(
+            .log,
+            "the first records of \"\(state.catalog.name(of: table))\" were deleted, so a node can begin only from a snapshot, and \(reason ?? "there is none")"
+        )
+    }
+
+    private func check(
+        _ manifest: SnapshotManifest, _ content: SnapshotContent, isComplete: Bool
+    ) throws(CoordinationError) {
+        guard let last = last?.record, manifest.epoch <= last.epoch,
+            Frontier(token: manifest.frontier).map(last.frontier.covers) == true
+        else { throw CoordinationError(.log, "the log does not have its epoch") }
+        _ = try SnapshotStart(
+            manifest, content, state, owners: content.owners, clock: nil, sinks: sinkRecords, isComplete: isComplete)
+    }
+}

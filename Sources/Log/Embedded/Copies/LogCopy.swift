@@ -1,0 +1,140 @@
+import Glibc
+
+/// Makes a complete log of the pieces of another one, with the same identity. The copy appears in its folder once it is
+/// published. Until then, no node starts on it.
+package final class LogCopy {
+    /// Topics of Dataprism itself begin with this. They are trimmed while a node runs. They are small, so they are
+    /// copied at once.
+    static let ownPrefix = "_dataprism."
+
+    package let directory: String
+    /// The size of the records, once they are published.
+    package private(set) var bytes: Int64 = 0
+    private let connection: SQLiteConnection
+    private var partial: String { directory + "/log.partial" }
+
+    /// - Parameter directory: it must be missing or empty.
+    /// - Throws: `storage` or `diskFull`.
+    package init(in directory: String) throws(LogError) {
+        self.directory = directory
+        try EmbeddedLog.makeDirectory(directory)
+        try Self.checkEmpty(directory)
+        // SQLite would make the file readable for others.
+        let path = directory + "/log.partial"
+        let descriptor = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+        guard descriptor >= 0 else { throw Self.failure("making \(path)") }
+        close(descriptor)
+        connection = try SQLiteConnection(path: path, isReader: false)
+        // Nobody reads it before it is complete. Then it is synced as a whole.
+        for setting in ["page_size = \(EmbeddedLog.pageBytes)", "journal_mode = OFF", "synchronous = OFF"] {
+            try connection.execute("PRAGMA \(setting)")
+        }
+        try connection.execute("BEGIN")
+        for statement in Schema.statements { try connection.execute(statement) }
+        try connection.execute("PRAGMA user_version = \(EmbeddedLog.formatVersion)")
+    }
+
+    deinit { unlink(partial) }
+
+    package func add(_ piece: LogPiece) throws(LogError) {
+        try piece.forEachRow { table, values throws(LogError) in
+            let marks = Array(repeating: "?", count: values.count).joined(separator: ", ")
+            switch table {
+            case .head: try connection.execute("PRAGMA application_id = \(values[0].integer)")
+            case .batches:
+                try connection.run(
+                    """
+                    INSERT OR REPLACE INTO batches (topic, partition, first, count, append_time, content, size)
+                    VALUES (\(marks), length(?6))
+                    """, values)
+            case .sequence:
+                // This keeps the ids of deleted topics from being used again.
+                try connection.run("DELETE FROM sqlite_sequence WHERE name = ?", [values[0]])
+                try connection.run("INSERT INTO sqlite_sequence VALUES (?, ?)", values)
+            case .topics, .partitions, .writers, .answers:
+                try connection.run("INSERT OR REPLACE INTO \(table) VALUES (\(marks))", values)
+            }
+        }
+    }
+
+    /// Makes the copy the log of that moment. It must have got all pieces that the cut needs.
+    package func publish(_ cut: LogCut) throws(LogError) {
+        try add(cut.head)
+        // Records that a retention has deleted must not stay in free pages.
+        try connection.execute("PRAGMA secure_delete = ON")
+        try connection.execute(
+            """
+            DELETE FROM batches WHERE NOT EXISTS (
+                SELECT 1 FROM partitions p WHERE p.topic = batches.topic AND p.partition = batches.partition
+                    AND batches.first >= p.earliest AND batches.first < p.next)
+            """)
+        try connection.run(
+            "DELETE FROM answers WHERE id < ? OR topic NOT IN (SELECT id FROM topics)",
+            [.integer(cut.spans.first(where: \.isAnswers)?.first ?? 0)])
+        try connection.run("SELECT coalesce(sum(size), 0) FROM batches") { row throws(LogError) in
+            bytes = row.integer(0)
+        }
+        try connection.execute("COMMIT")
+        connection.close()
+        let descriptor = open(partial, O_RDONLY | O_CLOEXEC)
+        defer { close(descriptor) }
+        guard descriptor >= 0, fsync(descriptor) == 0 else { throw Self.failure("syncing \(partial)") }
+        guard rename(partial, directory + "/log.sqlite") == 0 else { throw Self.failure("renaming \(partial)") }
+        try EmbeddedLog.sync(directory)
+    }
+
+    private static func failure(_ attempt: String) -> LogError {
+        let code: LogError.Code = errno == ENOSPC || errno == EDQUOT ? .diskFull : .storage
+        return LogError(code, "\(attempt): \(String(cString: strerror(errno)))")
+    }
+
+    private static func checkEmpty(_ directory: String) throws(LogError) {
+        guard let folder = opendir(directory) else { throw failure("cannot read the folder \(directory)") }
+        defer { closedir(folder) }
+        while let entry = readdir(folder) {
+            let name = withUnsafeBytes(of: entry.pointee.d_name) { bytes in
+                String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
+            }
+            guard [".", "..", "lost+found"].contains(name) else {
+                throw LogError(
+                    .storage, "\(directory) is not empty (\(name)); move it away, or choose another directory")
+            }
+        }
+    }
+}
+
+extension LogCut {
+    /// A new log whose partitions begin at these offsets. Its writers go on behind these numbers.
+    ///
+    /// - Parameter records: the one record of some of Dataprism's own topics, and its append time.
+    package init(
+        beginningAt offsets: [TopicPartition: Int64], with records: [TopicPartition: ([UInt8], Int64)],
+        writers: [String: Int64]
+    ) throws(LogError) {
+        var head = LogPiece()
+        head.add(.head, [.integer(.random(in: 1...Int64(Int32.max))), .integer(0), .integer(0)])
+        let topics = Dictionary(grouping: offsets.keys, by: \.topic).sorted { $0.key < $1.key }
+        for (id, (name, partitions)) in zip(Int64(1)..., topics) {
+            let count = (partitions.map(\.partition).max() ?? 0) + 1
+            try TopicConfiguration(partitions: count).check(name)
+            head.add(.topics, [.integer(id), .text(name), .integer(Int64(count)), .null, .null])
+            for partition in (0..<count).map({ TopicPartition(name, $0) }) {
+                var place = BatchCodec.Place(
+                    topic: id, partition: Int64(partition.partition), firstOffset: offsets[partition] ?? 0, count: 0,
+                    appendTime: 0)
+                if let (value, time) = records[partition] {
+                    var set = RecordSet()
+                    set.append(value: value)
+                    (place.count, place.appendTime) = (1, time)
+                    var content = BatchCodec.encode(set)
+                    BatchCodec.seal(&content, place)
+                    head.add(LogScan.Batch(place: place, content: content))
+                }
+                let row = [id, place.partition, place.firstOffset, place.firstOffset + place.count, place.appendTime]
+                head.add(.partitions, row.map(SQLiteValue.integer))
+            }
+        }
+        for (id, number) in writers { head.add(.writers, [.text(id), .integer(number)]) }
+        try self.init(head: head)
+    }
+}

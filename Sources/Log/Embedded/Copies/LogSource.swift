@@ -1,0 +1,114 @@
+/// Reads an embedded log for a copy, while nodes append to it and delete from it.
+///
+/// A copy goes in rounds. Each takes a ``LogCut`` and copies what the copy lacks of it. If records are deleted before
+/// they are copied, the next cut no longer has them. So nobody has to wait for a copy, and each round is shorter.
+package final class LogSource {
+    private let scan: LogScan
+
+    /// A copy that needs more rounds is slower than the log.
+    package static let roundsMax = 30
+    private static let pieceBytes = 32 << 20
+    private static let answersPerPiece: Int64 = 10_000
+
+    /// - Throws: `storage` if there is no log, `formatUnknown`, or `corrupt` if acknowledged commits are missing.
+    package init(directory: String) throws(LogError) {
+        scan = try LogScan(directory: directory)
+        try scan.checkEnd()
+    }
+
+    package func cut() throws(LogError) -> LogCut {
+        var head = LogPiece()
+        let connection = scan.connection
+        try connection.reading { () throws(LogError) in
+            try add(
+                .head, to: &head,
+                "SELECT ?, coalesce((SELECT min(id) FROM answers), 0), coalesce((SELECT max(id) + 1 FROM answers), 0)",
+                [.integer(try EmbeddedLog.identity(connection))])
+            try add(.topics, to: &head, "SELECT * FROM topics")
+            try add(.partitions, to: &head, "SELECT * FROM partitions")
+            try add(.writers, to: &head, "SELECT * FROM writers")
+            try add(.sequence, to: &head, "SELECT * FROM sqlite_sequence")
+            for partition in try scan.partitions() where partition.name.topic.hasPrefix(LogCopy.ownPrefix) {
+                var next = partition.earliest
+                while next < partition.end { try step(partition, &next, into: &head) }
+            }
+        }
+        return try LogCut(head: head)
+    }
+
+    /// Whether an earlier copy of the span has this log's records.
+    package func matches(_ span: LogSpan) throws(LogError) -> Bool { try seal(of: span) == span.seal }
+
+    /// Takes the first part off a span of the cut. nil if records of it were deleted since.
+    package func take(from rest: inout LogSpan, of cut: LogCut) throws(LogError) -> (span: LogSpan, piece: LogPiece)? {
+        var (span, piece) = (rest, LogPiece())
+        if span.isAnswers {
+            span.end = min(rest.end, rest.first + Self.answersPerPiece)
+            try add(
+                .answers, to: &piece, "SELECT * FROM answers WHERE id >= ? AND id < ? ORDER BY id",
+                [.integer(span.first), .integer(span.end)])
+        } else {
+            let partition = LogScan.Partition(
+                topic: span.topic, name: cut.partition(of: span), earliest: rest.first, end: rest.end)
+            span.end = span.first
+            while span.end < rest.end, piece.bytes.count < Self.pieceBytes {
+                let isThere = try scan.connection.reading { () throws(LogError) in
+                    guard try scan.earliest(partition) <= span.end else { return false }
+                    try step(partition, &span.end, into: &piece)
+                    return true
+                }
+                guard isThere else { return nil }
+            }
+        }
+        span.seal = try seal(of: span) ?? 0
+        rest.first = span.end
+        return (span, piece)
+    }
+
+    /// The checksum of the span's last batch, or the time of its last answer. nil if that row is gone.
+    private func seal(of span: LogSpan) throws(LogError) -> Int64? {
+        var seal: Int64?
+        if span.isAnswers {
+            try scan.connection.run(
+                "SELECT time FROM answers WHERE id < ? ORDER BY id DESC LIMIT 1", [.integer(span.end)]
+            ) { row throws(LogError) in seal = row.integer(0) }
+            return seal
+        }
+        try scan.connection.run(
+            """
+            SELECT first + count, substr(content, 3, 8) FROM batches WHERE id = (
+                SELECT id FROM batches WHERE topic = ? AND partition = ? AND first < ? ORDER BY first DESC LIMIT 1)
+            """, [.integer(span.topic), .integer(span.partition), .integer(span.end)]
+        ) { row throws(LogError) in
+            if row.integer(0) == span.end { seal = row.withBlob(1) { $0.reduce(0) { $0 << 8 | Int64($1) } } }
+        }
+        return seal
+    }
+
+    /// Adds some of the partition's batches from `next` on.
+    private func step(_ partition: LogScan.Partition, _ next: inout Int64, into piece: inout LogPiece) throws(LogError)
+    {
+        let hasMore = try scan.step(partition, from: next) { batch throws(LogError) in
+            guard batch.place.firstOffset == next, batch.isIntact else { throw Self.damage(partition.name, next) }
+            piece.add(batch)
+            next = batch.end
+        }
+        guard hasMore || next == partition.end else { throw Self.damage(partition.name, next) }
+    }
+
+    private func add(
+        _ table: LogPiece.Table, to piece: inout LogPiece, _ query: String, _ values: [SQLiteValue] = []
+    ) throws(LogError) {
+        try scan.connection.run(query, values) { row throws(LogError) in
+            var values: [SQLiteValue] = []
+            for column in 0..<Int32(table.columns) { values.append(row.value(column)) }
+            piece.add(table, values)
+        }
+    }
+
+    static func damage(_ partition: TopicPartition, _ offset: Int64) -> LogError {
+        LogError(
+            .corrupt,
+            "\(partition): the records from offset \(offset) on are damaged; `dataprism log verify` lists all damage")
+    }
+}

@@ -1,0 +1,70 @@
+internal import Actors
+internal import Coordination
+internal import Foundation
+internal import Log
+
+/// Reads all of one backup, and checks that a node would start on it. A restore does the same, and keeps what it reads.
+struct BackupReader {
+    struct Outcome {
+        var records: Int64
+        var check: StartCheck
+        var findings: SnapshotFiles.Findings
+    }
+
+    let store: BackupStore
+    let backup: Backup
+
+    /// Checks the backup of an embedded log. With a directory, it makes that log there.
+    func read(into target: (directory: String, mark: CopyMark)? = nil) async throws -> Outcome {
+        guard let head = backup.pieces.first else { throw CommandFailure("backup \(backup.number) has no log") }
+        let cut = try LogCut(head: try await store.read(head))
+        let check = try StartCheck(cut.outline)
+        if let span = cut.compare(backup.pieces.compactMap(\.span)).lacking.first {
+            throw CommandFailure("backup \(backup.number) lacks records of \(cut.partition(of: span))")
+        }
+        let copy = try target.map { try NewLog(in: $0.directory) }
+        var files = SnapshotFiles(in: [store.state], to: copy?.snapshots)
+        while try await !files.read(check) {}
+        var findings = files.findings(check)
+        // Snapshots that were not whole when it was made are not part of it.
+        findings.damages += backup.snapshots.keys.sorted().filter { name in
+            files.whole[name] == nil && findings.damages.isEmpty
+        }.prefix(1).map { "\(store.address)/state/\($0) is missing" }
+        if let failure = findings.failure {
+            throw CommandFailure("no node would start on backup \(backup.number): \(failure)")
+        }
+        for stored in backup.pieces.dropFirst() {
+            let piece = try await store.read(stored)
+            try copy?.log.add(piece)
+        }
+        if let copy, let target { try await copy.publish(cut, target.mark) }
+        return Outcome(records: cut.records, check: check, findings: findings)
+    }
+}
+
+/// A log and the snapshots beside it, while they are made. If it is not published, its folder is left empty.
+final class NewLog {
+    let log: LogCopy
+    let snapshots: SnapshotStore
+    private var isPublished = false
+
+    init(in directory: String) throws {
+        log = try LogCopy(in: directory)
+        snapshots = SnapshotStore(folder: "\(directory)/\(NodeSettings.snapshotsName)")
+    }
+
+    deinit {
+        guard !isPublished, FileManager.default.fileExists(atPath: snapshots.folder) else { return }
+        do {
+            try FileManager.default.removeItem(atPath: snapshots.folder)
+        } catch {
+            complain("warning: \(snapshots.folder) was not deleted: \(error.localizedDescription)")
+        }
+    }
+
+    func publish(_ cut: LogCut, _ mark: CopyMark) async throws {
+        try await mark.write(in: log.directory)
+        try log.publish(cut)
+        isPublished = true
+    }
+}

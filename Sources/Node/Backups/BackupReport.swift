@@ -1,0 +1,69 @@
+internal import Coordination
+internal import Foundation
+
+/// What a command says of a backup, as lines or as one JSON object.
+struct BackupReport {
+    private let backup: Backup
+    private var members: [(name: String, value: JSON)]
+    private var lines: [String] = []
+    private var warnings: [String] = []
+
+    init(_ backup: Backup, _ check: StartCheck? = nil, _ findings: SnapshotFiles.Findings? = nil) {
+        self.backup = backup
+        members = [
+            ("number", JSON(backup.number)), ("time", JSON(backup.time)), ("epoch", JSON(backup.epoch)),
+            ("bytes", JSON(backup.bytes)), ("snapshotFiles", JSON(backup.snapshots.count)),
+            ("hasRecords", JSON(backup.export == nil)),
+        ]
+        if backup.export != nil {
+            lines.append(
+                "the log is in Kafka: this backup has the snapshots, with the definitions of all relations, and no records. Only the brokers have these"
+            )
+        } else if let findings {
+            let start = findings.epoch.map { "begins from the snapshot of epoch \($0)" } ?? "replays the log"
+            add("snapshot", JSON(findings.epoch), "a start \(start)")
+        }
+        if let tables = check?.outsideTables, !tables.isEmpty {
+            add(
+                "notCovered", .array(tables.map { JSON($0) }),
+                "it lacks the files and Kafka topics that these tables read: " + tables.joined(separator: ", "))
+        }
+        warnings = findings.map { $0.damages + $0.warnings } ?? []
+    }
+
+    var json: JSON { .object(members + (warnings.isEmpty ? [] : [("warnings", .array(warnings.map { JSON($0) }))])) }
+
+    mutating func add(_ name: String, _ value: JSON, _ line: String) {
+        members.append((name, value))
+        lines.append(line)
+    }
+
+    mutating func add(views rows: [String: Int]) {
+        let views = rows.sorted { $0.key < $1.key }
+        add("views", .object(views.map { ($0.key, JSON($0.value)) }), "a node has started on it")
+        lines += views.map { "view \($0.key): \(Display.count(Int64($0.value))) rows" }
+    }
+
+    mutating func add(held check: StartCheck) {
+        guard let line = Self.heldLine(check) else { return }
+        add("stoppedSinks", .array(check.sinks.values.sorted().map { JSON($0) }), line)
+    }
+
+    /// nil if the log has no sinks.
+    static func heldLine(_ check: StartCheck) -> String? {
+        guard !check.sinks.isEmpty else { return nil }
+        return
+            "these sinks stay stopped, because their targets may have rows from after epoch \(check.epoch): \(check.sinks.values.sorted().joined(separator: ", ")). `dataprism status` will say how to go on"
+    }
+
+    static func text(ofTime time: Int64) -> String {
+        Date(timeIntervalSince1970: Double(time / 1_000_000)).ISO8601Format().replacing("T", with: " ")
+    }
+
+    func show(_ outcome: String, json isJSON: Bool) {
+        guard !isJSON else { return print(json: json) }
+        let first = "backup \(backup.number) (\(Self.text(ofTime: backup.time)), epoch \(backup.epoch)) \(outcome)"
+        for line in [first] + lines.map({ "  " + $0 }) { print(TableText.printable(line)) }
+        for warning in warnings { complain("warning: \(warning)") }
+    }
+}

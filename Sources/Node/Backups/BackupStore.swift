@@ -1,0 +1,141 @@
+internal import Actors
+internal import Foundation
+internal import Log
+
+/// One backup: the files that make a log and its snapshots at one moment. This is a stored format.
+struct Backup: Codable {
+    /// A file with a ``LogPiece``.
+    struct Piece: Codable {
+        /// nil for the log's head.
+        var span: LogSpan?
+        var hash: String
+        var bytes: Int
+
+        var file: String { hash + ".records" }
+    }
+
+    var format = 1
+    var number: Int
+    /// Microseconds since 1970.
+    var time: Int64
+    /// The log's identity, and its last epoch.
+    var log: String
+    var epoch: Int64
+    /// The head comes first. Empty for a log in Kafka.
+    var pieces: [Piece] = []
+    /// The sizes of the snapshots' files, by name.
+    var snapshots: [String: Int]
+    /// For a log in Kafka: the first bytes of its snapshot's export, and the files that follow them.
+    var export: Export?
+
+    struct Export: Codable {
+        var head: Data
+        var files: [String]
+    }
+
+    var bytes: Int { pieces.reduce(0) { $0 + $1.bytes } + snapshots.values.reduce(0, +) }
+}
+
+/// The backups of one log, in a folder or a bucket. They share all files that are equal, and no file ever changes.
+///
+/// ```
+/// 000001.backup     the hash of the rest, and a Backup as JSON. It is written last
+/// records/          pieces of the log, named by their hashes
+/// state/            files of snapshots
+/// ```
+struct BackupStore {
+    let address: String
+    let scratch = ScratchFolder()
+    let records: SnapshotStore
+    let state: SnapshotStore
+    private let top: SnapshotStore
+
+    private static let ending = ".backup"
+
+    init(_ address: String) throws {
+        guard !address.isEmpty else { throw ConfigurationFailure("the place is empty; name a folder or a bucket") }
+        self.address = address
+        top = try .at(address, scratch)
+        (records, state) = (try .at(address + "/records", scratch), try .at(address + "/state", scratch))
+    }
+
+    /// The numbers of the backups, in order.
+    func numbers() async throws -> [Int] {
+        try await top.names().filter { $0.hasSuffix(Self.ending) }.compactMap { Int($0.dropLast(Self.ending.count)) }
+            .filter { (1..<Int.max).contains($0) }.sorted()
+    }
+
+    private func file(_ number: Int) -> String {
+        String(repeating: "0", count: max(0, 6 - "\(number)".count)) + "\(number)\(Self.ending)"
+    }
+
+    /// The backup of this number, or the newest.
+    func backup(_ number: Int?) async throws -> Backup {
+        let numbers = try await numbers()
+        guard let newest = numbers.last else {
+            let isLog = try await top.names().contains("log.sqlite")
+            throw CommandFailure(
+                isLog
+                    ? "\(address) is a log, or was made by `log backup`; use `dataprism log verify` or `log restore`"
+                    : "there is no backup in \(address); make one with: dataprism backup create \(address)")
+        }
+        guard numbers.contains(number ?? newest) else {
+            throw CommandFailure("\(address) has no backup \(number ?? 0); `dataprism backup list` shows its backups")
+        }
+        return try await read(number ?? newest)
+    }
+
+    func read(_ number: Int) async throws -> Backup {
+        let (name, bytes) = ("\(address)/\(file(number))", try await top.bytes(of: file(number)))
+        let text = Array(bytes.dropFirst(33))
+        guard bytes.starts(with: (LogPiece.hash(text) + "\n").utf8) else {
+            throw CommandFailure("\(name) is damaged; delete it, or choose another backup with --number")
+        }
+        let later = CommandFailure("\(name) is of a later release; use that release")
+        let backup: Backup
+        do { backup = try JSONDecoder().decode(Backup.self, from: Data(text)) } catch { throw later }
+        // Names become paths.
+        let names = backup.pieces.map(\.file) + backup.snapshots.keys + (backup.export?.files ?? [])
+        guard backup.format == 1, !names.contains(where: { $0.utf8.contains(UInt8(ascii: "/")) }) else { throw later }
+        return backup
+    }
+
+    func write(_ backup: Backup) async throws {
+        let text = Array(try JSONEncoder().encode(backup))
+        try await top.write(Array((LogPiece.hash(text) + "\n").utf8) + text, as: file(backup.number))
+    }
+
+    func write(_ piece: LogPiece, of span: LogSpan?) async throws -> Backup.Piece {
+        let stored = Backup.Piece(span: span, hash: LogPiece.hash(piece.bytes), bytes: piece.bytes.count)
+        try await records.write(piece.bytes, as: stored.file)
+        return stored
+    }
+
+    /// - Throws: if it is missing, or not as it was written.
+    func read(_ stored: Backup.Piece) async throws -> LogPiece {
+        let piece = LogPiece(bytes: stored.bytes == 0 ? [] : try await records.bytes(of: stored.file))
+        do throws(LogError) {
+            guard LogPiece.hash(piece.bytes) == stored.hash else { throw LogError(.corrupt, "it is damaged") }
+            if let span = stored.span { try piece.check(span) }
+        } catch {
+            throw CommandFailure("\(address)/records/\(stored.file): \(error.message)")
+        }
+        return piece
+    }
+
+    /// Deletes all but the newest backups, and all files that these do not need. Returns the numbers that are gone.
+    func keep(_ count: Int) async throws -> [Int] {
+        let numbers = try await numbers()
+        var needed: Set<String> = []
+        for number in numbers.suffix(count) {
+            let backup = try await read(number)
+            needed.formUnion(backup.pieces.map(\.file) + backup.snapshots.keys)
+        }
+        _ = try await top.delete(numbers.dropLast(count).map(file))
+        for (store, ending) in [(records, ".records"), (state, ".state")] {
+            let own = try await store.names().filter { $0.hasSuffix(ending) || $0.hasSuffix(ending + ".part") }
+            _ = try await store.delete(Array(own.subtracting(needed)))
+        }
+        return numbers.dropLast(count)
+    }
+}

@@ -1,0 +1,148 @@
+internal import Actors
+internal import Coordination
+internal import Foundation
+internal import Log
+internal import Logging
+
+/// Makes one backup. It copies only what the backup before it lacks.
+struct BackupWriter {
+    struct Outcome {
+        var backup: Backup
+        var check: StartCheck
+        var findings: SnapshotFiles.Findings
+        var copiedBytes: Int
+        /// The numbers of the backups that are no longer kept.
+        var deleted: [Int] = []
+    }
+
+    let store: BackupStore
+    let settings: NodeSettings
+    /// Copies everything again, which also mends damaged files that earlier backups share with it.
+    let isFull: Bool
+
+    /// - Parameter count: how many backups stay. nil for all.
+    func write(keeping count: Int?) async throws -> Outcome {
+        guard !settings.log.isMissing else {
+            throw ConfigurationFailure("log: no log found in \(settings.log.place); name it with --data or --log")
+        }
+        let lock = try lock()
+        defer { withExtendedLifetime(lock) {} }
+        let last = try await store.numbers().last
+        let before: Backup? = if let last { try await store.read(last) } else { nil }
+        var outcome: Outcome
+        if let directory = settings.log.directory {
+            outcome = try await write(try LogSource(directory: directory), before)
+        } else {
+            let log = try await settings.log.open()
+            outcome = try await write(log, before)
+            await log.close()
+        }
+        do {
+            if let count { outcome.deleted = try await store.keep(count) }
+        } catch {
+            throw CommandFailure("backup \(outcome.backup.number) is made, but older ones were not deleted: \(error)")
+        }
+        return outcome
+    }
+
+    /// A bucket has no locks.
+    private func lock() throws -> LockFile? {
+        guard store.records.bucket == nil else { return nil }
+        do {
+            try FileManager.default.createDirectory(
+                atPath: store.address, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+            return try LockFile(store.address + "/backup.lock")
+        } catch is LockFile.Held {
+            throw CommandFailure("another backup is being written to \(store.address); try again when it has ended")
+        } catch let error as CocoaError {
+            throw CommandFailure("\(store.address) cannot be made: \(error.localizedDescription)")
+        }
+    }
+
+    private func write(_ source: LogSource, _ before: Backup?) async throws -> Outcome {
+        let first = try source.cut()
+        var files = try await files(of: first.identity, try LogHome.read(first.outline), before)
+        let sizes = try await store.records.sizes()
+        var pieces: [LogSpan: Backup.Piece] = [:]
+        for piece in before?.pieces ?? [] where !isFull && sizes[piece.file] == piece.bytes {
+            if let span = piece.span, try source.matches(span) { pieces[span] = piece }
+        }
+        var written: [Backup.Piece] = []
+        let capture = try await LogCapture(source, copied: Array(pieces.keys), &files) { span, piece in
+            let stored = try await store.write(piece, of: span)
+            pieces[span] = stored
+            written.append(stored)
+        }
+        var outcome = try outcome(first.identity, capture.check, files, before)
+        let head = try await store.write(capture.cut.head, of: nil)
+        outcome.backup.pieces = [head] + capture.spans.compactMap { pieces[$0] }
+        outcome.copiedBytes += written.reduce(head.bytes) { $0 + $1.bytes }
+        try await finish(outcome.backup)
+        return outcome
+    }
+
+    /// The brokers keep the records. They have no copy of the snapshots.
+    private func write(_ log: any StoredLog, _ before: Backup?) async throws -> Outcome {
+        guard try await log.topics().contains(where: { StartCheck.topics[0]($0.name) }) else {
+            throw ConfigurationFailure("log: no log found in \(settings.log.place); check the prefix")
+        }
+        let identity = try await log.identity()
+        var files = try await files(of: identity, try await LogHome.read(log), before)
+        for _ in 0..<LogSource.roundsMax {
+            let check = try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics))
+            guard try await files.read(check) else { continue }
+            var outcome = try outcome(identity, check, files, before)
+            guard let manifest = check.snapshots.first(where: { $0.epoch == outcome.findings.epoch }) else {
+                throw CommandFailure(
+                    "the log is in Kafka, so a backup has only snapshots, and none was found; give the nodes and this command --snapshots"
+                )
+            }
+            let node = Coordinator(
+                log: log, configuration: CoordinatorConfiguration(workers: 1), logger: Logger(label: "backup"))
+            let head = try await node.exportHead(of: manifest, sizes: manifest.allFiles.map { files.whole[$0] ?? 0 })
+            outcome.backup.export = Backup.Export(head: Data(head), files: manifest.allFiles)
+            outcome.backup.epoch = manifest.epoch
+            try await finish(outcome.backup)
+            return outcome
+        }
+        throw LogCapture.tooSlow
+    }
+
+    private func files(of identity: String, _ home: LogHome?, _ before: Backup?) async throws -> SnapshotFiles {
+        if let before, before.log != identity {
+            throw CommandFailure(
+                "\(store.address) has backups of log \(before.log), and this is log \(identity); choose another place")
+        }
+        let sizes = try await store.state.sizes()
+        return SnapshotFiles(
+            in: try LogHome.stores(
+                of: settings.log, home, identity: identity, given: settings.snapshots, store.scratch),
+            to: store.state, whole: before?.snapshots.filter { !isFull && sizes[$0.key] == $0.value } ?? [:])
+    }
+
+    private func outcome(
+        _ identity: String, _ check: StartCheck, _ files: SnapshotFiles, _ before: Backup?
+    ) throws -> Outcome {
+        let findings = files.findings(check)
+        if let failure = findings.failure {
+            throw CommandFailure("no backup was made, because no node would start on it: \(failure). \(Self.remedy)")
+        }
+        let backup = Backup(
+            number: (before?.number ?? 0) + 1, time: WallClock.microseconds, log: identity, epoch: check.epoch,
+            snapshots: files.needed(check))
+        return Outcome(backup: backup, check: check, findings: findings, copiedBytes: files.bytes)
+    }
+
+    static let remedy =
+        "If the snapshots are elsewhere, name the place with --snapshots. If they are damaged and nodes still run, `dataprism snapshot verify` has them write a whole one"
+
+    /// A backup counts once it is listed. So all its files must be there before.
+    private func finish(_ backup: Backup) async throws {
+        let sizes = try await store.records.sizes().merging(try await store.state.sizes()) { $1 }
+        let needed = backup.pieces.map { ($0.file, $0.bytes) } + backup.snapshots.map { ($0.key, $0.value) }
+        if let (name, _) = needed.first(where: { sizes[$0.0] != $0.1 }) {
+            throw CommandFailure("\(name) has gone from \(store.address) during the backup; make one backup at a time")
+        }
+        try await store.write(backup)
+    }
+}

@@ -1,0 +1,56 @@
+internal import Actors
+internal import Coordination
+internal import Log
+
+/// An embedded log and its snapshots at one moment, copied while nodes go on. See ``LogSource`` for the rounds.
+struct LogCapture {
+    let cut: LogCut
+    let check: StartCheck
+    /// The spans that the moment needs, in order.
+    let spans: [LogSpan]
+
+    /// - Parameters:
+    ///   - copied: spans that the copy has already.
+    ///   - take: stores a piece.
+    init(
+        _ source: LogSource, copied: [LogSpan] = [], _ files: inout SnapshotFiles,
+        take: (LogSpan, LogPiece) async throws -> Void
+    ) async throws {
+        var copied = copied
+        for _ in 0..<LogSource.roundsMax {
+            let cut = try source.cut()
+            let check = try StartCheck(cut.outline)
+            var isWhole = try await files.read(check)
+            for var rest in cut.compare(copied).lacking {
+                while !rest.isEmpty, let (span, piece) = try source.take(from: &rest, of: cut) {
+                    try await take(span, piece)
+                    copied.append(span)
+                }
+                isWhole = isWhole && rest.isEmpty
+            }
+            guard isWhole else { continue }
+            (self.cut, self.check, spans) = (cut, check, cut.compare(copied).needed)
+            return
+        }
+        throw Self.tooSlow
+    }
+
+    static var tooSlow: CommandFailure {
+        CommandFailure(
+            "\(LogSource.roundsMax) times in a row, records or snapshots were deleted before they were read; use a faster place, or keep more with --snapshots-kept"
+        )
+    }
+}
+
+/// Runs a command's work. What the log, the snapshots or the fold refuse becomes one line.
+func reporting<Value>(_ work: () async throws -> Value) async throws -> Value {
+    do {
+        return try await work()
+    } catch let error as LogError {
+        throw CommandFailure(error.message)
+    } catch let error as SnapshotError {
+        throw CommandFailure(error.message)
+    } catch let error as CoordinationError {
+        throw CommandFailure(error.message)
+    }
+}

@@ -1,0 +1,110 @@
+internal import Actors
+internal import Coordination
+internal import Foundation
+internal import Log
+
+/// What a log knows of itself: whether it is a copy, where its snapshots are, and what must not run. It is the last
+/// record of `_dataprism.home`, as JSON. Earlier releases pass over that topic.
+struct LogHome: Codable, Equatable {
+    /// Sinks and sources that stay stopped until an operator resumes them.
+    struct Held: Codable, Equatable {
+        /// The last epoch that the log had when it was restored.
+        var epoch: Int64
+        /// Their names, by their places in the order of creation.
+        var sinks: [Int64: String]
+        var sources: [Int64: String]
+    }
+
+    /// ``EmbeddedLog/original(in:)`` of the log that wrote this.
+    var original = ""
+    /// The token of the last ``CopyMark`` that was acted on.
+    var mark: String?
+    /// What follows the identity in the name of the folder below `--snapshots`. Each copy has its own.
+    var ending = ""
+    /// The ending of the log that this was copied from, until its snapshots are taken over.
+    var inherited: String?
+    /// Where nodes were told to keep snapshots, the likeliest first. The folder beside the log is not listed.
+    var places: [String] = []
+    var isDrill = false
+    var held: Held?
+
+    static let partition = TopicPartition(Coordinator.reservedPrefix + "home", 0)
+
+    /// nil if the log has no such record.
+    static func read(_ log: any EventLog) async throws -> LogHome? {
+        guard try await log.topics().contains(where: { $0.name == partition.topic }) else { return nil }
+        return try decode(try await log.last(1, of: partition).last?.records.records.last?.value)
+    }
+
+    static func read(_ outline: LogOutline) throws -> LogHome? { try decode(outline.values(of: partition).last?.value) }
+
+    private static func decode(_ bytes: [UInt8]?) throws -> LogHome? {
+        do {
+            return try bytes.map { try JSONDecoder().decode(LogHome.self, from: Data($0)) }
+        } catch {
+            throw CommandFailure("this build cannot read \(partition.topic); run the release that wrote it")
+        }
+    }
+
+    func write(to log: any EventLog) async throws {
+        var records = RecordSet()
+        records.append(value: Array(try JSONEncoder().encode(self)))
+        try await log.createTopic(Self.partition.topic, TopicConfiguration(partitions: 1))
+        _ = try await log.openAppender(Self.partition.topic).append(
+            [PartitionAppend(partition: Self.partition, records: records, neededFrom: .max)], idempotency: nil)
+    }
+
+    /// The places in which the snapshots of a log may be. A copy on which no node has started must have its own.
+    ///
+    /// - Parameter given: what `--snapshots` says.
+    static func stores(
+        of location: LogLocation, _ home: LogHome?, identity: String, given: String?, _ scratch: ScratchFolder
+    ) throws -> [SnapshotStore] {
+        var addresses = location.directory.map { ["\($0)/\(NodeSettings.snapshotsName)"] } ?? []
+        if let given, given != NodeSettings.noSnapshots {
+            addresses += [home?.ending ?? "", home?.inherited].compactMap { $0.map { "\(given)/\(identity)\($0)" } }
+        } else if let home, location.directory.map({ EmbeddedLog.original(in: $0) == home.original }) != false {
+            // One that was given long ago, or by mistake, need not be within reach.
+            addresses += home.places.prefix(1) + home.places.dropFirst().filter(isWithinReach)
+        }
+        return try addresses.map { try SnapshotStore.at($0, scratch) }
+    }
+
+    private static func isWithinReach(_ address: String) -> Bool {
+        guard address.contains("://") else { return true }
+        do {
+            _ = try SnapshotStore.at(address, ScratchFolder())
+            return true
+        } catch {
+            return false
+        }
+    }
+
+    /// Lets the sinks and sources of these names run.
+    mutating func release(_ names: [String]) {
+        guard var rest = held else { return }
+        rest.sinks = rest.sinks.filter { !names.contains($0.value) }
+        rest.sources = rest.sources.filter { !names.contains($0.value) }
+        held = rest.sinks.isEmpty && rest.sources.isEmpty ? nil : rest
+    }
+
+    /// What the nodes of the log at `location` leave stopped, and what they say.
+    func holds(_ location: LogLocation) -> Holds {
+        var holds = Holds()
+        if isDrill {
+            holds.allSinks = "this log is a drill, so no sink writes; to go on with it, restore without --drill"
+        }
+        guard let held else { return holds }
+        let resume =
+            "dataprism backup resume --log \(location.directory.map { "embedded:" + SnapshotStore.absolute($0) } ?? "")"
+        for id in held.sinks.keys {
+            holds.reasons[id] =
+                "the log was restored, and its last epoch was \(held.epoch). The target may have rows of later epochs, which the views no longer have. Empty the target, then drop the sink and create it again. Or remove those rows or accept them, and run: \(resume)"
+        }
+        for id in held.sources.keys {
+            holds.reasons[id] =
+                "the log was made of the snapshot of epoch \(held.epoch), and does not know how far this source had read. It would begin anew, and repeat records that the views have. Remove these from the source or accept that, and run: \(resume)"
+        }
+        return holds
+    }
+}

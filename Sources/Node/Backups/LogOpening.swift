@@ -1,0 +1,181 @@
+internal import Actors
+internal import Coordination
+internal import Foundation
+internal import Log
+internal import Logging
+
+/// Opens a log for a node, and finds out whether it is a copy.
+///
+/// A copy gets a folder of its own below `--snapshots`, and takes its snapshots there. So it never writes or deletes a
+/// file of its original, which may still run. Nor does the original delete any of the copy's.
+struct LogOpening {
+    let log: any StoredLog
+    private(set) var home = LogHome()
+    private let settings: NodeSettings
+    private let logger: Logger
+    /// Empty unless `--snapshots` names a place.
+    private var identity = ""
+    /// Whether no other process uses the log, as far as that can be known.
+    private let isAlone: Bool
+
+    private static let placesMax = 4
+    /// So long a node waits for another one that opens the log, before it says so.
+    private static let patience = Duration.seconds(5)
+
+    enum Purpose {
+        /// With what the node's data directory knows of its log.
+        case node(KnownLog, readAheadBytes: Int)
+        /// A command that writes snapshots where the nodes keep them.
+        case snapshots
+        /// A command that leaves the snapshots alone.
+        case records
+    }
+
+    init(_ settings: NodeSettings, for purpose: Purpose, _ logger: Logger) async throws {
+        var (settings, known, readAheadBytes) = (settings, KnownLog?.none, 16 << 20)
+        if case .node(let log, let bytes) = purpose { (known, readAheadBytes) = (log, bytes) }
+        if case .records = purpose { settings.snapshots = nil }
+        (self.settings, self.logger) = (settings, logger)
+        do {
+            let turn = try await Self.takeTurn(settings.log.directory, logger)
+            defer { if let turn { close(turn) } }
+            isAlone = try settings.log.directory.map { try !EmbeddedLog.isInUse($0) } ?? true
+            log = try await settings.log.openForNode(readAheadBytes: readAheadBytes, logger)
+            try await known?.check(log, settings)
+            if given != nil { identity = try await log.identity() }
+            try await settle(isUsual: settings.cluster != nil || known?.isAt(settings) != false)
+        } catch let error as LogError {
+            throw ConfigurationFailure("the log in \(settings.log.place): \(error.message)")
+        }
+    }
+
+    /// Nodes open an embedded log one after the other. The turn ends when the descriptor is closed.
+    private static func takeTurn(_ directory: String?, _ logger: Logger) async throws -> Int32? {
+        guard let directory else { return nil }
+        try EmbeddedLog.makeDirectory(directory)
+        // If it cannot be opened, the log says why.
+        let descriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard descriptor >= 0 else { return nil }
+        var told = ContinuousClock.now
+        while flock(descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK {
+            try await Task.sleep(for: .milliseconds(10))
+            guard ContinuousClock.now - told > patience else { continue }
+            logger.warning("waiting for another node that opens the log")
+            told = .now
+        }
+        return descriptor
+    }
+
+    /// The place that `--snapshots` names. A drill does not go near it.
+    private var given: String? {
+        settings.snapshots.flatMap { $0 == NodeSettings.noSnapshots || home.isDrill ? nil : SnapshotStore.absolute($0) }
+    }
+
+    private var place: String? { given.map { "\($0)/\(identity)\(home.ending)" } }
+
+    private func check() async throws -> StartCheck {
+        try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics))
+    }
+
+    /// - Parameter isUsual: false if the data directory has not seen this log in this place.
+    private mutating func settle(isUsual: Bool) async throws {
+        var stored = try await LogHome.read(log)
+        home = stored ?? home
+        let scratch = ScratchFolder(in: settings.data)
+        if let directory = settings.log.directory {
+            let original = EmbeddedLog.original(in: directory)
+            let mark = CopyMark(in: directory).flatMap { $0.token == home.mark ? nil : $0 }
+            var kind = mark?.kind
+            if kind == nil, isAlone, try await isBehindItsSnapshots(scratch) { kind = .restored }
+            if kind == nil, let stored, stored.original != original { kind = .moved }
+            // Earlier releases did not note which log is the original.
+            if kind == nil, stored == nil, !isUsual, isAlone, given != nil, try await !check().snapshots.isEmpty {
+                kind = .moved
+            }
+            (home.original, home.mark) = (original, mark?.token ?? home.mark)
+            if let kind {
+                try await beginAsCopy(kind)
+                try await home.write(to: log)
+                stored = home
+            }
+        }
+        if let place {
+            if isAlone, settings.log.directory != nil { await takeOverSnapshots(to: place, scratch) }
+            if isAlone { home.places = [place] + home.places.filter { $0 != place }.prefix(Self.placesMax - 1) }
+            if !home.places.contains(place) { home.places = home.places.prefix(Self.placesMax - 1) + [place] }
+        }
+        guard home != stored, stored != nil || place != nil else { return }
+        do {
+            try await home.write(to: log)
+        } catch let error as LogError where error.code == .diskFull || error.code == .busy {
+            logger.warning("backups need --snapshots until the next start", metadata: ["reason": "\(error.message)"])
+        }
+    }
+
+    /// A clone of a whole disk looks like its original. But the original's later snapshots show that it has gone on.
+    private func isBehindItsSnapshots(_ scratch: ScratchFolder) async throws -> Bool {
+        guard let place else { return false }
+        let names: Set<String>
+        do {
+            names = try await SnapshotStore.at(place, scratch).names()
+        } catch is SnapshotError {
+            // The start itself says what is wrong with the place.
+            return false
+        }
+        guard let newest = names.compactMap({ SnapshotFile.Owner(file: $0)?.epoch }).max() else { return false }
+        return try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics.suffix(1))).epoch < newest
+    }
+
+    private mutating func beginAsCopy(_ kind: CopyMark.Kind) async throws {
+        let (check, before) = (try await check(), place)
+        if isAlone { try await check.endLives(in: log) }
+        home.places = []
+        home.inherited = home.inherited ?? home.ending
+        home.ending = "." + String(UInt32.random(in: .min ... .max), radix: 36)
+        if kind != .moved { home.isDrill = kind == .drill }
+        if kind == .restored || kind == .founded {
+            let sources = kind == .founded ? check.sources : home.held?.sources ?? [:]
+            let held = LogHome.Held(epoch: check.epoch, sinks: check.sinks, sources: sources)
+            home.held = held.sinks.isEmpty && held.sources.isEmpty ? nil : held
+            if isAlone, !held.sinks.isEmpty { try await check.skipEpochs(in: log) }
+        }
+        guard let before, let place, kind != .founded else { return }
+        logger.warning(
+            "this log is a copy, so its snapshots get a folder of their own; delete the original's once that has ended for good",
+            metadata: ["own": "\(place)", "original": "\(before)"])
+    }
+
+    /// Brings the snapshots that the log keeps from beside it, or from its original's folder. What fails is tried again
+    /// at the next start. The files beside the log go once it keeps none of them.
+    private mutating func takeOverSnapshots(to place: String, _ scratch: ScratchFolder) async {
+        do {
+            let beside = SnapshotStore(folder: "\(settings.log.place)/\(NodeSettings.snapshotsName)")
+            let left = try await beside.names().filter { SnapshotFile.Owner(file: $0) != nil }
+            guard home.inherited != nil || !left.isEmpty, let given else { return }
+            let (check, target) = (try await check(), try SnapshotStore.at(place, scratch))
+            let sources = try [beside] + (home.inherited.map { [try .at("\(given)/\(identity)\($0)", scratch)] } ?? [])
+            var files = SnapshotFiles(in: sources, to: target, whole: try await target.sizes())
+            if try await files.read(check) { home.inherited = nil }
+            if left.isDisjoint(with: check.snapshots.flatMap(\.allFiles)) { _ = try await beside.delete(Array(left)) }
+        } catch {
+            logger.error("snapshots were not taken over", metadata: ["to": "\(place)", "error": "\(error)"])
+        }
+    }
+
+    /// Where the node keeps its snapshots. nil for nowhere.
+    func snapshots() throws -> SnapshotSettings? {
+        guard settings.snapshots != NodeSettings.noSnapshots else { return nil }
+        let interval = home.isDrill ? nil : settings.snapshotInterval.map { Duration.seconds($0) }
+        let beside = settings.log.directory.map { "\($0)/\(NodeSettings.snapshotsName)" }
+        guard let place = place ?? beside else { return nil }
+        var snapshots = SnapshotSettings(folder: place, interval: interval, kept: settings.snapshotsKept)
+        snapshots.isReadOnly = home.isDrill
+        guard let bucket = try SnapshotStore.at(place, ScratchFolder()).bucket else { return snapshots }
+        (snapshots.bucket, snapshots.folder) = (bucket, settings.data + "/transfers")
+        // A process that was killed may have left files there.
+        if FileManager.default.fileExists(atPath: snapshots.folder) {
+            try FileManager.default.removeItem(atPath: snapshots.folder)
+        }
+        return snapshots
+    }
+}

@@ -1,0 +1,256 @@
+internal import Actors
+internal import ArgumentParser
+internal import Coordination
+internal import Foundation
+internal import Log
+internal import Logging
+
+/// `dataprism backup`.
+struct BackupCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "backup", abstract: "Backs up a log with its snapshots, checks a backup, and restores it.",
+        discussion: """
+            A backup has the log and its snapshots at one moment. Nodes go on meanwhile. Later backups to the same
+            place copy only what is new. Of a log in Kafka, a backup has the snapshots and no records.
+
+            Examples:
+              dataprism backup create /backups/shop --data data
+              dataprism backup create s3://backups/shop --keep 14
+              dataprism backup verify /backups/shop
+              dataprism backup restore /backups/shop --data /tmp/trial --drill
+            """,
+        subcommands: [Create.self, List.self, Verify.self, Restore.self, Resume.self])
+
+    /// The settings of nodes that say where their log and their snapshots are.
+    struct LogFlags: ParsableArguments {
+        @Option(help: ArgumentHelp("A node's --data (default: data).", valueName: "dir")) var data: String?
+        @Option(help: ArgumentHelp("The nodes' --log (default: the folder log in --data).", valueName: "log"))
+        var log: String?
+        @Option(help: ArgumentHelp("The nodes' --snapshots (default: where they have noted it).", valueName: "place"))
+        var snapshots: String?
+        @Option(help: ArgumentHelp("A node's --config.", valueName: "file")) var config: String?
+        @Flag(help: "Print JSON lines instead of text.") var json = false
+
+        func settings() async throws -> NodeSettings {
+            try await NodeSettings.load(
+                NodeSettings.Flags(data: data, log: log, insecure: true, snapshots: snapshots, configuration: config))
+        }
+    }
+
+    struct Choice: ParsableArguments {
+        @Argument(help: "The folder or s3://BUCKET/PREFIX that `backup create` wrote to.") var place: String
+        @Option(help: ArgumentHelp("Which of its backups (default: the newest).", valueName: "n")) var number: Int?
+
+        func reader() async throws -> BackupReader {
+            let store = try BackupStore(place)
+            return BackupReader(store: store, backup: try await store.backup(number))
+        }
+    }
+
+    struct Create: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Makes a backup, also while nodes run.",
+            discussion: """
+                It fails unless a node would start on the backup. Run it as the nodes' user, on their machine if the log is embedded.
+
+                Examples:
+                  dataprism backup create /backups/shop --data /var/lib/dataprism
+                  dataprism backup create s3://backups/shop --log embedded:d/log --keep 14
+                """)
+
+        @Argument(help: "A folder, or s3://BUCKET/PREFIX. It keeps all backups of one log.") var place: String
+        @OptionGroup var flags: LogFlags
+        @Option(help: ArgumentHelp("Then delete all but so many backups (default: all stay).", valueName: "n"))
+        var keep: Int?
+        @Flag(help: "Copy everything again, and not only what is new.") var full = false
+
+        func validate() throws {
+            if let keep, keep < 1 { throw ValidationError("--keep \(keep) would delete the new backup; say 1 or more") }
+        }
+
+        func run() async throws {
+            let store = try BackupStore(place)
+            let writer = BackupWriter(store: store, settings: try await flags.settings(), isFull: full)
+            let made = try await reporting { try await writer.write(keeping: keep) }
+            var report = BackupReport(made.backup, made.check, made.findings)
+            report.add("copiedBytes", JSON(made.copiedBytes), "copied \(Display.count(Int64(made.copiedBytes))) bytes")
+            if !made.deleted.isEmpty {
+                let text = "deleted backup" + (made.deleted.count == 1 ? " " : "s ")
+                report.add(
+                    "deleted", .array(made.deleted.map { JSON($0) }),
+                    text + made.deleted.map(String.init).joined(separator: ", "))
+            }
+            report.show("is in \(place)", json: flags.json)
+        }
+    }
+
+    struct List: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Lists the backups of a place, the newest last.",
+            discussion: """
+                Example:
+                  dataprism backup list /backups/shop
+                """)
+
+        @Argument(help: "The folder or s3://BUCKET/PREFIX that `backup create` wrote to.") var place: String
+        @Flag(help: "Print JSON lines instead of text.") var json = false
+
+        func run() async throws {
+            let store = try BackupStore(place)
+            var cells: [[String]] = []
+            for number in try await reporting({ try await store.numbers() }) {
+                let backup = try await reporting { try await store.read(number) }
+                if json { print(json: BackupReport(backup).json) }
+                cells.append([
+                    "\(number)", BackupReport.text(ofTime: backup.time), "\(backup.epoch)",
+                    Display.count(Int64(backup.bytes)),
+                ])
+            }
+            if !json { TableText.show(["number", "time", "epoch", "bytes"], cells, numbers: [0, 2, 3]) }
+        }
+    }
+
+    struct Verify: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Reads all of a backup, and checks that a node would start on it.",
+            discussion: """
+                It compares all records and snapshots with their checksums, and needs nothing but the backup.
+
+                Examples:
+                  dataprism backup verify /backups/shop
+                  dataprism backup verify s3://backups/shop --number 12 --json
+                """)
+
+        @OptionGroup var choice: Choice
+        @Flag(help: "Print JSON lines instead of text.") var json = false
+
+        func run() async throws {
+            try await reporting {
+                let reader = try await choice.reader()
+                if reader.backup.export != nil {
+                    _ = try await reader.store.state.verify(reader.backup.snapshots.keys.sorted())
+                    return BackupReport(reader.backup).show("is whole", json: json)
+                }
+                let read = try await reader.read()
+                if let damage = read.findings.damages.first {
+                    throw CommandFailure(
+                        "backup \(reader.backup.number) is damaged, though a node would start on it: \(damage). Make another with --full"
+                    )
+                }
+                BackupReport(reader.backup, read.check, read.findings).show("is whole", json: json)
+            }
+        }
+    }
+
+    struct Restore: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Makes a log and its snapshots from a backup.",
+            discussion: """
+                Stop the nodes and move their log away first. Then start them as always. Records that came after the backup are lost. Sinks stay stopped until you run `backup resume`.
+
+                With --drill, the nodes may run on. The command restores to another folder, runs the pipeline there until it is ready, and counts the rows of its views. You can then start a node on that folder. In a drill, no sink writes and no snapshot changes.
+
+                For a log in Kafka, it brings the backup's snapshot back to that log.
+
+                Examples:
+                  mv data/log data/log.old
+                  dataprism backup restore /backups/shop --data data
+                  dataprism backup restore s3://backups/shop --data /tmp/trial --drill
+                """)
+
+        @OptionGroup var choice: Choice
+        @OptionGroup var flags: LogFlags
+        @Flag(help: "Only try the backup: sinks are off, and snapshots are read-only.") var drill = false
+
+        func run() async throws {
+            let settings = try await flags.settings()
+            try await reporting {
+                let reader = try await choice.reader()
+                guard let directory = settings.log.directory, reader.backup.export == nil else {
+                    return try await bringBack(reader, settings)
+                }
+                let read = try await reader.read(into: (directory, CopyMark(drill ? .drill : .restored)))
+                var report = BackupReport(reader.backup, read.check, read.findings)
+                report.add("records", JSON(read.records), "the log has \(Display.count(read.records)) records")
+                if drill {
+                    report.add(views: try await Self.rows(settings, directory))
+                } else {
+                    report.add(held: read.check)
+                }
+                report.show("is restored to \(directory)" + (drill ? " as a drill" : ""), json: flags.json)
+            }
+        }
+
+        /// Runs a node without a port until it is ready. Returns how many rows each view has.
+        private static func rows(_ settings: NodeSettings, _ directory: String) async throws -> [String: Int] {
+            let scratch = ScratchFolder(in: directory)
+            defer { withExtendedLifetime(scratch) {} }
+            var settings = settings
+            settings.data = scratch.path
+            let rows = Mutexed<[String: Int]?>(nil)
+            try await NodeAssembly(settings, logger: Logger.node(json: false, level: .error)).run(serving: false) {
+                guard await $0.coordinator.waitUntilReady() else { return }
+                let found = await $0.coordinator.status().views.mapValues { Int($0.rows) }
+                rows.with { $0 = found }
+            }
+            guard let found = rows.with({ $0 }) else { throw CommandFailure("the drill ended before it was ready") }
+            return found
+        }
+
+        private func bringBack(_ reader: BackupReader, _ settings: NodeSettings) async throws {
+            guard let export = reader.backup.export else {
+                throw CommandFailure("this is the backup of an embedded log; restore it with --log embedded:DIRECTORY")
+            }
+            guard settings.log.directory == nil, !drill else {
+                throw CommandFailure(
+                    "this is the backup of a log in Kafka, so it has no records. Name that log with --log, without --drill, to bring its snapshot back. To try it, or if the log is lost, run: dataprism snapshot found \(choice.place)"
+                )
+            }
+            let files = OutgoingFiles(reader.store.state)
+            _ = try await files.open(export.files)
+            var head: [UInt8]? = Array(export.head)
+            _ = try await SnapshotCommand.Import.store(settings) {
+                if let bytes = head.take() { bytes } else { try await files.next() }
+            }
+            BackupReport(reader.backup).show("is restored: the log keeps its snapshot again", json: flags.json)
+        }
+    }
+
+    struct Resume: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Lets sinks go on that a restore has stopped.",
+            discussion: """
+                A sink goes on behind the last batch that the restored log knows. It does not take back what it had written after the backup. Running nodes notice within a second.
+
+                Examples:
+                  dataprism backup resume --data data
+                  dataprism backup resume to_billing --log embedded:d/log
+                """)
+
+        @Argument(help: "Sinks, or tables whose sources were stopped (default: all).") var names: [String] = []
+        @OptionGroup var flags: LogFlags
+
+        func run() async throws {
+            let settings = try await flags.settings()
+            guard !settings.log.isMissing else {
+                throw ConfigurationFailure("log: no log found in \(settings.log.place); name it with --data or --log")
+            }
+            let resumed = try await reporting {
+                let opening = try await LogOpening(settings, for: .records, Logger.node(json: flags.json))
+                var home = opening.home
+                guard !home.isDrill else { throw CommandFailure("this log is a drill; restore it without --drill") }
+                let held = home.held.map { Array($0.sinks.values) + $0.sources.values }?.sorted() ?? []
+                if let name = names.first(where: { !held.contains($0) }) {
+                    let others = held.isEmpty ? "nothing is" : "these are: " + held.joined(separator: ", ")
+                    throw CommandFailure("\"\(name)\" is not stopped by a restore; \(others)")
+                }
+                home.release(names.isEmpty ? held : names)
+                if !held.isEmpty { try await home.write(to: opening.log) }
+                await opening.log.close()
+                return names.isEmpty ? held : names
+            }
+            if flags.json { return print(json: ["resumed": .array(resumed.map { JSON($0) })]) }
+            print(resumed.isEmpty ? "nothing was stopped" : "resumed " + resumed.joined(separator: ", "))
+        }
+    }
+}

@@ -1,0 +1,158 @@
+internal import Actors
+internal import ArgumentParser
+internal import Coordination
+internal import Foundation
+internal import Log
+
+extension SnapshotCommand {
+    /// `dataprism snapshot found`.
+    struct Found: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Founds a new log from a snapshot, if the old log is lost.",
+            discussion: """
+                It takes the newest snapshot that is whole, and says what is gone. The new log has all relations, and the rows of views, as of that snapshot. Start nodes on it as always. Nothing is changed where the snapshot is.
+
+                If you have a backup of the log, use `dataprism backup restore` instead.
+
+                Examples:
+                  dataprism snapshot found s3://shop/state --data data
+                  dataprism snapshot found monday.snapshot --log embedded:d/log
+                """)
+
+        @Argument(help: "What the nodes had as --snapshots, a folder of snapshots, a backup's place, or an export.")
+        var source: String
+        @Option(help: ArgumentHelp("A node's --data (default: data). It then accepts the new log.", valueName: "dir"))
+        var data: String?
+        @Option(
+            help: ArgumentHelp("The new log: embedded:DIRECTORY (default: the folder log in --data).", valueName: "log")
+        )
+        var log: String?
+        @Option(help: ArgumentHelp("The epoch of another snapshot than the newest.", valueName: "n")) var epoch: Int64?
+        @Flag(help: "Print JSON lines instead of text.") var json = false
+
+        func run() async throws {
+            let settings = try await NodeSettings.load(NodeSettings.Flags(data: data, log: log, insecure: true))
+            guard let directory = settings.log.directory else {
+                throw ConfigurationFailure(
+                    "log: offsets in Kafka cannot be chosen, so the new log must be embedded:DIRECTORY")
+            }
+            let (manifest, founding) = try await reporting {
+                let (new, scratch) = (try NewLog(in: directory), ScratchFolder(in: directory))
+                defer { withExtendedLifetime(scratch) {} }
+                let origin = try await take(from: try await store(scratch), to: new.snapshots)
+                let manifest = origin.manifest
+                let founding = try origin.found(
+                    content: try await new.snapshots.text(run: manifest.run, epoch: manifest.epoch))
+                try await new.publish(founding.cut, CopyMark(.founded))
+                return (manifest, founding)
+            }
+            KnownLog(settings.data).forget(settings)
+            show(manifest, founding, directory)
+        }
+
+        /// The files that the source names. They may be in a folder below it.
+        private func store(_ scratch: ScratchFolder) async throws -> SnapshotStore {
+            var isFolder: ObjCBool = false
+            if FileManager.default.fileExists(atPath: source, isDirectory: &isFolder), !isFolder.boolValue {
+                return try await unpack(into: SnapshotStore(folder: scratch.path))
+            }
+            let top = try SnapshotStore.at(source, scratch)
+            let names = try await top.sizes().keys.sorted()
+            if names.contains(where: { SnapshotFile.Owner(file: $0) != nil }) { return top }
+            var found: [SnapshotStore] = []
+            for name in names where name.hasSuffix("/") && name != "lost+found/" {
+                let store = try SnapshotStore.at("\(source)/\(name.dropLast())", scratch)
+                if try await store.names().contains(where: { SnapshotFile.Owner(file: $0) != nil }) {
+                    found.append(store)
+                }
+            }
+            guard found.count <= 1 else {
+                throw CommandFailure(
+                    "\(source) has the snapshots of several logs; name one of: "
+                        + found.map(\.address).joined(separator: ", "))
+            }
+            return found.first ?? top
+        }
+
+        private func unpack(into store: SnapshotStore) async throws -> SnapshotStore {
+            let file = try ArchiveFile(source, O_RDONLY)
+            let cut = CommandFailure("\(source) is not a whole export; use another copy")
+            var (head, parts): ([UInt8], (label: [UInt8], rest: [UInt8])?) = ([], nil)
+            while parts == nil, let bytes = try file.read() {
+                head += bytes
+                parts = try SnapshotArchive.split(head)
+            }
+            guard let parts else { throw cut }
+            let (names, sizes) = try SnapshotOrigin.files(ofExport: parts.label)
+            let files = IncomingFiles(store, names: names, sizes: sizes)
+            try await files.open()
+            var (next, lacking) = (Optional(parts.rest), sizes.reduce(0, +))
+            while let bytes = next {
+                try await files.add(bytes)
+                (next, lacking) = (try file.read(), lacking - bytes.count)
+            }
+            guard lacking == 0 else { throw cut }
+            try await files.publish()
+            return store
+        }
+
+        /// Copies the newest snapshot that is whole.
+        private func take(from store: SnapshotStore, to target: SnapshotStore) async throws -> SnapshotOrigin {
+            let owners = try await store.names().compactMap(SnapshotFile.Owner.init(file:))
+            for owner in owners.filter({ $0.worker < 0 && $0.epoch == epoch ?? $0.epoch }).sorted(by: {
+                $0.epoch > $1.epoch
+            }) {
+                var problem: String?
+                do {
+                    let origin = try SnapshotOrigin(try await store.text(.origin, run: owner.run, epoch: owner.epoch))
+                    for name in origin.manifest.allFiles where problem == nil {
+                        guard case .failure(let error) = try await target.copy(name, from: store) else { continue }
+                        if error.isTemporary { throw error }
+                        problem = error.message
+                    }
+                    if problem == nil { return origin }
+                } catch let error as SnapshotError where !error.isTemporary {
+                    problem = error.message
+                } catch let error as CoordinationError {
+                    problem = error.message
+                }
+                complain("warning: the snapshot of epoch \(owner.epoch) cannot be used: \(problem ?? "")")
+                _ = try await target.delete(Array(try await target.sizes().keys))
+            }
+            throw CommandFailure(
+                "\(source) has no snapshot \(epoch.map { "of epoch \($0) " } ?? "")that can found a log. It must be whole, and made by a release that has this command"
+            )
+        }
+
+        private func show(_ manifest: SnapshotManifest, _ founding: SnapshotOrigin.Founding, _ directory: String) {
+            guard !json else {
+                return print(json: [
+                    "directory": JSON(directory), "epoch": JSON(manifest.epoch), "time": JSON(manifest.time),
+                    "emptied": .array(founding.emptied.map { JSON($0) }),
+                    "lacking": .array(founding.lacking.map { JSON($0) }),
+                    "stopped": .array(founding.stopped.map { JSON($0) }),
+                ])
+            }
+            let lists = [
+                ("the rows of these tables, though views keep what they made of them", founding.emptied),
+                (
+                    "the rows of these relations, which the snapshot lacks; drop them and create them again",
+                    founding.lacking
+                ),
+                (
+                    "how far these sinks and sources had got; they stay stopped until `dataprism backup resume`",
+                    founding.stopped
+                ),
+            ]
+            print(
+                TableText.printable(
+                    "founded a log in \(directory) from the snapshot of epoch \(manifest.epoch). Gone are:"))
+            print(
+                "  all records and statements after \(BackupReport.text(ofTime: manifest.time)), and all idempotency keys"
+            )
+            for (what, names) in lists where !names.isEmpty {
+                print(TableText.printable("  \(what): \(names.joined(separator: ", "))"))
+            }
+        }
+    }
+}
