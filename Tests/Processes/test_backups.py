@@ -386,6 +386,7 @@ def test_a_snapshot_alone_founds_a_new_log(left, folder):
     node, _ = with_sinks(folder, hook, FOUNDED, DATAPRISM_SNAPSHOTS=place, **bucket.variables)
     node.sql("INSERT INTO stock VALUES (1, 10), (2, 20); INSERT INTO unread VALUES (1)")
     node.sql("INSERT INTO visits VALUES (now()), ('2001-01-01')")
+    until("the first tick", lambda: node.sql("SELECT n FROM recent") == [{"n": 1}])
     deliver(node, hook, folder, 1)
     epoch = snapshot(node)
     if left == "export":
@@ -394,7 +395,7 @@ def test_a_snapshot_alone_founds_a_new_log(left, folder):
     sell(node, 2)
     lose(node)
     told = tool(node, "snapshot", "found", place, "--data", node.data)
-    assert (told["epoch"], told["emptied"], told["stopped"]) == (epoch, ["sales", "unread", "visits"], ["files", "hook"])
+    assert (told["epoch"], told["emptied"], told["stopped"]) == (epoch, ["sales", "visits"], ["files", "hook"])
     assert total(node.start()) == (1, 1)
     assert f"last epoch was {epoch}." in stopped(node, "hook")
     token = node.append("stock", [{"item": 1, "amount": 11}])["token"]
@@ -404,7 +405,7 @@ def test_a_snapshot_alone_founds_a_new_log(left, folder):
     snapshot(node)
     node.kill()
     counts = "SELECT (SELECT amount FROM stocked) a, (SELECT n FROM later) b, (SELECT n FROM recent) c, (SELECT count(*) FROM unread) d"
-    assert node.start().sql(counts) == [{"a": 31, "b": 2, "c": 1, "d": 0}]
+    assert node.start().sql(counts) == [{"a": 31, "b": 2, "c": 1, "d": 1}]
     tool(node, "backup", "resume", "--data", node.data)
     until("the resumed sinks", lambda: 4 in posted(hook) and 4 in written(folder))
     tool(node, "log", "verify", "--log", f"embedded:{node.data}/log")

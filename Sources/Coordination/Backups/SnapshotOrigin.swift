@@ -95,7 +95,9 @@ package struct SnapshotOrigin: Sendable {
             records[PlatformTopic.clock] = (Array("\(clock)".utf8), clock)
         }
         let emptied = state.orderedTopics.filter(\.plan.origin.isStored).flatMap { topic in
-            topic.tables.map(\.schema).filter { $0.primaryKey.isEmpty || !state.needsSnapshot(topic) }
+            topic.tables.map(\.schema).filter {
+                $0.primaryKey.isEmpty || state.catalog[$0.id].map(manifest.has) != true
+            }
         }
         let lacking = state.catalog.ordered.filter {
             [.materializedView, .sink].contains($0.kind) && !manifest.has($0)

@@ -17,7 +17,7 @@ internal import Logging
     private(set) var failures: [RelationID: String] = [:]
     /// Tables whose connectors on this node have nothing more to read, with the reason.
     private(set) var idle: [RelationID: String] = [:]
-    lazy var holds: Holds = context.configuration.holds
+    var holds: Holds
     /// Rings when other connectors must run.
     private nonisolated let bell = Doorbell()
 
@@ -25,6 +25,7 @@ internal import Logging
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
     ) {
         self.context = context
+        holds = context.configuration.holds
         self.control = control
         self.seat = seat
         self.generation = generation

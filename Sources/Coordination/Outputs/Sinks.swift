@@ -24,7 +24,7 @@ internal import Logging
     private var begun: [Int64: Int64] = [:]
     /// Sinks for which a snapshot was requested, by number.
     private var waiting: Set<Int64> = []
-    lazy var holds: Holds = context.configuration.holds
+    var holds: Holds
     /// Rung at each commit, by sink.
     private var bells: [RelationID: Doorbell] = [:]
     /// Rings when other sinks must run.
@@ -34,6 +34,7 @@ internal import Logging
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
     ) {
         self.context = context
+        holds = context.configuration.holds
         self.control = control
         self.seat = seat
         self.generation = generation
