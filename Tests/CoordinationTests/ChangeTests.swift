@@ -1,0 +1,110 @@
+import Actors
+import Cluster
+import Coordination
+import Dataflow
+import Log
+import Testing
+
+/// Changes as lists of operations: in the fold, in records and in the driver.
+struct ChangeTests {
+    private let table = Fixture.table("t", id: 1)
+
+    /// Puts a new view in the place of `v`.
+    private var replacement: [CatalogOperation] {
+        [.drop(["v"]), .create(Fixture.view("w", id: 4, of: table)), .bind("w", name: "v", statement: "")]
+    }
+
+    private func running() -> EpochDriverTests.Bench {
+        var bench = EpochDriverTests.Bench(recordsMax: 50)
+        bench.deploy([table, Fixture.view("v", id: 2, of: table)])
+        bench.open()
+        for _ in 0..<4 { bench.append(50) }
+        return bench
+    }
+
+    private func removals(_ bench: EpochDriverTests.Bench) -> [Int] {
+        bench.log.indices.filter { if case .command(.remove, _) = bench.log[$0] { true } else { false } }
+    }
+
+    @Test func aChangeCountsWholeOrNotAtAll() {
+        var fold = running().fold
+        let before = fold.catalog
+        let clash = replacement + [.bind("t", name: "v", statement: "")]
+        let refused = fold.apply(.record(.change(.init(after: 0, operations: clash))), offset: 1, appendTime: 0)
+        #expect(refused == .rejected("relation \"v\" exists already"))
+        #expect(fold.catalog == before)
+        #expect(fold.apply(.record(.change(.init(after: 0, operations: replacement))), offset: 2, appendTime: 0) == .accepted)
+        #expect(fold.catalog[named: "v"]?.id == "w")
+        #expect(fold.catalog[named: "w"] == nil && fold.catalog["v"] == nil)
+    }
+
+    @Test func namesAndIDsSurviveAFoldedState() throws {
+        var bench = running()
+        bench.change(.change(.init(after: 0, operations: replacement)))
+        var later = ControlState()
+        let entry = ControlCodec.decode(try ControlCodec.encode(.state(bench.fold.folded)))
+        #expect(later.apply(entry, offset: 9, appendTime: 0) == .accepted)
+        #expect(later.catalog == bench.fold.catalog)
+        #expect(later.catalog[named: "v"]?.firstName == "w")
+        #expect(later.wire == WireVersions.operations)
+    }
+
+    @Test func onlyWhatEarlierBuildsCannotReadHasTheNewKind() throws {
+        let lists: [([CatalogOperation], String)] = [
+            ([.create(table)], "deploy"), ([.drop(["v"])], "drop"), (replacement, "change"),
+        ]
+        for (operations, kind) in lists {
+            let record = ControlRecord.change(.init(after: 3, operations: operations))
+            let bytes = try ControlCodec.encode(record)
+            #expect(String(decoding: bytes, as: UTF8.self).contains("\"kind\":\"\(kind)\",\"version\""))
+            #expect(ControlCodec.decode(bytes) == .record(record))
+            let request = DriverRequest.change(ChangeRequest(after: 3, operations: operations))
+            #expect(try CBORDecoder().decode(DriverRequest.self, from: CBOREncoder().encode(request)) == request)
+        }
+    }
+
+    @Test func anIDIsNeverUsedAgain() {
+        var catalog = Catalog()
+        catalog.numbersIDs = true
+        var seen: Set<RelationID> = []
+        for _ in 0..<3 {
+            let id = catalog.newID(for: "v")
+            #expect(seen.insert(id).inserted && id.label == "v")
+            let view = Relation(id: id, name: "v", kind: .view, columns: [], node: nil, dependencies: [], statement: "")
+            catalog.apply(Deployment(relation: view, graph: Graph()))
+            catalog.apply(.drop([id]))
+        }
+    }
+
+    @Test func aReplacedViewGoesOnlyOnceTheNewOneIsPublished() throws {
+        var bench = running()
+        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.lane != .main } else { false } }
+        bench.change(.change(.init(after: 0, operations: replacement)))
+        bench.append(10)
+        #expect(bench.notices.last?.switching == [1])
+        #expect(bench.notices.last?.activeSince.keys.sorted() == ["t", "v"])
+        #expect(removals(bench).isEmpty && !bench.isFinished(1))
+        bench.holds = { _ in false }
+        bench.release { if case .command = $0 { true } else { false } }
+        #expect(bench.isFinished(1))
+        let switched = bench.log.firstIndex { effect in
+            guard case .publish(let notice) = effect, let since = notice.activeSince["w"] else { return false }
+            return notice.switching == nil && since <= notice.epoch
+        }
+        #expect(try #require(switched) < #require(removals(bench).first))
+        #expect(bench.notices.last?.activeSince.keys.sorted() == ["t", "w"])
+    }
+
+    @Test func aReplacedViewGoesBeforeItsInput() {
+        var bench = running()
+        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.lane != .main } else { false } }
+        bench.change(.change(.init(after: 0, operations: replacement)))
+        bench.change(.change(.init(after: 1, dropping: ["w", "t"])))
+        bench.holds = { _ in false }
+        bench.release { if case .command = $0 { true } else { false } }
+        let removed = bench.log.compactMap { if case .command(.remove(let ids, _, _), _) = $0 { ids } else { nil } }
+        #expect(removed == [["v"], ["w", "t"]])
+        #expect(bench.isFinished(2))
+        #expect(bench.notices.last?.switching == nil)
+    }
+}
