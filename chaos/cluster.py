@@ -32,8 +32,10 @@ class Member(Node):
         self.name, self.listen, self.folder, self.pid, self.extra = name, listen, folder, pid, []
 
     def start(self, join=None, wait=0):
-        arguments = [binary(), "node", "--name", self.name, "--listen", self.listen, "--http", f"127.0.0.1:{self.port}", "--data",
+        arguments = [binary(), "node", "--http", f"127.0.0.1:{self.port}", "--data",
                      self.data, "--log", log_of(self.folder), "--workers", str(self.workers), "--json"]
+        if self.listen:
+            arguments += ["--name", self.name, "--listen", self.listen]
         if join:
             arguments += ["--join", join]
         arguments += self.extra

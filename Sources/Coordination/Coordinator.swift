@@ -16,6 +16,7 @@ package import Logging
     let served: Served
     let ticks: Ticks
     let appends: Appends
+    let readers: SnapshotHolds
     let snapshots: Snapshots
     let sources: Sources
     let connectors: Connectors
@@ -45,8 +46,10 @@ package import Logging
         served = Served(context, control: control, seat: seat, generation: generation)
         ticks = Ticks(context, control: control, generation: generation, served: served)
         appends = Appends(context, control: control, served: served, epochBell: generation.bell)
-        snapshots = Snapshots(context, control: control, seat: seat, generation: generation, served: served)
-        let tableReads = TableReads(context, control: control, snapshots: snapshots)
+        readers = SnapshotHolds(context, control: control)
+        snapshots = Snapshots(
+            context, control: control, seat: seat, generation: generation, served: served, holds: readers)
+        let tableReads = TableReads(context, control: control, holds: readers, snapshots: snapshots)
         sources = Sources(context, control: control, generation: generation, ticks: ticks)
         connectors = Connectors(context, control: control, seat: seat, generation: generation, served: served)
         reads = Reads(
@@ -57,7 +60,7 @@ package import Logging
             context, control: control, seat: seat, generation: generation, served: served, snapshots: snapshots)
         checks = SnapshotChecks(context, control: control, snapshots: snapshots, changes: changes)
         retention = Retention(
-            context: context, control: control, seat: seat, generation: generation, served: served,
+            context, control: control, seat: seat, generation: generation, served: served, holds: readers,
             snapshots: snapshots, tableReads: tableReads)
         move = MovePreparation(
             context, control: control, seat: seat, generation: generation, snapshots: snapshots, checks: checks)
@@ -66,7 +69,8 @@ package import Logging
             snapshots: snapshots, sources: sources, sinks: sinks, changes: changes, retention: retention)
         reports = Reports(
             context, control: control, seat: seat, generation: generation, served: served, appends: appends,
-            snapshots: snapshots, sources: sources, connectors: connectors, sinks: sinks, move: move,
+            snapshots: snapshots, sources: sources, connectors: connectors, sinks: sinks, retention: retention,
+            move: move,
             generations: generations)
     }
 
@@ -251,6 +255,18 @@ package import Logging
         (sinks.holds, connectors.holds) = (holds, holds)
         sinks.update()
         connectors.update()
+    }
+
+    /// During `work`, no node deletes a snapshot's files or a table's records that the control log still has. This node
+    /// need not run, so any process that can write to the log can ask for it.
+    ///
+    /// - Parameter reader: who asks, for messages: "a backup".
+    package func holdingSnapshots<Value: Sendable>(for reader: String, _ work: @Sendable () async throws -> Value)
+        async throws -> Value
+    {
+        // A writer of its own shuts out no node.
+        if served.phase == .idle { try await control.open(as: "hold") }
+        return try await readers.holdingAll(for: reader, work)
     }
 
     /// Begins to take an exported snapshot.

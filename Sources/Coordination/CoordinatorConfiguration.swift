@@ -46,6 +46,13 @@ package struct CoordinatorConfiguration: Sendable {
     /// Sinks and sources that stay stopped.
     package var holds = Holds()
 
+    /// How long the hold of a reader counts after its process has ended.
+    package var holdTime: Duration = .seconds(60)
+
+    /// Whether the pipeline is paused: nothing is read, computed or written. A cluster's nodes also say so in their
+    /// descriptions.
+    package var isSafe = false
+
     /// The trap that ended this node's last process. nil if none did.
     package var trap: TrapFile?
 

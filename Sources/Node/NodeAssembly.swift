@@ -50,10 +50,12 @@ struct NodeAssembly {
         } else {
             link = nil
         }
-        let seat = link?.seat(
+        var seat = link?.seat(
             directory: directory.id, http: Endpoint(host: settings.host, port: settings.port),
             workers: settings.workers)
+        if settings.isSafe { seat?.description.isSafe = true }
         var configuration = CoordinatorConfiguration(workers: settings.workers)
+        configuration.isSafe = settings.isSafe
         configuration.logFields = fields
         configuration.fileFolders = settings.files
         configuration.memory = memory

@@ -110,9 +110,11 @@ package final class ReadService: Sendable {
                         return answer(request, .failed(error.description, alone: true))
                     }
                     state.withLock { $0.lastErrors[request.partition] = error.description }
-                case .corrupt, .formatUnknown, .offsetOutOfRange, .topicUnknown, .partitionUnknown, .closed,
-                    .nameInvalid,
-                    .topicExists, .idempotencyConflict:
+                case .corrupt, .formatUnknown, .topicUnknown, .partitionUnknown:
+                    return answer(request, .failed(error.description, alone: true))
+                case .offsetOutOfRange where isStored:
+                    return answer(request, .failed(error.description, alone: await isDeleted(request)))
+                case .offsetOutOfRange, .closed, .nameInvalid, .topicExists, .idempotencyConflict:
                     answer(request, .failed(error.description, alone: !isStored))
                     return
                 }
@@ -123,6 +125,16 @@ package final class ReadService: Sendable {
                 answer(request, .failed("reading has stopped", alone: false))
                 return
             }
+        }
+    }
+
+    /// Whether the records were deleted from the front. Otherwise the log has lost its end. Then nothing may go on,
+    /// because new records would get offsets that epochs have covered.
+    private func isDeleted(_ request: Request) async -> Bool {
+        do throws(LogError) {
+            return try await log.bounds([request.partition])[request.partition]?.earliest ?? 0 > request.offset
+        } catch {
+            return false
         }
     }
 

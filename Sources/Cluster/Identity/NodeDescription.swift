@@ -11,6 +11,8 @@ package struct NodeDescription: Hashable, Sendable, Codable {
     /// The build, as `dataprism --version` prints it.
     package var build: String
     package var wire: WireVersions
+    /// Set if it was started with `--safe`. The pipeline is paused while such a node has a share of the work.
+    package var isSafe: Bool?
 
     package init(
         cluster: Endpoint, http: Endpoint? = nil, workers: Int, zone: String = "", build: String = "",

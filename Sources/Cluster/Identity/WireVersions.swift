@@ -38,6 +38,9 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to read a change as a list of operations, and ids that are not names.
     package static let operations: Int = 7
 
+    /// What a driver must speak to pause the pipeline for a node that was started with `--safe`.
+    package static let safeStart: Int = 7
+
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.
     package static var used: WireVersions {

@@ -118,7 +118,9 @@ final class HTTP2Handler: ChannelInboundHandler {
         guard let context, handshakeTimer == nil else { return }
         let loop = context.eventLoop.assumeIsolated()
         handshakeTimer = loop.scheduleTask(in: TimeAmount(limits.handshakeTimeout)) {
-            self.refuse(CallError(.refused, "the handshake did not finish within \(self.limits.handshakeTimeout)"))
+            // A peer that says nothing has refused nothing. It may be held up.
+            self.refuse(
+                CallError(.deadlineExceeded, "the handshake did not finish within \(self.limits.handshakeTimeout)"))
         }
         scheduleTick()
         beginHandshake()

@@ -250,15 +250,7 @@ internal import Log
 
     /// Checks that workers can install the graph, before the record is durable. Otherwise every start would fail on it.
     private func tryInstalling(_ deployments: [Deployment]) throws(CoordinationError) {
-        let new = deployments.flatMap(\.graph.nodes)
-        let read = Set(new.flatMap(\.inputs)).subtracting(new.map(\.id))
-        // Of what is there only the types matter.
-        let inputs = state.nodes.filter { read.contains($0.id) }.map {
-            GraphNode(id: $0.id, kind: .source(table: $0.owner), inputs: [], types: $0.types, owner: $0.owner)
-        }
-        do throws(GraphError) {
-            try Worker(index: 0, workerCount: 1).install(inputs + new, outlets: TrialOutlets())
-        } catch {
+        if let error = state.installError(of: deployments.flatMap(\.graph.nodes)) {
             throw CoordinationError(.refused, "\(error)")
         }
     }
@@ -285,15 +277,4 @@ internal import Log
         let result: Result<Void, CoordinationError> = error.map { .failure($0) } ?? .success(())
         for waiter in waiters.removeValue(forKey: version) ?? [] { waiter.resume(returning: result) }
     }
-}
-
-/// Takes the rows of a trial installation. There are none.
-private final class TrialOutlets: OutletProvider {
-    private final class Nowhere: Outlet {
-        func consume(_ delta: Delta) {}
-    }
-
-    func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet { Nowhere() }
-    func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { Nowhere() }
-    func errorOutlet(owner: RelationID) -> any Outlet { Nowhere() }
 }

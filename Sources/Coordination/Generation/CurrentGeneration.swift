@@ -17,6 +17,8 @@ internal import Synchronization
     private(set) var part: Part?
     /// Whether the part's workers are running.
     private(set) var isAtWork = false
+    /// Whether the generation has no epochs, because of `--safe`. Changes of the catalog are then only recorded.
+    private(set) var isPaused = false
     /// The writer of the epochs' topic, while this node drives.
     var epochWriter: (any LogWriter)?
     private var driver: EpochDriver
@@ -40,6 +42,7 @@ internal import Synchronization
 
     /// Whether this node drives the epochs.
     var leads: Bool { part?.leads == true }
+    var runsEpochs: Bool { leads && !isPaused }
     var progress: EpochProgress { EpochProgress(driver) }
     /// What other nodes are told of it.
     var notice: CommitNotice { driver.notice(control.state) }
@@ -69,10 +72,10 @@ internal import Synchronization
 
     /// nil if this node has no part any more.
     func begin(_ part: Part?) {
-        (self.part, isAtWork) = (part, part != nil)
+        (self.part, isAtWork, isPaused) = (part, part != nil, part != nil && seat.pause != nil)
         // Changes that waited when the last generation ended belong to this one from its start.
         driver = EpochDriver(
-            generation: part?.generation ?? 0, settings: driver.settings, pending: leads ? driver.pending : [])
+            generation: part?.generation ?? 0, settings: driver.settings, pending: runsEpochs ? driver.pending : [])
     }
 
     /// The part's workers stop. Its rows stay.
@@ -123,8 +126,14 @@ internal import Synchronization
     private func take(_ accepted: ControlLog.Accepted) {
         let (record, before) = (accepted.record, accepted.before)
         noteEnd(of: record, before)
+        // The next snapshot cannot add to one that is no longer kept.
+        if case .snapshot(let snapshot) = record,
+            before.snapshots.last.map({ snapshot.gone.contains($0.epoch) }) == true
+        {
+            if snapshot.made == nil, leads { requestWholeSnapshot() }
+        }
         // Only the driver changes the graph. A later driver installs the graph of its time.
-        if leads,
+        if runsEpochs,
             let activation = Activation(version: accepted.offset, record: record, before: before, after: control.state)
         {
             tell(.accepted(activation))

@@ -100,10 +100,14 @@ extension Generations {
             return try await group.perform(RunStep(plan: plan)).flatMap { $0 }.sorted { $0.worker < $1.worker }
         case .install(var setup, let isNew):
             if !state.traps.isEmpty { setup.suspects = state.traps.values.joined().compactMap(\.records) }
+            let held = try await snapshots.hold(setup.rows, for: "a view that is being built")
+            defer { held?.release() }
             if isNew { try await group.perform(OpenLane(lane: lane)) }
             try await sources.open(setup, group)
-            try await group.perform(InstallNodes(setup: setup, lane: lane))
-            if let rows = setup.rows { try await group.perform(RestoreLane(source: snapshots.source(of: rows))) }
+            try await install(setup, lane, group)
+            if let rows = setup.rows, let held {
+                try await group.perform(RestoreLane(source: snapshots.source(of: rows, held.manifest)))
+            }
         case .restore(let source):
             do throws(CoordinationError) {
                 try await group.perform(RestoreLane(source: source))
@@ -115,6 +119,7 @@ extension Generations {
                 }
                 // What the workers have taken is of no use. New ones begin with an older snapshot.
                 snapshots.giveUp(source.epoch, error, isDamage: isDamage)
+                mayBeginAgain = true
                 throw CoordinationError(
                     .superseded, "the snapshot of epoch \(source.epoch) cannot be read: \(error.message)")
             }
@@ -126,6 +131,31 @@ extension Generations {
         case .close(let from): try await group.perform(CloseLane(lane: from))
         }
         return []
+    }
+
+    /// If operators cannot be installed, only the relations stop that need them.
+    private func install(_ setup: LaneSetup, _ lane: LaneID, _ group: WorkerGroup) async throws(CoordinationError) {
+        do throws(CoordinationError) {
+            try await group.perform(InstallNodes(setup: setup, lane: lane))
+        } catch {
+            guard error.code == .refused else { throw error }
+            guard lane == .main else { throw CoordinationError(.sourceFailed, error.message) }
+            let idle = state.idle
+            for node in setup.nodes {
+                guard let fault = state.installError(of: [node]) else { continue }
+                let readers = state.readers { $0.id == node.id }
+                for relation in state.catalog.ordered
+                where readers.contains(relation.id) && !state.idle.contains(relation.id) {
+                    let reason = "its plan cannot be run: \(fault)"
+                    try await suspend(
+                        ControlRecord.Suspend(views: [relation.id: relation.sequence], epoch: nil, reason: reason))
+                }
+            }
+            guard state.idle != idle else { throw error }
+            // The workers have a part of the graph. New ones begin without these relations.
+            mayBeginAgain = true
+            throw CoordinationError(.superseded, error.message)
+        }
     }
 
     /// Asks a node whether it takes part, and waits until it does.

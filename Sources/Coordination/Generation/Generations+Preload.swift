@@ -16,9 +16,12 @@ extension Generations {
         }
         if let flaw = next.flaw { throw CoordinationError(.refused, flaw) }
         let placement = Placement(next)
-        let (start, store) = try await snapshots.newest(owners: placement.owners)
+        guard let newest = state.snapshots.last else { throw CoordinationError(.refused, "there is no snapshot") }
+        let held = try await snapshots.hold(newest.epoch, for: "a node that joins")
+        defer { held.release() }
+        let (start, store) = try await snapshots.start(from: newest, owners: placement.owners)
         guard let own = seat.own, let index = next.nodes.firstIndex(of: own),
-            seat.adopted?.contains(own) != true
+            seat.adopted?.contains(own) != true, !context.configuration.isSafe
         else { return }
         let pool = WorkerPool(
             placement, member: index, log: context.log, files: context.files,

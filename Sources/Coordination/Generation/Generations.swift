@@ -32,6 +32,8 @@ internal import Synchronization
     var recovery: Int64?
     /// Why a generation has ended, and which one.
     private(set) var lastEnd: (generation: Int64, reason: String)?
+    /// The generation has failed for a reason that the next one avoids: a damaged snapshot, or a view that is suspended now.
+    var mayBeginAgain = false
     /// Workers that read a snapshot before this node takes part.
     var preloading: WorkerPool?
     /// When connections to other nodes ended recently.
@@ -80,8 +82,7 @@ internal import Synchronization
                 do throws(CoordinationError) {
                     return try await run(singleNodePart())
                 } catch {
-                    // It begins again with the snapshot before the one that it could not read.
-                    if snapshots.takeFailure(), !Task.isCancelled { continue }
+                    if mayBeginAgain, !Task.isCancelled { continue }
                     throw await explainTakeover(error)
                 }
             }
@@ -160,7 +161,7 @@ internal import Synchronization
                 await board.run()
                 return .background
             }
-            if part.leads {
+            if current.runsEpochs {
                 group.addTask {
                     await self.sinks.run(part)
                     return .background
@@ -175,7 +176,7 @@ internal import Synchronization
                 }
             }
             group.addTask { await self.untilOver(part) }
-            var effects = part.leads ? current.handle(.begin(with: part.remotes.map(\.node))) : []
+            var effects = current.runsEpochs ? current.handle(.begin(with: part.remotes.map(\.node))) : []
             var failure: CoordinationError?
             var isOver = false
             while !isOver {
@@ -235,10 +236,15 @@ internal import Synchronization
     /// Forgets the previous generation, but not what queries see.
     private func begin(_ part: Part) {
         current.begin(part)
-        (began, recovery) = (context.now, nil)
+        (began, recovery, mayBeginAgain) = (context.now, nil, false)
         board = NoticeBoard(part.leads ? part.remotes + onlookers(part) : [], of: state.cluster)
         served.forgetNotice()
         sources.reset()
+        if let pause = seat.pause {
+            context.logger.warning("\(pause)")
+            formerWorkers.removeAll()
+            changes.end(CoordinationError(.indefinite, "the change is in the control log, but \(pause)"))
+        }
         if !part.leads { changes.abandon() }
         if context.cluster != nil {
             context.logger.debug(

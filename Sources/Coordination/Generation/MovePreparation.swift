@@ -55,7 +55,7 @@ internal import Logging
 
     /// Whether the assignment may be appended now. If not, the coordinator decides again later: the reason may go away.
     func allows(_ next: Assignment) -> Bool {
-        guard isPlanned(next), state.hasCutTables || isWorking(before: next) else {
+        guard isPlanned(next), !generation.isPaused, state.hasCutTables || isWorking(before: next) else {
             cancel()
             return true
         }

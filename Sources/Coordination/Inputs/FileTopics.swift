@@ -59,45 +59,57 @@ internal import Reading
             guard case .files(let options) = source.topic.origin, states[source.name] == nil,
                 let topic = state.topics[source.topic.name]
             else { continue }
-            let (known, recorded) = try await readMarks(topic)
-            var opened = FileTopicOptions(
-                files: topic.files, isCSV: options.isCSV, hasHeader: options.hasHeader, isFollowed: options.isFollowed,
-                appendTime: topic.createdTime)
-            if let schema = topic.tables.first?.schema, schema.rules >= ReadingRules.lenient {
-                opened.encoding = schema.options["encoding"]
-                if schema.options["format"] != nil { opened.schema = schema }
-                do throws(ConnectorError) {
-                    opened.layouts = try await layouts(of: topic, schema, recorded)
-                } catch {
-                    generation.stop(topic: source.name, StoppedSource(message: error.message, isLost: !known.isEmpty))
-                    continue
-                }
-                if recorded == nil { try await record(known, opened.layouts, of: topic) }
-            }
-            layouts[source.name] = opened.layouts
-            var expected: [Int: FileMark] = [:]
-            for (partition, mark) in known.enumerated() where mark.records > 0 { expected[partition] = mark }
             do throws(CoordinationError) {
-                try await group.perform(OpenFiles(topic: source.name, options: opened, expected: expected))
+                try await open(source, options, topic, group)
             } catch {
-                guard error.code == .sourceFailed else { throw error }
+                // Its own record in the log cannot be read or made.
+                guard [.log, .refused].contains(error.code), !Task.isCancelled else { throw error }
                 generation.stop(topic: source.name, StoppedSource(message: error.message, isLost: true))
-                continue
             }
-            marks[source.name] = known
-            states[source.name] = FileTopicState()
-            // What was read before is checked and counted first.
-            var scanned = await context.files.scan(source.name)
-            while !expected.isEmpty && scanned.failure == nil && !scanned.isComplete
-                && expected.contains(where: { scanned.marks[$0.key].records < $0.value.records })
-            {
-                scanned = await context.files.scan(source.name)
-            }
-            if let failure = scanned.failure {
-                generation.stop(topic: source.name, StoppedSource(message: failure, isLost: true))
-            }
-            states[source.name] = scanned
         }
+    }
+
+    private func open(
+        _ source: LaneSetup.Source, _ options: FileOptions, _ topic: ControlState.Topic, _ group: WorkerGroup
+    ) async throws(CoordinationError) {
+        let (known, recorded) = try await readMarks(topic)
+        var opened = FileTopicOptions(
+            files: topic.files, isCSV: options.isCSV, hasHeader: options.hasHeader, isFollowed: options.isFollowed,
+            appendTime: topic.createdTime)
+        if let schema = topic.tables.first?.schema, schema.rules >= ReadingRules.lenient {
+            opened.encoding = schema.options["encoding"]
+            if schema.options["format"] != nil { opened.schema = schema }
+            do throws(ConnectorError) {
+                opened.layouts = try await layouts(of: topic, schema, recorded)
+            } catch {
+                generation.stop(topic: source.name, StoppedSource(message: error.message, isLost: !known.isEmpty))
+                return
+            }
+            if recorded == nil { try await record(known, opened.layouts, of: topic) }
+        }
+        layouts[source.name] = opened.layouts
+        var expected: [Int: FileMark] = [:]
+        for (partition, mark) in known.enumerated() where mark.records > 0 { expected[partition] = mark }
+        do throws(CoordinationError) {
+            try await group.perform(OpenFiles(topic: source.name, options: opened, expected: expected))
+        } catch {
+            guard error.code == .sourceFailed else { throw error }
+            generation.stop(topic: source.name, StoppedSource(message: error.message, isLost: true))
+            return
+        }
+        marks[source.name] = known
+        states[source.name] = FileTopicState()
+        // What was read before is checked and counted first.
+        var scanned = await context.files.scan(source.name)
+        while !expected.isEmpty && scanned.failure == nil && !scanned.isComplete
+            && expected.contains(where: { scanned.marks[$0.key].records < $0.value.records })
+        {
+            scanned = await context.files.scan(source.name)
+        }
+        if let failure = scanned.failure {
+            generation.stop(topic: source.name, StoppedSource(message: failure, isLost: true))
+        }
+        states[source.name] = scanned
     }
 
     /// Finds the ends of the files. A stopped topic ends at its frontier.

@@ -61,6 +61,22 @@ internal import Logging
     /// Whether an answer may be sent now: the node is alive, and has known the log's end within its lease.
     var holdsLease: Bool { seat?.node.holdsLease(now: context.now) ?? true }
 
+    /// Why nothing is read, computed or written. nil unless a node of the generation was started with `--safe`.
+    var pause: String? {
+        let remedy = "DROP and ALTER work. To go on, start"
+        guard context.cluster != nil else {
+            guard context.configuration.isSafe else { return nil }
+            return "the pipeline is paused, because the node was started with --safe. \(remedy) it without"
+        }
+        let cluster = control.state.cluster
+        let safe = cluster.lives.filter { $0.description.isSafe == true && adopted?.contains($0.node) == true }
+        guard !safe.isEmpty, let driver = gate?.driver, cluster.speaks(WireVersions.safeStart, driver) else {
+            return nil
+        }
+        let names = safe.map(\.node.name.text).joined(separator: ", ")
+        return "the pipeline is paused, because --safe was given to \(names). \(remedy) every node without"
+    }
+
     /// Whether this node runs a table's connector task.
     func runsTask(of table: RelationID) -> Bool {
         guard let seat else { return true }

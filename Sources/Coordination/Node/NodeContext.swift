@@ -94,6 +94,8 @@ enum PlatformTopic {
     /// The topic in which nodes ask whether the coordinator is still there, and in which it answers. No epoch covers
     /// it, so only nodes that read it have any work.
     static let signs = TopicPartition(prefix + "signs", 0)
+    /// The topic in which readers say which snapshots and records they need. The first of them creates it.
+    static let holds = TopicPartition(prefix + "holds", 0)
 }
 
 extension LogError {

@@ -36,6 +36,7 @@ internal import Log
         self.generation = generation
         seat.events.listen(self) { served, event in
             if case .ended = event { served.isOutlived = served.serving != nil }
+            if case .adopted = event, served.seat.pause != nil { served.forgetRows() }
         }
     }
 
@@ -44,7 +45,14 @@ internal import Log
     /// Another generation's driver now decides what is committed.
     func forgetNotice() { notice = nil }
 
+    private func forgetRows() {
+        (serving, notice, retained) = (nil, nil, [:])
+        gate.commit(Frontier(), isOpen: false)
+        relationsChanged.send(())
+    }
+
     func serve(_ next: Serving) {
+        guard seat.pause == nil else { return }
         let isChanged = serving?.activeSince != next.activeSince
         serving = next
         isOutlived = false
@@ -122,7 +130,11 @@ internal import Log
 
     // MARK: Readiness
 
-    var phase: PipelineStatus.Phase { stage == .replaying && serving != nil ? .ready : stage }
+    var phase: PipelineStatus.Phase {
+        guard stage == .replaying else { return stage }
+        if serving != nil { return .ready }
+        return seat.pause == nil ? .replaying : .paused
+    }
 
     /// The node begins to run.
     func open() {
@@ -154,6 +166,7 @@ internal import Log
 
     /// Why the node does not serve requests yet.
     var catchingUp: CoordinationError {
+        if let pause = seat.pause { return CoordinationError(.notReady, pause) }
         let progress = replay
         return progress.done < progress.total
             ? CoordinationError(.notReady, "the node is replaying its log", progress: progress)

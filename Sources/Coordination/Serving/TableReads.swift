@@ -7,14 +7,16 @@ internal import Logging
 @NodeActor final class TableReads {
     let context: NodeContext
     private let control: ControlLog
+    private let holds: SnapshotHolds
     private let snapshots: Snapshots
     /// How many queries are replaying tables now, and how many ever did.
     private var open = 0
     private var made = 0
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, snapshots: Snapshots) {
+    nonisolated init(_ context: NodeContext, control: ControlLog, holds: SnapshotHolds, snapshots: Snapshots) {
         self.context = context
         self.control = control
+        self.holds = holds
         self.snapshots = snapshots
     }
 
@@ -26,6 +28,8 @@ internal import Logging
         var setup = LaneSetup(nodes: [], sources: [])
         /// The view that collects each table's rows.
         var names: [RelationID: RelationID] = [:]
+        /// The snapshot of `setup.rows`.
+        var snapshot: SnapshotManifest?
         var position: [TopicPartition: Int64] = [:]
         var step: Int64 = 0
         var reports = SourceReports()
@@ -48,7 +52,34 @@ internal import Logging
         }
         open += 1
         defer { open -= 1 }
-        return try await perform(try tableRead(tables, to: frontier), to: frontier).rows
+        while !Task.isCancelled {
+            let read = try tableRead(tables, to: frontier)
+            guard let hold = hold(for: read) else { return try await perform(read, to: frontier).rows }
+            await holds.take(hold)
+            defer { holds.release(hold) }
+            // Otherwise some of it was given up just now, and the query begins later.
+            if isKept(read.snapshot, hold.records) { return try await perform(read, to: frontier).rows }
+        }
+        throw CoordinationError(.timeout, "the tables' records were not replayed in time")
+    }
+
+    /// What the read needs of topics whose records get deleted. nil if it reads none.
+    private func hold(for read: TableRead) -> SnapshotHold? {
+        var hold = SnapshotHold(reader: "a query", files: read.snapshot?.allFiles ?? [])
+        for (partition, start) in read.setup.starts {
+            guard let topic = state.topics[partition.topic], topic.retention != nil || !topic.trimmed.isEmpty else {
+                continue
+            }
+            hold.records[partition.topic, default: [:]][partition.partition] = start
+        }
+        return hold.records.isEmpty ? nil : hold
+    }
+
+    private func isKept(_ snapshot: SnapshotManifest?, _ records: [String: [Int: Int64]]) -> Bool {
+        if let snapshot, !state.snapshots.contains(where: { $0.epoch == snapshot.epoch }) { return false }
+        return records.allSatisfy { topic, starts in
+            starts.allSatisfy { $0.value >= state.topics[topic]?.trimmed[$0.key] ?? 0 }
+        }
     }
 
     /// The highest event times among the records below these offsets, by table and partition. Only tables that can have
@@ -130,8 +161,11 @@ internal import Logging
         if let table = read.setup.takeRows(
             of: Set(tables), in: read.lane, below: frontier, avoid: snapshots.damaged, state)
         {
-            throw CoordinationError(.refused, state.cutReason(table))
+            // All snapshots may be newer than the frontier by now. A later epoch can be read then.
+            let isOutdated = state.snapshots(withRowsOf: state.cutUpsertTables(among: Set(tables))).count > 0
+            throw CoordinationError(isOutdated ? .superseded : .refused, state.cutReason(table))
         }
+        read.snapshot = state.snapshots.first { $0.epoch == read.setup.rows?.epoch }
         return read
     }
 
@@ -147,7 +181,9 @@ internal import Logging
         } catch {
             throw CoordinationError(.refused, "the tables cannot be read: \(error)")
         }
-        if let rows = read.setup.rows { try await snapshots.give(rows, to: pool) }
+        if let rows = read.setup.rows, let snapshot = read.snapshot {
+            try await snapshots.give(rows, snapshot, to: pool)
+        }
         let room = context.configuration.memory.share(.queries)
         defer { room.set(0) }
         repeat {

@@ -60,7 +60,7 @@ extension ControlState {
     }
 
     /// The snapshots behind which these tables can read on, the newest last.
-    fileprivate func snapshots(withRowsOf tables: Set<RelationID>) -> [(epoch: Int64, frontier: Frontier)] {
+    func snapshots(withRowsOf tables: Set<RelationID>) -> [(epoch: Int64, frontier: Frontier)] {
         snapshots.compactMap { snapshot in
             let frontier = Frontier(token: snapshot.frontier) ?? Frontier()
             let hasAll = tables.allSatisfy { name in
@@ -69,6 +69,19 @@ extension ControlState {
             }
             return hasAll ? (snapshot.epoch, frontier) : nil
         }
+    }
+
+    /// Relations that `newest` lacks although they are not suspended, and that cannot be computed again. Each is listed
+    /// under the epoch of the last snapshot that has it.
+    func lastCopies(beside newest: SnapshotManifest) -> [Int64: Relation] {
+        guard !newest.without.isEmpty, hasCutTables else { return [:] }
+        let idle = idle
+        var found: [Int64: Relation] = [:]
+        for relation in catalog.ordered where !newest.has(relation) && !idle.contains(relation.id) {
+            guard let last = snapshots.last(where: { $0.has(relation) }), found[last.epoch] == nil else { continue }
+            if cutTable(neededFor: [relation.id]) != nil { found[last.epoch] = relation }
+        }
+        return found
     }
 
     /// What to tell whoever needs a table's deleted records.

@@ -7,39 +7,63 @@ internal import Logging
 /// Deletes records: those that are older than their table's retention, and those that an operator names.
 ///
 /// If a table reads them, they are deleted only after the control log has accepted a `trim` record.
-@NodeActor struct Retention {
-    let context: NodeContext
-    let control: ControlLog
-    let seat: NodeSeat
-    let generation: CurrentGeneration
-    let served: Served
-    let snapshots: Snapshots
-    let tableReads: TableReads
+@NodeActor final class Retention {
+    private let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private let generation: CurrentGeneration
+    private let served: Served
+    private let holds: SnapshotHolds
+    private let snapshots: Snapshots
+    private let tableReads: TableReads
+    /// When this node last looked at each topic, and what kept it from deleting records then.
+    private var looked: [String: (time: Instant, problem: String?)] = [:]
+
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        holds: SnapshotHolds, snapshots: Snapshots, tableReads: TableReads
+    ) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generation = generation
+        self.served = served
+        self.holds = holds
+        self.snapshots = snapshots
+        self.tableReads = tableReads
+    }
+
     private var state: ControlState { control.state }
 
-    /// A topic is looked at so many times within its retention, and at least every ten minutes.
-    private static let (looks, intervalMax): (Int64, Int64) = (10, 600_000_000)
+    private var kept: Int { context.configuration.snapshots?.kept ?? SnapshotSettings.keptDefault }
+
+    /// Microseconds between two looks at a topic: a tenth of its retention, from a second to ten minutes.
+    private static func interval(_ retention: Int64) -> Int64 { min(max(retention / 10, 1_000_000), 600_000_000) }
+    /// After a problem, it is ten seconds at most.
+    private static let retryInterval: Int64 = 10_000_000
 
     /// Runs on the node that drives the epochs, until the task is cancelled.
     func run() async {
-        var looked: [String: (time: Instant, problem: String?)] = [:]
+        defer { looked = [:] }
         while true {
             do { try await Task.sleep(for: .seconds(1)) } catch { return }
             looked = looked.filter { state.topics[$0.key] != nil }
             for topic in state.orderedTopics {
                 guard let retention = topic.retention, generation.progress.isCaughtUp else { continue }
                 let last = looked[topic.plan.name]
-                if let last, context.now - last.time < min(retention / Self.looks, Self.intervalMax) { continue }
+                let interval = min(Self.interval(retention), last?.problem == nil ? .max : Self.retryInterval)
+                if let last, context.now - last.time < interval { continue }
                 var problem: String?
                 do throws(CoordinationError) {
                     try await expire(topic, before: WallClock.microseconds - retention)
                 } catch {
                     problem = error.message
-                }
-                if let problem, last?.problem == nil, !Task.isCancelled {
-                    context.logger.warning(
-                        "old records cannot be deleted yet",
-                        metadata: ["topic": "\(topic.plan.name)", "reason": "\(problem)"])
+                    // A reader is done soon.
+                    if last?.problem == nil, error.code != .logBusy, !Task.isCancelled {
+                        context.logger.warning(
+                            "old records cannot be deleted yet",
+                            metadata: ["topic": "\(topic.plan.name)", "reason": "\(error.message)"])
+                    }
                 }
                 looked[topic.plan.name] = (context.now, problem)
             }
@@ -49,28 +73,96 @@ internal import Logging
     /// Deletes the records that were appended before `time`, as far as all kept snapshots cover them.
     private func expire(_ topic: ControlState.Topic, before time: Int64) async throws(CoordinationError) {
         var below: [TopicPartition: Int64] = [:]
-        for partition in topic.partitions {
-            let end = try await context.once { () async throws(LogError) in
-                try await context.log.offset(partition, atOrAfter: time)
+        try await context.once { () async throws(LogError) in
+            for (partition, bounds) in try await context.log.bounds(topic.partitions) where bounds.earliest < bounds.end
+            {
+                let end = try await context.log.offset(partition, atOrAfter: time)
+                if end > bounds.earliest { below[partition] = end }
             }
-            if end > topic.trimmed[partition.partition] ?? 0 { below[partition] = end }
         }
         guard !below.isEmpty else { return }
-        let names = topic.tables.map(\.schema.id) + state.readers(ofTopic: topic.plan.name)
-        if let reason = names.compactMap(state.suspension).first { throw CoordinationError(.refused, reason) }
-        let relations = names.compactMap { state.catalog[$0] }
-        let isKnown = state.snapshots.allSatisfy { relations.allSatisfy($0.has) }
-        let covered = state.snapshots.first.flatMap { isKnown ? Frontier(token: $0.frontier) : nil } ?? Frontier()
+        if let reason = obstacle(of: topic) { throw CoordinationError(.refused, reason) }
+        try await replaceSnapshots(lacking: relations(of: topic))
+        let covered = state.snapshots.first.flatMap { Frontier(token: $0.frontier) } ?? Frontier()
         let isHeldUp = !covered.covers(Frontier(below))
         for (partition, end) in below { below[partition] = min(end, covered[partition]) }
         try await trim(topic.plan.name, below: below.filter { $0.value > 0 })
+        guard isHeldUp else { return }
+        if let oldest = state.snapshots.first, let reason = reasonToKeep(oldest) {
+            throw CoordinationError(.refused, reason)
+        }
         // Without input, no snapshot would come by itself and replace the oldest one.
-        if isHeldUp { _ = try await snapshots.make() }
+        _ = try await snapshots.make()
+    }
+
+    /// The topic's tables and all that read them.
+    private func relations(of topic: ControlState.Topic) -> [Relation] {
+        (topic.tables.map(\.schema.id) + state.readers(ofTopic: topic.plan.name)).compactMap { state.catalog[$0] }
+    }
+
+    /// Why none of the topic's records can be deleted until an operator acts. nil if there is no such reason.
+    private func obstacle(of topic: ControlState.Topic) -> String? {
+        if let pause = seat.pause { return pause }
+        if context.configuration.snapshots?.interval == nil {
+            return "the node makes no snapshots; start it with --snapshots"
+        }
+        let epochs = generation.progress
+        for relation in relations(of: topic) {
+            if let reason = state.suspension(of: relation.id) { return reason }
+            if let reason = epochs.lostReason(relation.id, state) {
+                return "\"\(relation.name)\" needs them, and \(reason)"
+            }
+        }
+        return nil
+    }
+
+    /// A start from a snapshot that lacks one of the relations would need all records. So such snapshots go, even daily
+    /// ones, once the newest ones have all relations.
+    private func replaceSnapshots(lacking relations: [Relation]) async throws(CoordinationError) {
+        func lacks(_ snapshot: SnapshotManifest) -> Bool { !relations.allSatisfy(snapshot.has) }
+        for _ in 0..<kept where state.snapshots.suffix(kept).contains(where: lacks) {
+            if let new = relations.first(where: { served.serving?.isActive($0.id) != true }) {
+                throw CoordinationError(.notReady, "\"\(new.name)\" is being built from them")
+            }
+            _ = try await snapshots.make()
+            if let missing = relations.first(where: { state.snapshots.last?.has($0) != true }) {
+                throw CoordinationError(.refused, "no new snapshot has \"\(missing.name)\"; its status says why")
+            }
+        }
+        for snapshot in state.snapshots.dropLast(kept) where lacks(snapshot) {
+            if let reason = reasonToKeep(snapshot) { throw CoordinationError(.refused, reason) }
+            if state.snapshots.contains(snapshot) { try await snapshots.delete(snapshot.epoch) }
+        }
+    }
+
+    /// Why an old snapshot does not give way to a retention. nil if it does.
+    private func reasonToKeep(_ snapshot: SnapshotManifest) -> String? {
+        let subject = "the snapshot of epoch \(snapshot.epoch) needs them"
+        if let newest = state.snapshots.last, let relation = state.lastCopies(beside: newest)[snapshot.epoch] {
+            return "\(subject), and is all that is left of \"\(relation.name)\"; mend or drop that relation"
+        }
+        let stays = min(state.retention ?? .max, 86_400_000_000)
+        guard let imported = snapshot.imported, WallClock.microseconds - imported < stays else { return nil }
+        return "\(subject), and was just imported; to let them go, run: dataprism snapshot delete \(snapshot.epoch)"
+    }
+
+    /// What holds up a table's retention, if its oldest record has this age. nil if the retention is kept.
+    func delay(of table: TableSchema, _ topic: ControlState.Topic, age: Int64) -> String? {
+        guard let retention = table.retention, age > retention else { return nil }
+        if let other = topic.tables.map(\.schema).first(where: { $0.retention ?? .max > age }) {
+            return "\"\(state.catalog.name(of: other.id))\" reads the same topic, and keeps its records longer"
+        }
+        if let reason = obstacle(of: topic) { return reason }
+        // Each look makes one snapshot, until the oldest one covers the records.
+        let longest = topic.retention ?? retention
+        guard age - longest > Int64(kept + 2) * (Self.interval(longest) + 1_000_000) else { return nil }
+        if let problem = looked[topic.plan.name]?.problem { return problem }
+        return served.isReady ? "not all kept snapshots cover them yet" : served.catchingUp.message
     }
 
     /// Deletes a topic's records below these offsets, unless a start may need them.
     ///
-    /// - Throws: ``CoordinationError``: `refused` with the names of the views, `topicUnknown` or `log`.
+    /// - Throws: ``CoordinationError``: `refused` with the names of the views, `logBusy` while a reader holds some of them, `topicUnknown` or `log`.
     func trim(_ topic: String, below: [TopicPartition: Int64]) async throws(CoordinationError) {
         guard !topic.hasPrefix(PlatformTopic.prefix) else {
             throw CoordinationError(.refused, "topic \"\(topic)\" belongs to Dataprism itself")
@@ -81,14 +173,22 @@ internal import Logging
             guard error.code == .refused else { throw error }
             throw CoordinationError(.refused, "topic \"\(topic)\" cannot be trimmed there: \(error.message)")
         }
+        let holds = below.isEmpty ? [] : try await holds.all()
         do throws(LogError) {
-            for (partition, offset) in below { try await context.log.trim(partition, below: offset) }
+            for (partition, offset) in below {
+                try await context.log.trim(partition, below: holds.reduce(offset) { min($0, $1.limit(of: partition)) })
+            }
         } catch {
             switch error.code {
             case .topicUnknown, .partitionUnknown: throw CoordinationError(.topicUnknown, error.message)
             case .offsetOutOfRange: throw CoordinationError(.refused, error.message)
             default: throw CoordinationError(error)
             }
+        }
+        if let hold = holds.first(where: { hold in below.contains { hold.limit(of: $0.key) < $0.value } }) {
+            throw CoordinationError(
+                .logBusy,
+                "\(hold.reader) still reads records of topic \"\(topic)\"; they can be deleted when it is done")
         }
     }
 

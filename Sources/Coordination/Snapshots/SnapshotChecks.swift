@@ -34,7 +34,15 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     ///
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged, or a view with other rows.
     func verify(_ epoch: Int64, replays: Bool) async throws(CoordinationError) -> SnapshotCheck {
-        let manifest = try snapshots.manifest(of: epoch)
+        var records: [String: [Int: Int64]] = [:]
+        for topic in state.orderedTopics where replays && topic.plan.origin.isStored {
+            for partition in 0..<topic.partitionCount {
+                records[topic.plan.name, default: [:]][partition] = topic.trimmed[partition] ?? 0
+            }
+        }
+        let held = try await snapshots.hold(epoch, records: records, for: "a check of a snapshot")
+        defer { held.release() }
+        let manifest = held.manifest
         let store = try snapshots.storeAside()
         let files = manifest.allFiles
         var check = SnapshotCheck(epoch: epoch, files: files.count, rows: 0, bytes: 0)

@@ -32,16 +32,27 @@ package struct SnapshotExport: Sendable {
     /// The size of all pieces.
     package let bytes: Int
     fileprivate let files: OutgoingFiles
+    fileprivate let hold: ExportHold
 
     /// The next piece after the first. nil at the end.
     package func next() async throws -> [UInt8]? { try await files.next() }
+}
+
+/// Holds a snapshot as long as anybody has its export.
+private final class ExportHold: Sendable {
+    let held: Snapshots.Held
+
+    init(_ held: Snapshots.Held) { self.held = held }
+
+    deinit { Task { [held] in await held.release() } }
 }
 
 extension Snapshots {
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged.
     func export(_ epoch: Int64) async throws(CoordinationError) -> SnapshotExport {
         await control.readNews()
-        let manifest = try manifest(of: epoch)
+        let hold = ExportHold(try await hold(epoch, for: "an export"))
+        let manifest = hold.held.manifest
         let files = OutgoingFiles(try storeAside())
         let sizes: [Int]
         do throws(SnapshotError) {
@@ -50,7 +61,7 @@ extension Snapshots {
             throw CoordinationError(error.isTemporary ? .log : .sourceFailed, error.message)
         }
         let head = try await exportHead(of: manifest, sizes: sizes)
-        return SnapshotExport(head: head, bytes: sizes.reduce(head.count, +), files: files)
+        return SnapshotExport(head: head, bytes: sizes.reduce(head.count, +), files: files, hold: hold)
     }
 
     func exportHead(of manifest: SnapshotManifest, sizes: [Int]) async throws(CoordinationError) -> [UInt8] {

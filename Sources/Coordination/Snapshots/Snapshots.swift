@@ -41,6 +41,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     private let seat: NodeSeat
     private let generation: CurrentGeneration
     private let served: Served
+    private let holds: SnapshotHolds
     /// nil if this node has no folder for snapshots.
     nonisolated let store: SnapshotStore?
     /// What the files of this node's present generation begin with, and the number of its writer of epochs.
@@ -50,8 +51,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     /// What was wrong with kept snapshots when this node last read their files.
     private var damage: [SnapshotManifest: String] = [:]
     private var stateLine: SnapshotOrigin.StateLine?
-    /// A generation failed because of one of them.
-    private var hasFailed = false
     /// The last snapshot that this generation tried, if it could not be written.
     private(set) var unwritten: (epoch: Int64, reason: String)?
     /// Operators that wait for a snapshot that begins after their request.
@@ -62,13 +61,15 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     private static let recordsMax: Int64 = 500
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        holds: SnapshotHolds
     ) {
         self.context = context
         self.control = control
         self.seat = seat
         self.generation = generation
         self.served = served
+        self.holds = holds
         store = context.configuration.snapshots.map { SnapshotStore(folder: $0.folder, bucket: $0.bucket) }
     }
 
@@ -138,10 +139,11 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             isComplete: isComplete)
     }
 
-    /// The snapshot that the next generation will most likely begin with, and where it is.
-    func newest(owners: [Int32]) async throws(CoordinationError) -> (SnapshotStart, SnapshotStore) {
+    /// What the next generation would begin with, and where it is.
+    func start(from manifest: SnapshotManifest, owners: [Int32]) async throws(CoordinationError) -> (
+        SnapshotStart, SnapshotStore
+    ) {
         let store = try ownStore()
-        guard let manifest = state.snapshots.last else { throw CoordinationError(.refused, "there is no snapshot") }
         let content = try await content(of: manifest, store)
         return (try SnapshotStart(manifest, content, state, owners: owners, clock: nil, isComplete: false), store)
     }
@@ -161,27 +163,64 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         return try ControlCodec.decodeValue(Array(text.utf8))
     }
 
-    /// Where workers find the rows of upsert tables.
+    // MARK: Reading
+
+    /// A snapshot whose files stay until it is released, even if it is no longer kept.
+    struct Held: Sendable {
+        let manifest: SnapshotManifest
+        fileprivate let hold: SnapshotHold
+        fileprivate let holds: SnapshotHolds
+
+        @NodeActor func release() { holds.release(hold) }
+    }
+
+    /// - Parameter records: by topic and partition, the offset from which the reader needs records as well.
+    /// - Throws: `relationUnknown` if the snapshot is no longer kept.
+    func hold(_ epoch: Int64, records: [String: [Int: Int64]] = [:], for reader: String) async throws(CoordinationError)
+        -> Held
+    {
+        let hold = SnapshotHold(reader: reader, files: try manifest(of: epoch).allFiles, records: records)
+        await holds.take(hold)
+        do throws(CoordinationError) {
+            return Held(manifest: try manifest(of: epoch), hold: hold, holds: holds)
+        } catch {
+            holds.release(hold)
+            throw error
+        }
+    }
+
+    /// The same for the rows of upsert tables, if there are any.
     ///
     /// - Throws: `sourceFailed`, because only the readers of these tables are affected.
-    func source(of rows: SnapshotRows) async throws(CoordinationError) -> SnapshotSource {
+    func hold(_ rows: SnapshotRows?, for reader: String) async throws(CoordinationError) -> Held? {
+        guard let rows else { return nil }
+        do throws(CoordinationError) { return try await hold(rows.epoch, for: reader) } catch {
+            throw failure(of: rows, error)
+        }
+    }
+
+    private func failure(of rows: SnapshotRows, _ error: CoordinationError) -> CoordinationError {
+        CoordinationError(
+            .sourceFailed,
+            "the rows of \"\(state.catalog.names(of: rows.tables).first ?? "")\" are in snapshots only, and \(error.message)"
+        )
+    }
+
+    /// Where workers find these rows.
+    func source(of rows: SnapshotRows, _ manifest: SnapshotManifest) async throws(CoordinationError) -> SnapshotSource {
         do throws(CoordinationError) {
-            let manifest = try manifest(of: rows.epoch)
             let owners = try await content(of: manifest, try ownStore()).owners
             var source = SnapshotSource(epoch: rows.epoch, clock: nil, owners: owners, files: manifest.stateFiles)
             source.only = rows
             return source
         } catch {
-            throw CoordinationError(
-                .sourceFailed,
-                "the rows of \"\(state.catalog.names(of: rows.tables).first ?? "")\" are in snapshots only, and \(error.message)"
-            )
+            throw failure(of: rows, error)
         }
     }
 
     /// Gives these rows to workers of this node.
-    func give(_ rows: SnapshotRows, to pool: WorkerPool) async throws(CoordinationError) {
-        let (source, store) = (try await source(of: rows), try ownStore())
+    func give(_ rows: SnapshotRows, _ manifest: SnapshotManifest, to pool: WorkerPool) async throws(CoordinationError) {
+        let (source, store) = (try await source(of: rows, manifest), try ownStore())
         do throws(SnapshotError) {
             try await pool.restore(source, from: store)
         } catch {
@@ -212,7 +251,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         for manifest in state.snapshots where manifest.epoch == epoch && isDamage {
             note(manifest, damage: error.message)
         }
-        hasFailed = true
         context.logger.error(
             "a snapshot cannot be read", metadata: ["epoch": "\(epoch)", "error": "\(error.message)"])
     }
@@ -220,12 +258,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     func note(_ manifest: SnapshotManifest, damage found: String?) {
         damage[manifest] = found
         damage = damage.filter { state.snapshots.contains($0.key) }
-    }
-
-    /// Whether a generation has ended only because a snapshot could not be read.
-    func takeFailure() -> Bool {
-        defer { hasFailed = false }
-        return hasFailed
     }
 
     // MARK: Writing
@@ -236,14 +268,17 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     func save(_ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part, without: [Int64]) async
         -> EpochDriver.Event
     {
+        let before = Set(state.snapshots.map(\.epoch) + draft.files.dropFirst().prefix(1))
         var draft = draft
         draft.without += without.filter { !draft.without.contains($0) }
         do throws(CoordinationError) {
             let (manifest, grown) = try await write(draft, content, part)
             let kept = state.snapshots + [manifest]
             let last = context.configuration.snapshots?.kept
+            let precious = state.lastCopies(beside: manifest)
+            let gone = SnapshotManifest.expired(kept, last: last, retention: state.retention)
             let record = ControlRecord.Snapshot(
-                made: manifest, gone: SnapshotManifest.expired(kept, last: last, retention: state.retention),
+                made: manifest, gone: gone.filter { precious[$0] == nil },
                 author: seat.own?.incarnation)
             _ = try await control.decide(.snapshot(record))
             unwritten = nil
@@ -254,6 +289,12 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             return .saved(bytes: manifest.bytes, grown: grown)
         } catch {
             guard !Task.isCancelled else { return .saved(bytes: nil) }
+            // An operator has deleted one that it counted on. The next one is whole, and answers those who wait.
+            await control.readNews()
+            guard before.isSubset(of: state.snapshots.map(\.epoch)) else {
+                generation.requestSnapshot()
+                return .saved(bytes: nil)
+            }
             unwritten = (draft.epoch, error.message)
             context.logger.error(
                 "a snapshot was not written; the next one is tried later",
@@ -297,7 +338,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         return (manifest, written.reduce(0) { $0 + ($1.grown ?? 0) })
     }
 
-    /// Deletes files that no kept snapshot names. This generation writes none now. A later one may: its files stay, since
+    /// Deletes files that no kept snapshot names and nobody holds. This generation writes none now. A later one may: its files stay, since
     /// this node may be the last to learn of it.
     private func collect(upTo term: Int64) async {
         guard let store else { return }
@@ -305,7 +346,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             let files = try await store.names()
             // If an import has brought some of them, its record is in the log by now.
             try await control.readOn()
-            _ = try await store.collect(files.subtracting(state.snapshots.flatMap(\.allFiles)), upTo: term)
+            let unkept = files.subtracting(state.snapshots.flatMap(\.allFiles))
+            if !unkept.isEmpty { _ = try await store.collect(try await holds.unheld(unkept), upTo: term) }
         } catch {
             context.logger.warning("old snapshots were not deleted", metadata: ["error": "\(error)"])
         }
@@ -413,7 +455,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             "there is no snapshot of epoch \(epoch)" + (known.isEmpty ? "" : "; there are those of \(known)"))
     }
 
-    /// A snapshot is no longer kept. Its files go, unless others need them.
+    /// A snapshot is no longer kept. Its files go, unless other snapshots or readers need them.
     func delete(_ epoch: Int64) async throws(CoordinationError) {
         try checkWritable()
         let manifest = try manifest(of: epoch)
@@ -421,11 +463,11 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         try control.trial(record)
         _ = try await control.decide(record)
         let kept = Set(state.snapshots.flatMap(\.allFiles))
-        do throws(SnapshotError) {
-            _ = try await store?.delete(manifest.allFiles.filter { !kept.contains($0) })
+        do {
+            _ = try await store?.delete(Array(try await holds.unheld(Set(manifest.allFiles).subtracting(kept))))
         } catch {
             // The next snapshot's writer tries again.
-            context.logger.warning("a snapshot's files were not deleted", metadata: ["error": "\(error.message)"])
+            context.logger.warning("a snapshot's files were not deleted", metadata: ["error": "\(error)"])
         }
     }
 }

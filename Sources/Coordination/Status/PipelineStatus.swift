@@ -47,6 +47,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         /// `run()` has not been called.
         case idle
         case replaying, ready, stopped
+        /// A node was started with `--safe`.
+        case paused
     }
 
     /// Bytes.
@@ -88,6 +90,12 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         package var watermark: Int64?
         /// Why it is no longer read.
         package var failure: String?
+        /// Microseconds since the log's oldest record of it was appended. nil if the log has none.
+        package var oldestAge: Int64?
+        /// In microseconds. nil if its records stay for ever.
+        package var retention: Int64?
+        /// Why it has records that are older than that. nil while the retention is kept.
+        package var retentionDelay: String?
     }
 
     package struct WorkerStatus: Sendable, Hashable, Codable {

@@ -79,6 +79,13 @@ extension Reports {
                 found[name] = own[name] ?? others[name] ?? status
             }
         }
-        return found
+        guard seat.pause != nil else { return found }
+        return found.mapValues { status in
+            var status = status
+            (status.state, status.lastError) = (.waiting, Self.paused)
+            return status
+        }
     }
+
+    static let paused = "paused by --safe"
 }

@@ -23,6 +23,11 @@ extension Reports {
             status.logTrouble = context.health.trouble ?? status.logTrouble
             // A coordinator that is drained hands over the lead, and drives on until the work has moved.
             for warning in move.warnings { status.warnings = (status.warnings ?? []) + [warning] }
+            if context.configuration.isSafe, status.phase != .paused {
+                let text =
+                    "this node's --safe pauses nothing until it has a share of the work, and a coordinator of its build"
+                status.warnings = (status.warnings ?? []) + [text]
+            }
             return status
         } catch {
             return await pipeline(isBrief: isBrief)
@@ -35,14 +40,17 @@ extension Reports {
         async let warnings = clocks.warnings()
         let facts = isBrief ? nil : await generation.part?.group.facts() ?? MemberFacts()
         var status = await status(facts, connectors: await connectorStatus(await elsewhere))
-        let found = hindrances + (await warnings)
+        let delays = status.sources.sorted { $0.key < $1.key }.compactMap { name, source in
+            source.retentionDelay.map { "\"\(name)\" has records that are older than its retention: \($0)" }
+        }
+        let found = hindrances + delays + (await warnings)
         if !found.isEmpty { status.warnings = found }
         return status
     }
 
     /// What holds up new rows, moves and snapshots. The phase does not show it, because queries are answered meanwhile.
     private var hindrances: [String] {
-        var found: [String] = []
+        var found: [String] = seat.pause.map { [$0] } ?? []
         if let problem: String = StateDisk.backlog.problem {
             found.append(
                 "dead letters or the changes of a sink stay in memory, because they cannot go to disk: \(problem). Make room, or mend or drop what has the largest backlog"
@@ -78,12 +86,13 @@ extension Reports {
         return await status(facts, connectors: await connectorStatus([:]))
     }
 
-    /// Without facts, it leaves out the views and their memory.
+    /// Without facts, it leaves out the views, their memory and the ages of records.
     private func status(_ known: MemberFacts?, connectors: [String: ConnectorStatus]) async -> PipelineStatus {
         let facts: MemberFacts = known ?? MemberFacts()
         let memory = known == nil ? nil : await memory()
+        let ages = known == nil ? [:] : await ages.ages()
         var views: [String: PipelineStatus.View] = [:]
-        let (idle, epochs) = (state.idle, epochs)
+        let (idle, epochs, pause) = (state.idle, epochs, seat.pause.map { _ in Self.paused })
         for relation in known == nil ? [] : state.catalog.ordered where relation.isQueryable {
             let name: RelationID = relation.id
             let isActive = served.serving?.isActive(name) ?? false
@@ -92,7 +101,7 @@ extension Reports {
             let isStale = served.serving?.stale[name] != nil
             var view = PipelineStatus.View(
                 isActive: isActive, rows: 0, bytes: 0, progress: isActive ? nil : served.buildProgress(name),
-                failure: suspension ?? epochs.lostReason(name, state),
+                failure: suspension ?? epochs.lostReason(name, state) ?? pause,
                 stoppedTables: isStale ? [relation.name] : self.connectors.staleTables(under: name))
             if let size = facts.views[relation.id] {
                 view.rows = size.rows
@@ -112,7 +121,7 @@ extension Reports {
             frontier: (served.serving?.frontier ?? epochs.committed.frontier).token, controlVersion: state.version,
             term: context.cluster == nil ? epochs.term : state.cluster.term,
             epochsPerSecond: rates.epochs, recordsPerSecond: rates.records, views: views, sinks: named(facts.sinks),
-            sources: sourceStatus(), backlogs: facts.backlogs.map(named), connectors: connectors,
+            sources: sourceStatus(ages), backlogs: facts.backlogs.map(named), connectors: connectors,
             workers: workerStatus(facts.workers, now),
             latency: latencyStatus(),
             memoryBytes: Int64(ProcessMemory.residentBytes), memory: memory, appended: appends.records,
@@ -153,7 +162,7 @@ extension Reports {
         return found
     }
 
-    private func sourceStatus() -> [String: PipelineStatus.Source] {
+    private func sourceStatus(_ ages: [String: Int64]) -> [String: PipelineStatus.Source] {
         var sources: [String: PipelineStatus.Source] = [:]
         let watermarks = epochs.reports.watermarks(state)
         // What a snapshot covers is no lag, even while it is being loaded.
@@ -176,7 +185,11 @@ extension Reports {
                     topic: topic.plan.name, partitions: topic.partitionCount, counters: counters,
                     unknownFields: unknown.isEmpty ? nil : unknown, lag: lag,
                     watermark: watermarks[name],
-                    failure: epochs.stoppedSources[topic.frontierName]?.message ?? connectors.idle[name])
+                    failure: epochs.stoppedSources[topic.frontierName]?.message ?? connectors.idle[name],
+                    oldestAge: ages[topic.frontierName], retention: table.schema.retention,
+                    retentionDelay: ages[topic.frontierName].flatMap {
+                        retention.delay(of: table.schema, topic, age: $0)
+                    })
             }
         }
         return sources

@@ -16,15 +16,17 @@ internal import Logging
     let sources: Sources
     let connectors: Connectors
     let sinks: Sinks
+    let retention: Retention
     let move: MovePreparation
     let generations: Generations
     var busyMeter = BusyMeter(began: MonotonicClock.nanoseconds)
     let clocks: ClockWatch
+    let ages: RecordAges
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
         appends: Appends, snapshots: Snapshots, sources: Sources, connectors: Connectors, sinks: Sinks,
-        move: MovePreparation, generations: Generations
+        retention: Retention, move: MovePreparation, generations: Generations
     ) {
         self.context = context
         self.control = control
@@ -36,8 +38,10 @@ internal import Logging
         self.sources = sources
         self.connectors = connectors
         self.sinks = sinks
+        self.retention = retention
         self.move = move
         self.generations = generations
+        ages = RecordAges(context, control: control)
         clocks = ClockWatch(context, control: control, seat: seat)
     }
 

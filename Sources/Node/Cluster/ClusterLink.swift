@@ -176,7 +176,9 @@ final class ClusterLink: Sendable {
                         return nil
                     } catch {
                         let failure = "\(endpoint): \(error.message)"
-                        guard error.status == .unavailable else { throw CommandFailure("cannot join \(failure)") }
+                        guard [.unavailable, .deadlineExceeded].contains(error.status) else {
+                            throw CommandFailure("cannot join \(failure)")
+                        }
                         return failure
                     }
                 }

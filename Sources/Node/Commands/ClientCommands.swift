@@ -186,7 +186,10 @@ struct StatusCommand: AsyncParsableCommand {
                 ("malformed", "malformed"),
             ].map { title, key in
                 (title, { number(($0["counters"] as? [String: Any])?[key]) })
-            } + [("lag", { number($0["lag"]) }), ("stopped", { "\($0["failure"] ?? "")" })])
+            } + [
+                ("lag", { number($0["lag"]) }), ("oldest", { Display.age(($0["oldestAge"] as? NSNumber)?.int64Value) }),
+                ("stopped", { "\($0["failure"] ?? "")" }),
+            ])
         table(
             "connector", "connectors",
             [

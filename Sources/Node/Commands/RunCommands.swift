@@ -31,6 +31,7 @@ struct DevCommand: AsyncParsableCommand {
 
     func run() async throws {
         let settings = try await node.settings(serve)
+        try settings.checkNotSafe()
         let pipeline = try Pipeline(path: file)
         if node.check { return node.report(settings, pipeline) }
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))
@@ -59,6 +60,7 @@ struct NodeCommand: AsyncParsableCommand {
             Examples:
               dataprism node --data d/a --log embedded:d/log --http 127.0.0.1:7070
               DATAPRISM_DATA=/var/lib/dataprism dataprism node
+              dataprism node --data d/a --safe
               dataprism node --name a --listen 127.0.0.1:7701 \\
                 --data d/a --log embedded:d/log
               dataprism node --name b --listen 127.0.0.1:7702 \\
@@ -69,8 +71,12 @@ struct NodeCommand: AsyncParsableCommand {
     @OptionGroup var serve: ServeFlags
     @OptionGroup var cluster: ClusterFlags
 
+    @Flag(help: "Pause all relations and connectors, in the whole cluster, so that you can drop or alter one.")
+    var safe = false
+
     func run() async throws {
         var settings = try await node.settings(serve)
+        if safe { settings.isSafe = true }
         settings.cluster = try cluster.settings()
         try settings.cluster?.check(forLater: node.check)
         if node.check { return node.report(settings) }
@@ -84,7 +90,7 @@ struct NodeCommand: AsyncParsableCommand {
         let json = node.json
         try await assembly.run(serving: true) { assembly in
             var display = Display(json: json, settings: assembly.settings)
-            try await display.waitUntilReady(assembly.coordinator)
+            if !assembly.settings.isSafe { try await display.waitUntilReady(assembly.coordinator) }
             try await display.run(assembly)
         }
     }
@@ -113,6 +119,7 @@ struct RunCommand: AsyncParsableCommand {
         var settings = try await node.settings()
         // Nobody goes on from the middle of a job.
         settings.snapshotInterval = nil
+        try settings.checkNotSafe()
         let pipeline = try Pipeline(path: file)
         if node.check { return node.report(settings, pipeline) }
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))

@@ -38,6 +38,8 @@ struct NodeSettings: Sendable {
     /// Seconds between two snapshots. nil to make none.
     var snapshotInterval: Int? = 10
     var snapshotsKept = SnapshotSettings.keptDefault
+    /// All relations and connectors are paused.
+    var isSafe = false
     /// The user gave no address, so another port will do if several nodes share a machine.
     var hasDefaultAddress = false
 
@@ -63,7 +65,7 @@ struct NodeSettings: Sendable {
 
     static let keys = [
         "data", "log", "http", "workers", "memory", "insecure", "allow-origin", "files", "post-to", "snapshots",
-        "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk",
+        "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk", "safe",
     ]
 
     /// Searches the places in their order. An invalid value is refused with its place and key.
@@ -152,6 +154,8 @@ struct NodeSettings: Sendable {
             },
             hasDefaultAddress: http == nil)
         settings.snapshots = if let given = flags.snapshots { given } else { try await text("snapshots") }
+        settings.isSafe =
+            try await asking("safe", "true or false") { try await reader.fetchBool(forKey: "safe") } ?? false
         settings.snapshotInterval = interval
         settings.snapshotsKept =
             if let given = flags.snapshotsKept {
@@ -185,6 +189,12 @@ struct NodeSettings: Sendable {
             }
         }
         return settings
+    }
+
+    /// For commands that deploy a file.
+    func checkNotSafe() throws(ConfigurationFailure) {
+        guard isSafe else { return }
+        throw ConfigurationFailure("safe: a paused node creates nothing; leave the setting out, or run dataprism node")
     }
 
     /// The folder of snapshots beside an embedded log.

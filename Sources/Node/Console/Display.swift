@@ -58,6 +58,14 @@ struct Display: Sendable {
     /// How far a sink is behind, from microseconds; nothing of what is no sink.
     static func lag(_ microseconds: Int64?) -> String { microseconds.map { count($0 / 1_000_000) + " s" } ?? "" }
 
+    /// An age in the largest unit of which it has two, from microseconds.
+    static func age(_ microseconds: Int64?) -> String {
+        guard let seconds = microseconds.map({ $0 / 1_000_000 }) else { return "" }
+        let units: [(seconds: Int64, name: String)] = [(86_400, "days"), (3_600, "h"), (60, "min")]
+        let unit = units.first { seconds >= 2 * $0.seconds } ?? (1, "s")
+        return "\(count(seconds / unit.seconds)) \(unit.name)"
+    }
+
     static func count(_ number: Int64) -> String {
         var digits = Array(String(number.magnitude))
         var position = digits.count - 3
@@ -71,10 +79,11 @@ struct Display: Sendable {
     /// Shows the node until it is stopped.
     mutating func run(_ assembly: NodeAssembly) async throws {
         port = try await assembly.listening()
+        let event = settings.isSafe ? "paused" : "ready"
         if json {
-            print(json: ["event": "ready", "http": JSON("http://\(url)"), "pid": JSON(getpid())])
+            print(json: ["event": JSON(event), "http": JSON("http://\(url)"), "pid": JSON(getpid())])
         } else if !isTerminal {
-            print("ready: http://\(url) (pid \(getpid()))")
+            print("\(event): http://\(url) (pid \(getpid()))")
         }
         var round = 0
         while !Task.isCancelled {

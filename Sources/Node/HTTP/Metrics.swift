@@ -80,6 +80,17 @@ enum Metrics {
         metrics.family(
             "source_stopped", "gauge", "1 if a source can no longer be read; the status says why.",
             sources.map { (label("source", $0.key), $0.value.failure == nil ? "0" : "1") })
+        metrics.family(
+            "source_oldest_record_age_seconds", "gauge", "How long the log has had the oldest record of a table.",
+            sources.compactMap { name, source in source.oldestAge.map { (label("source", name), "\(Double($0) / 1e6)") }
+            })
+        metrics.family(
+            "source_retention_seconds", "gauge", "How long the log is to keep the records of a table.",
+            sources.compactMap { name, source in source.retention.map { (label("source", name), "\(Double($0) / 1e6)") }
+            })
+        metrics.family(
+            "source_retention_overdue", "gauge", "1 if a table's retention is held up; the status says by what.",
+            sources.map { (label("source", $0.key), $0.value.retentionDelay == nil ? "0" : "1") })
         let appended = (status.appended ?? [:]).sorted { $0.key < $1.key }
         metrics.family(
             "appended_records_total", "counter", "Records that clients appended here, by a push or an INSERT.",

@@ -61,7 +61,7 @@ struct TimeLimitTests {
                 try await client.connect(
                     to: Endpoint(host: "127.0.0.1", port: listener.localAddress?.port ?? 0), purpose: .control)
             }
-            #expect(error?.status == .refused || error?.status == .deadlineExceeded)
+            #expect(error?.status == .deadlineExceeded)
             await client.shutDown()
         }
         try await listener.close().get()

@@ -1,0 +1,75 @@
+internal import Actors
+internal import Log
+internal import Logging
+
+/// Finds out how old the oldest record of each stored topic is.
+@NodeActor final class RecordAges {
+    private let context: NodeContext
+    private let control: ControlLog
+    /// Where each partition with records begins, and when the record there was appended.
+    private var oldest: [TopicPartition: (offset: Int64, time: Int64)] = [:]
+    /// Those who wait for the look that is under way. nil if none is.
+    private var waiters: [Doorbell]?
+
+    /// The status must not wait for a log that stands still. It shows the last look then.
+    private static let patience = Duration.milliseconds(250)
+
+    nonisolated init(_ context: NodeContext, control: ControlLog) {
+        self.context = context
+        self.control = control
+    }
+
+    /// In microseconds, by topic. Topics without records are missing.
+    func ages() async -> [String: Int64] {
+        let bell = Doorbell()
+        if waiters == nil { Task { await look() } }
+        waiters = (waiters ?? []) + [bell]
+        await bell.wait(atMost: Self.patience)
+        waiters?.removeAll { $0 === bell }
+        let now = WallClock.microseconds
+        return Dictionary(oldest.map { ($0.key.topic, max(0, now - $0.value.time)) }, uniquingKeysWith: max)
+    }
+
+    private func look() async {
+        let topics = control.state.orderedTopics.filter(\.plan.origin.isStored).map(\.partitions)
+        let all = Set(topics.joined())
+        oldest = oldest.filter { all.contains($0.key) }
+        // One topic that is lost says nothing about the others.
+        if !all.isEmpty, await !look(at: Array(all)), context.health.trouble == nil {
+            for partitions in topics { await look(at: partitions) }
+        }
+        for waiter in waiters.take() ?? [] { waiter.ring() }
+    }
+
+    /// Returns false if the log does not say where the partitions begin.
+    @discardableResult
+    private func look(at partitions: [TopicPartition]) async -> Bool {
+        // These calls say nothing about the health of the log.
+        let log: any EventLog = context.stored ?? context.log
+        do throws(LogError) {
+            for (partition, bounds) in try await log.bounds(partitions)
+            where oldest[partition]?.offset != bounds.earliest {
+                oldest[partition] = await first(of: partition, bounds, in: log).map { (bounds.earliest, $0) }
+            }
+            return true
+        } catch {
+            context.logger.debug("the beginnings of topics cannot be read", metadata: ["error": "\(error)"])
+            return false
+        }
+    }
+
+    /// When the first record was appended. nil if there is none, or if it has just been deleted.
+    private func first(of partition: TopicPartition, _ bounds: PartitionBounds, in log: any EventLog) async -> Int64? {
+        var offset = bounds.earliest
+        do throws(LogError) {
+            // Offsets may have no records.
+            while offset < bounds.end, let batch = try await log.read(partition, from: offset, bytesMax: 1).first {
+                if batch.records.count > 0 { return batch.appendTime }
+                offset = max(offset + 1, batch.end)
+            }
+        } catch {
+            context.logger.debug("a topic's first record cannot be read", metadata: ["error": "\(error)"])
+        }
+        return nil
+    }
+}

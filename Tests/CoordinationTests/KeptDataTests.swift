@@ -1,0 +1,297 @@
+import Actors
+import Coordination
+import Dataflow
+import FoundationEssentials
+import Log
+import Logging
+import Simulation
+import Synchronization
+import Testing
+
+/// What is deleted and what stays: holds of readers, retentions, and faults of single relations.
+@Suite(.timeLimit(.minutes(2))) final class KeptDataTests: Sendable {
+    private let folder = FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)"
+    private let log = MemoryLog(gap: 0)
+    private let place = TopicPartition("t", 0)
+    private let table = Fixture.table("t", id: 1, options: ["partitions": "1", "retention": "3 days"])
+    private var view: Deployment { Fixture.view("v", id: 2, of: table) }
+    private static let day: Int64 = 86_400_000_000
+
+    deinit {
+        guard FileManager.default.fileExists(atPath: folder) else { return }
+        do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record("\(error)") }
+    }
+
+    private func configure(_ configuration: inout CoordinatorConfiguration) {
+        configuration.snapshots = SnapshotSettings(folder: folder, interval: .seconds(3_600))
+    }
+
+    private func push(_ node: Coordinator, to topic: String = "t", view: RelationID = "v") async throws {
+        let receipt = try await Pipeline.append((0..<50).map { #"{"k":\#($0),"v":"x"}"# }, to: topic, of: node)
+        _ = try await node.read([view], after: receipt.frontier)
+    }
+
+    private func rotate(_ node: Coordinator) async throws {
+        for _ in 0..<SnapshotSettings.keptDefault { _ = try await node.makeSnapshot() }
+    }
+
+    private func count(_ name: RelationID, _ node: Coordinator) async throws -> Int {
+        Pipeline.rows("\(name)", in: try await node.read([name])).count
+    }
+
+    private var earliest: Int64? { get async throws { try await log.bounds([place])[place]?.earliest } }
+    private var files: Set<String> { get throws { Set(try FileManager.default.contentsOfDirectory(atPath: folder)) } }
+
+    private func until(_ isDone: () async throws -> Bool) async throws {
+        let bell = Doorbell()
+        while try await !isDone() {
+            try Task.checkCancellation()
+            await bell.wait(atMost: .milliseconds(20))
+        }
+    }
+
+    /// Whether the records can be deleted now.
+    private func trims(_ node: Coordinator, heldBy reader: String) async throws -> Bool {
+        do throws(CoordinationError) {
+            try await node.trim(topic: "t", partition: 0, below: 50)
+            return true
+        } catch {
+            #expect(error.code == .logBusy && error.message.contains(reader))
+            return false
+        }
+    }
+
+    // MARK: Holds
+
+    @Test(arguments: [false, true]) func aQueryKeepsTheRecordsThatItReads(inCluster: Bool) async throws {
+        let isArmed = Atomic(false)
+        let (hasBegun, goesOn) = (Doorbell(), Doorbell())
+        let tampered = TamperedLog(log: log) { [place] partition, _ in
+            guard partition == place, isArmed.exchange(false, ordering: .relaxed) else { return }
+            hasBegun.ring()
+            await goesOn.wait()
+        }
+        log.advance(to: WallClock.microseconds)
+        let body: @Sendable (Coordinator) async throws -> Void = { [self] node in
+            try await Pipeline.deploy([table, view], to: node)
+            try await push(node)
+            try await rotate(node)
+            isArmed.store(true, ordering: .relaxed)
+            async let rows = count("t", node)
+            await hasBegun.wait()
+            #expect(try await !trims(node, heldBy: "a query"))
+            // Only a cluster has other nodes that must know it.
+            #expect(try await log.topics().contains { $0.name == "_dataprism.holds" } == inCluster)
+            goesOn.ring()
+            #expect(try await rows == 50)
+            #expect(try await trims(node, heldBy: "nobody"))
+            #expect(try await earliest == 50)
+        }
+        if inCluster {
+            try await ClusterNode.with(tampered, configure: configure) { try await body($0.coordinator) }
+        } else {
+            try await Pipeline.with(tampered, configure: configure, body)
+        }
+    }
+
+    @Test func anExportKeepsItsFiles() async throws {
+        log.advance(to: WallClock.microseconds)
+        try await Pipeline.with(log, configure: configure) { [self] node in
+            try await Pipeline.deploy([table, view], to: node)
+            try await push(node)
+            let epoch = try await node.makeSnapshot()
+            let own = try files.filter { $0.contains("-\(epoch)-") }
+            var export: SnapshotExport? = try await node.exportSnapshot(epoch)
+            try await node.deleteSnapshot(epoch)
+            try await rotate(node)
+            #expect(try !own.isEmpty && files.isSuperset(of: own))
+            #expect(try await export?.next() != nil)
+            export = nil
+            try await until {
+                _ = try await node.makeSnapshot()
+                return try files.isDisjoint(with: own)
+            }
+        }
+    }
+
+    @Test func anotherProcessHoldsEverything() async throws {
+        log.advance(to: WallClock.microseconds)
+        try await Pipeline.with(log, configure: configure) { [self] node in
+            try await Pipeline.deploy([table, view], to: node)
+            try await push(node)
+            try await rotate(node)
+            let before = try files
+            let other = Coordinator(log: log, configuration: .init(workers: 1), logger: Logger(label: "test"))
+            try await other.holdingSnapshots(for: "a backup") {
+                try await node.deleteSnapshot(try await node.makeSnapshot())
+                try await self.rotate(node)
+                #expect(try self.files.isSuperset(of: before))
+                #expect(try await !self.trims(node, heldBy: "a backup"))
+                #expect(try await self.earliest == 0)
+            }
+            #expect(try await trims(node, heldBy: "nobody"))
+            try await rotate(node)
+            #expect(try files.isDisjoint(with: before))
+        }
+    }
+
+    @Test func theHoldOfAProcessThatHasEndedRunsOut() async throws {
+        log.advance(to: WallClock.microseconds)
+        let holds = TopicPartition("_dataprism.holds", 0)
+        try await Pipeline.with(log) {
+            configure(&$0)
+            $0.holdTime = .milliseconds(100)
+        } _: { [self] node in
+            try await Pipeline.deploy([table, view], to: node)
+            try await push(node)
+            try await rotate(node)
+            try await log.createTopic(holds.topic, TopicConfiguration(partitions: 1))
+            var records = RecordSet()
+            records.append(
+                value: Array(
+                    #"{"id":"x","hold":{"reader":"a query","files":[],"records":{"t":{"0":0}},"isAll":false}}"#.utf8))
+            _ = try await log.openWriter("x").append(
+                [PartitionAppend(partition: holds, records: records)], idempotency: nil)
+            #expect(try await !trims(node, heldBy: "a query"))
+            try await until { try await trims(node, heldBy: "a query") }
+            #expect(try await log.bounds([holds])[holds]?.earliest == 1)
+        }
+    }
+
+    @Test func aSnapshotFollowsTheDeletionOfTheNewest() async throws {
+        log.advance(to: WallClock.microseconds)
+        try await Pipeline.with(log, configure: configure) { [self] node in
+            try await Pipeline.deploy([table, view], to: node)
+            for round in 0..<8 {
+                try await push(node)
+                let newest = try await node.makeSnapshot()
+                // In odd rounds, the next one may have begun already.
+                if round % 2 == 0 { try await node.deleteSnapshot(newest) }
+                async let next = node.makeSnapshot()
+                if round % 2 == 1 { try await node.deleteSnapshot(newest) }
+                #expect(try await node.verifySnapshot(try await next, replays: true).views == 1)
+            }
+        }
+    }
+
+    // MARK: Retention
+
+    @Test func aDailySnapshotWithoutANewViewGivesWay() async throws {
+        log.advance(to: WallClock.microseconds - 4 * Self.day)
+        let old = try await Pipeline.with(log) { node in
+            try await Pipeline.deploy([Fixture.table("other", id: 30)], to: node)
+            return await node.status()
+        }
+        // One of yesterday is kept as a daily one.
+        var daily = SnapshotManifest(
+            epoch: old.committedEpoch, frontier: old.frontier, clock: nil, controlVersion: old.controlVersion,
+            files: [old.committedEpoch])
+        daily.time = WallClock.microseconds - Self.day
+        try await decide(.snapshot(.init(made: daily)))
+        try await Pipeline.with(log, configure: configure) { [self, daily] node in
+            try await Pipeline.deploy([table, view], to: node)
+            try await push(node)
+            try await until { try await earliest == 50 }
+            #expect(await !node.snapshotLines().contains { $0.epoch == daily.epoch })
+            #expect(try await count("v", node) == 50)
+            try await until { await node.status().sources["t"]?.oldestAge == nil }
+            #expect(await node.status().sources["t"]?.retentionDelay == nil)
+        }
+    }
+
+    @Test func theStatusSaysWhatHoldsUpARetention() async throws {
+        log.advance(to: WallClock.microseconds - 4 * Self.day)
+        try await Pipeline.with(log, configure: configure) { [self] node in
+            try await Pipeline.deploy([table, view, Fixture.table("all", id: 10, topic: "t")], to: node)
+            try await push(node)
+            try await until { await node.status().sources["t"]?.oldestAge != nil }
+            let status = await node.status()
+            #expect(status.sources["t"]?.oldestAge.map { ($0 + Self.day / 2) / Self.day } == 4)
+            #expect(status.sources["t"]?.retention == 3 * Self.day && status.sources["all"]?.retentionDelay == nil)
+            #expect(
+                status.warnings?.contains { $0.hasPrefix(#""t" has records"#) && $0.contains(#""all" reads"#) } == true)
+        }
+        try await Pipeline.with(log) { [self] node in
+            try await Pipeline.drop(["all"], from: node)
+            try await until { await node.status().sources["t"]?.retentionDelay?.contains("--snapshots") == true }
+        }
+    }
+
+    // MARK: Faults of one relation
+
+    private func decide(_ record: ControlRecord) async throws {
+        var records = RecordSet()
+        records.append(value: try ControlCodec.encode(record))
+        let append = PartitionAppend(partition: TopicPartition("_dataprism.control", 0), records: records)
+        _ = try await log.openWriter("test").append([append], idempotency: nil)
+    }
+
+    @Test func damagedRecordsStopOneTableAndItsLastSnapshotStays() async throws {
+        log.advance(to: WallClock.microseconds)
+        let other = Fixture.table("o", id: 10)
+        try await Pipeline.with(log, configure: configure) { [self] node in
+            try await Pipeline.deploy([table, view, other, Fixture.view("w", id: 11, of: other)], to: node)
+            try await push(node)
+            try await rotate(node)
+            try await node.trim(topic: "t", partition: 0, below: 50)
+            try await push(node)
+        }
+        let damaged = TamperedLog(log: log) { [place] (partition, _) throws(LogError) in
+            if partition == place { throw LogError(.corrupt, "a batch is damaged") }
+        }
+        try await Pipeline.with(damaged, configure: configure) { [self] node in
+            let error = await #expect(throws: CoordinationError.self) { try await node.read(["v"]) }
+            #expect(error?.message.contains("a batch is damaged") == true)
+            try await push(node, to: "o", view: "w")
+            try await rotate(node)
+            try await rotate(node)
+        }
+        try await Pipeline.with(log, configure: configure) { [self] node in
+            let counts = [try await count("v", node), try await count("w", node)]
+            #expect(counts == [100, 50])
+        }
+    }
+
+    @Test func aPlanThatCannotBeInstalledSuspendsItsView() async throws {
+        let table = Fixture.table("t", id: 1)
+        let version = try await Pipeline.with(log) { [self] node in
+            try await Pipeline.deploy([table, Fixture.view("v", id: 2, of: table)], to: node)
+            try await push(node)
+            return await node.catalog().version
+        }
+        // As if an earlier release had accepted it.
+        var bad = Fixture.count("bad", id: 10, of: table)
+        let call = AggregateCall(function: .sum, argument: nil, type: .bigint)
+        bad.graph.nodes[1].kind = .aggregate(.init(groupBy: [0], calls: [call], inputIsAppendOnly: false))
+        try await decide(.change(.init(after: version, operations: [.create(bad)])))
+        try await Pipeline.with(log) { [self] node in
+            #expect(try await count("v", node) == 50)
+            #expect(await node.status().views["bad"]?.failure?.contains("cannot be run") == true)
+            try await Pipeline.drop(["bad"], from: node)
+        }
+    }
+
+    @Test func aFileTopicWhoseRecordCannotBeReadStopsAlone() async throws {
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        try Data("{\"k\":1}\n".utf8).write(to: URL(filePath: folder + "/a.json"))
+        let (table, file) = (
+            Fixture.table("t", id: 1),
+            Fixture.table("f", id: 10, connector: "file", options: ["path": folder + "/a.json", "storage": "virtual"])
+        )
+        try await Pipeline.with(log) { [self] node in
+            try await Pipeline.deploy(
+                [table, Fixture.view("v", id: 2, of: table), file, Fixture.view("w", id: 11, of: file)], to: node)
+            #expect(try await node.waitUntilDrained())
+            try await push(node)
+            try await until { try await log.topics().contains { $0.name.hasPrefix("_dataprism.files.") } }
+        }
+        let damaged = TamperedLog(log: log) { (partition, _) throws(LogError) in
+            if partition.topic.hasPrefix("_dataprism.files.") { throw LogError(.corrupt, "a batch is damaged") }
+        }
+        try await Pipeline.with(damaged) { [self] node in
+            let rows = try await count("v", node)
+            #expect(rows == 50)
+            #expect(await node.status().sources["f"]?.failure?.contains("a batch is damaged") == true)
+        }
+    }
+}
