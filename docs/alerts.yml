@@ -64,6 +64,13 @@ groups:
         annotations:
           summary: "The source {{ $labels.source }} is not read any more: its views show old rows."
 
+      - alert: DataprismRetentionOverdue
+        expr: max by (job, source) (dataprism_source_retention_overdue) == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The table {{ $labels.source }} has records that are older than its retention."
+
       - alert: DataprismSinkBehind
         expr: dataprism_sink_lag_seconds > 300
         for: 5m

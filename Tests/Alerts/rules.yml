@@ -14,6 +14,7 @@ tests:
       - {series: 'dataprism_records_per_second{job="dataprism",instance="a"}', values: '100000x60'}
       - {series: 'dataprism_epoch_committed{job="dataprism",instance="a"}', values: '10+60x60'}
       - {series: 'dataprism_source_stopped{job="dataprism",instance="a",source="orders"}', values: '0x60'}
+      - {series: 'dataprism_source_retention_overdue{job="dataprism",instance="a",source="orders"}', values: '0x60'}
       - {series: 'dataprism_sink_lag_seconds{job="dataprism",instance="a",sink="revenue_files"}', values: '10x60'}
       - {series: 'dataprism_source_records_total{job="dataprism",instance="a",source="orders",result="read"}', values: '0+6000000x60'}
       - {series: 'dataprism_source_records_total{job="dataprism",instance="a",source="orders",result="late"}', values: '0+6000x60'}
@@ -37,6 +38,7 @@ tests:
       - {eval_time: 30m, alertname: DataprismDiskFills}
       - {eval_time: 30m, alertname: DataprismViewsBehind}
       - {eval_time: 30m, alertname: DataprismSourceStopped}
+      - {eval_time: 30m, alertname: DataprismRetentionOverdue}
       - {eval_time: 30m, alertname: DataprismSinkBehind}
       - {eval_time: 30m, alertname: DataprismRecordsRefused}
       - {eval_time: 30m, alertname: DataprismRequestsFail}
@@ -67,6 +69,7 @@ tests:
       - {series: 'dataprism_records_per_second{job="dataprism",instance="a"}', values: '100000x60'}
       - {series: 'dataprism_epoch_committed{job="dataprism",instance="a"}', values: '10+60x60'}
       - {series: 'dataprism_source_stopped{job="dataprism",instance="a",source="orders"}', values: '1x60'}
+      - {series: 'dataprism_source_retention_overdue{job="dataprism",instance="a",source="orders"}', values: '1x60'}
       - {series: 'dataprism_sink_lag_seconds{job="dataprism",instance="a",sink="revenue_files"}', values: '0+60x60'}
       - {series: 'dataprism_source_records_total{job="dataprism",instance="a",source="orders",result="read"}', values: '0+6000x60'}
       - {series: 'dataprism_source_records_total{job="dataprism",instance="a",source="orders",result="malformed"}', values: '0+600x60'}
@@ -87,6 +90,7 @@ tests:
           - {labels: '{alertname="DataprismDiskFills"}', value: 1}
           - {labels: '{alertname="DataprismViewsBehind"}', value: 1}
           - {labels: '{alertname="DataprismSourceStopped"}', value: 1}
+          - {labels: '{alertname="DataprismRetentionOverdue"}', value: 1}
           - {labels: '{alertname="DataprismSinkBehind"}', value: 1}
           - {labels: '{alertname="DataprismRecordsRefused"}', value: 1}
           - {labels: '{alertname="DataprismRequestsFail"}', value: 1}

@@ -36,7 +36,7 @@ import Testing
     }
 
     private func count(_ name: RelationID, _ node: Coordinator) async throws -> Int {
-        Pipeline.rows("\(name)", in: try await node.read([name])).count
+        Pipeline.rows(name.rawValue, in: try await node.read([name])).count
     }
 
     private var earliest: Int64? { get async throws { try await log.bounds([place])[place]?.earliest } }
@@ -120,12 +120,13 @@ import Testing
             try await Pipeline.deploy([table, view], to: node)
             try await push(node)
             try await rotate(node)
-            let before = try files
+            let epoch = try await node.makeSnapshot()
+            let before = try files.filter { $0.contains("-\(epoch)-") }
             let other = Coordinator(log: log, configuration: .init(workers: 1), logger: Logger(label: "test"))
             try await other.holdingSnapshots(for: "a backup") {
                 try await node.deleteSnapshot(try await node.makeSnapshot())
                 try await self.rotate(node)
-                #expect(try self.files.isSuperset(of: before))
+                #expect(try !before.isEmpty && self.files.isSuperset(of: before))
                 #expect(try await !self.trims(node, heldBy: "a backup"))
                 #expect(try await self.earliest == 0)
             }
@@ -179,7 +180,7 @@ import Testing
     @Test func aDailySnapshotWithoutANewViewGivesWay() async throws {
         log.advance(to: WallClock.microseconds - 4 * Self.day)
         let old = try await Pipeline.with(log) { node in
-            try await Pipeline.deploy([Fixture.table("other", id: 30)], to: node)
+            try await Pipeline.deploy([Fixture.table("other", id: 0)], to: node)
             return await node.status()
         }
         // One of yesterday is kept as a daily one.
