@@ -114,7 +114,8 @@ let package = Package(
             swiftSettings: strict
         ),
         .target(
-            name: "Session", dependencies: ["SQL", "Coordination", "Dataflow", "Reading", "Log"], swiftSettings: strict),
+            name: "Session", dependencies: ["SQL", "Actors", "Coordination", "Dataflow", "Reading", "Log"],
+            swiftSettings: strict),
         .executableTarget(
             name: "Node",
             dependencies: [
@@ -138,13 +139,15 @@ let package = Package(
         .target(name: "PostgresOracle", dependencies: ["CPQ"], path: "Tests/PostgresOracle", swiftSettings: strict),
         .target(name: "Simulation", dependencies: ["Log"], path: "Tests/Simulation", swiftSettings: strict),
         .target(
-            name: "ClusterSimulation", dependencies: ["Log", "Dataflow", "Cluster", "Actors", "Coordination"],
+            name: "ClusterSimulation",
+            dependencies: ["Connectors", "Log", "Dataflow", "Cluster", "Actors", "Coordination"],
             path: "Tests/ClusterSimulation", swiftSettings: strict),
         .testTarget(
             name: "ClusterSimulationTests", dependencies: ["ClusterSimulation"], swiftSettings: strict),
         .executableTarget(
             name: "Simulate", dependencies: ["ClusterSimulation"], path: "Tests/Simulate", swiftSettings: strict),
-        .testTarget(name: "SQLTests", dependencies: ["Actors", "SQL", "Dataflow"], swiftSettings: strict + plain),
+        .testTarget(
+            name: "SQLTests", dependencies: ["Connectors", "Actors", "SQL", "Dataflow"], swiftSettings: strict + plain),
         .testTarget(
             name: "DataflowTests", dependencies: ["Dataflow", "Reading", "CXXHash"],
             exclude: [
@@ -155,12 +158,12 @@ let package = Package(
                 "Expressions/generate_range_cases.py",
             ], swiftSettings: strict),
         .testTarget(
-            name: "ActorsTests", dependencies: ["Actors", "Log", "Dataflow", "Reading", "Simulation"],
+            name: "ActorsTests", dependencies: ["Connectors", "Actors", "Log", "Dataflow", "Reading", "Simulation"],
             swiftSettings: strict + plain),
         .testTarget(
             name: "CoordinationTests",
             dependencies: [
-                "Cluster", "Coordination", "Actors", "Log", "Dataflow", "Simulation",
+                "Connectors", "Cluster", "Coordination", "Actors", "Log", "Dataflow", "Simulation",
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOPosix", package: "swift-nio"),
             ],
@@ -190,7 +193,7 @@ let package = Package(
         .testTarget(
             name: "SessionTests",
             dependencies: [
-                "Session", "Coordination", "Dataflow", "Log", "Simulation",
+                "Connectors", "Session", "Coordination", "Dataflow", "Log", "Simulation",
                 .product(name: "Logging", package: "swift-log"),
             ], swiftSettings: strict + plain),
         .target(name: "SQLiteTiming", dependencies: ["CSQLite"], path: "Tests/SQLiteTiming"),
@@ -209,7 +212,8 @@ let package = Package(
         .executableTarget(
             name: "LogStress", dependencies: ["Log", "CZstd"], path: "Tests/LogStress", swiftSettings: strict),
         .testTarget(
-            name: "OracleTests", dependencies: ["Actors", "SQL", "Dataflow", "Reading", "CSQLite", "PostgresOracle"],
+            name: "OracleTests",
+            dependencies: ["Connectors", "Actors", "SQL", "Dataflow", "Reading", "CSQLite", "PostgresOracle"],
             exclude: [
                 "Edges/numbers-and-texts.txt", "Edges/pattern-groups.txt", "Edges/patterns-paths-intervals.txt",
                 "Edges/times-jsonb-arrays.txt", "Edges/wide-numerics.txt", "Analysts/calendars.txt",

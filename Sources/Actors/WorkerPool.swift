@@ -5,6 +5,7 @@ internal import Synchronization
 /// The workers of one node in one generation, and what they share.
 package final class WorkerPool: Sendable {
     package let placement: Placement
+    package let connectors: ConnectorRegistry
     /// The workers of this node.
     package let local: Range<Int>
     private let executors: [WorkerExecutor]
@@ -16,17 +17,18 @@ package final class WorkerPool: Sendable {
     /// Starts the threads of the workers of member number `member` in the placement. A pool that never `answers` queries
     /// leaves its views themselves to the next one, which then needs no copies.
     package init(
-        _ placement: Placement, member: Int, log: any EventLog, files: FileThread, edgeBytesMax: Int,
+        _ placement: Placement, member: Int, log: any EventLog, connectors: ConnectorRegistry, edgeBytesMax: Int,
         memory: ViewMemory? = nil, former: FormerWorkers? = nil, answers: Bool = true
     ) {
         self.placement = placement
+        self.connectors = connectors
         let local = placement.workers(ofMember: member)
         self.local = local
         let executors = local.map { WorkerExecutor(index: $0) }
         let fabric = ExchangeFabric(
             placement: placement, local: local, executors: executors, edgeBytesMax: edgeBytesMax)
         let collector = StepCollector(workerCount: local.count)
-        let service = ReadService(log: log, files: files)
+        let service = ReadService(log: log)
         processors = zip(local, executors).map { index, executor in
             Processor(
                 index: index, executor: executor, fabric: fabric, collector: collector, service: service,
@@ -72,6 +74,16 @@ package final class WorkerPool: Sendable {
 
     /// Installs the setup on every worker. Returns each worker's new shards.
     package func install(_ setup: LaneSetup, into lane: LaneID) async throws(GraphError) -> [ShardSet] {
+        var setup = setup
+        for (index, source) in setup.sources.enumerated() {
+            let origin = source.topic.origin
+            guard !origin.isStored, origin.topic == nil, let table = source.tables.first else { continue }
+            do throws(OptionError) {
+                setup.sources[index].topic = try connectors.plan(of: table.schema, found: origin.found)
+            } catch {
+                throw GraphError(error.description)
+            }
+        }
         var shards: [ShardSet] = []
         for processor in processors { shards.append(try await processor.install(setup, into: lane)) }
         return shards

@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 package import Cluster
 package import Dataflow
 package import Log
@@ -19,7 +19,7 @@ package import Logging
     let readers: SnapshotHolds
     let snapshots: Snapshots
     let sources: Sources
-    let connectors: Connectors
+    let sourceTasks: SourceTasks
     let reads: Reads
     let sinks: Sinks
     let changes: CatalogChanges
@@ -51,10 +51,10 @@ package import Logging
             context, control: control, seat: seat, generation: generation, served: served, holds: readers)
         let tableReads = TableReads(context, control: control, holds: readers, snapshots: snapshots)
         sources = Sources(context, control: control, generation: generation, ticks: ticks)
-        connectors = Connectors(context, control: control, seat: seat, generation: generation, served: served)
+        sourceTasks = SourceTasks(context, control: control, seat: seat, generation: generation, served: served)
         reads = Reads(
             context, control: control, seat: seat, generation: generation, served: served, ticks: ticks,
-            connectors: connectors, tableReads: tableReads)
+            connectors: sourceTasks, tableReads: tableReads)
         sinks = Sinks(context, control: control, seat: seat, generation: generation, served: served)
         changes = CatalogChanges(
             context, control: control, seat: seat, generation: generation, served: served, snapshots: snapshots)
@@ -69,7 +69,7 @@ package import Logging
             snapshots: snapshots, sources: sources, sinks: sinks, changes: changes, retention: retention)
         reports = Reports(
             context, control: control, seat: seat, generation: generation, served: served, appends: appends,
-            snapshots: snapshots, sources: sources, connectors: connectors, sinks: sinks, retention: retention,
+            snapshots: snapshots, sources: sources, connectors: sourceTasks, sinks: sinks, retention: retention,
             move: move,
             generations: generations)
     }
@@ -84,7 +84,7 @@ package import Logging
         var failure: CoordinationError?
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.watchLog() }
-            group.addTask { await self.connectors.run() }
+            group.addTask { await self.sourceTasks.run() }
             group.addTask { await self.ticks.run() }
             do throws(CoordinationError) {
                 try await open()
@@ -140,8 +140,8 @@ package import Logging
     /// - Throws: `sourceFailed` if one of them has stopped or is not there.
     package func waitUntilDrained() async throws(CoordinationError) -> Bool {
         let bounded = BoundedSources(
-            context: context, control: control, generation: generation, served: served, files: sources.files,
-            connectors: connectors)
+            context: context, control: control, generation: generation, served: served, outside: sources.outside,
+            connectors: sourceTasks)
         guard try await bounded.waitUntilDrained() else { return false }
         return try await sinks.waitUntilWritten()
     }
@@ -155,8 +155,8 @@ package import Logging
         try await appends.append(topic: topic, records: records, requests: requests, idempotency: idempotency)
     }
 
-    /// The connectors that tables and sinks can use.
-    package nonisolated static let connectors = ConnectorRegistry.descriptions
+    /// The connectors and formats that tables and sinks can use.
+    package nonisolated var connectors: ConnectorRegistry { context.connectors }
 
     /// The rows of relations at one committed epoch. See ``Reads``.
     package func read(
@@ -252,9 +252,9 @@ package import Logging
 
     /// Lets sinks and sources run that are no longer held.
     package func release(to holds: Holds) {
-        (sinks.holds, connectors.holds) = (holds, holds)
+        (sinks.holds, sourceTasks.holds) = (holds, holds)
         sinks.update()
-        connectors.update()
+        sourceTasks.update()
     }
 
     /// During `work`, no node deletes a snapshot's files or a table's records that the control log still has. This node

@@ -18,10 +18,8 @@ package struct CoordinatorConfiguration: Sendable {
     package var virtualTick: Duration = .milliseconds(20)
     /// The settings for decisions about the cluster.
     package var node = ClusterNode.Settings()
-    /// The files that sources may read.
-    package var fileFolders = FileFolders.all
-    /// Posts what sinks send to servers.
-    package var poster: (any Poster)?
+    /// The connectors and formats that tables and sinks can use.
+    package var connectors: ConnectorRegistry
     /// The most bytes of one append's records.
     package var appendBytesMax = 64 << 20
     /// The most bytes of rows that a query may read from tables. They are replayed for it.
@@ -59,7 +57,8 @@ package struct CoordinatorConfiguration: Sendable {
     /// The fields of the node's log lines.
     package var logFields = LogFields()
 
-    package init(workers: Int) {
+    package init(workers: Int, connectors: ConnectorRegistry) {
+        self.connectors = connectors
         self.workers = workers
     }
 }

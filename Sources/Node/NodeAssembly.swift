@@ -54,12 +54,12 @@ struct NodeAssembly {
             directory: directory.id, http: Endpoint(host: settings.host, port: settings.port),
             workers: settings.workers)
         if settings.isSafe { seat?.description.isSafe = true }
-        var configuration = CoordinatorConfiguration(workers: settings.workers)
+        var configuration = CoordinatorConfiguration(
+            workers: settings.workers,
+            connectors: .standard(folders: settings.files, poster: HTTPPoster(targets: settings.postTargets)))
         configuration.isSafe = settings.isSafe
         configuration.logFields = fields
-        configuration.fileFolders = settings.files
         configuration.memory = memory
-        configuration.poster = HTTPPoster(targets: settings.postTargets)
         configuration.snapshots = try opening.snapshots()
         configuration.holds = opening.home.holds(settings.log)
         isHeld = opening.home.held != nil

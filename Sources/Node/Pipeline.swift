@@ -1,5 +1,6 @@
 internal import Actors
 internal import ArgumentParser
+internal import Connectors
 internal import Coordination
 internal import Dataflow
 internal import Foundation
@@ -35,7 +36,7 @@ struct Pipeline: Sendable {
             for parsed in try SQLCompiler.parse(text, own: SQLSession.ownStatements) {
                 guard
                     case .create(let deployment, _) = try SQLCompiler.bind(
-                        parsed, catalog: catalog, connectors: ConnectorRegistry.descriptions)
+                        parsed, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
                 else {
                     throw SQLError(
                         code: .featureNotSupported, message: "a pipeline file may hold only CREATE statements",

@@ -1,3 +1,4 @@
+internal import Actors
 package import Coordination
 internal import Dataflow
 internal import Log
@@ -185,7 +186,8 @@ package actor SQLSession {
             let notice = catalog.since(deployment.relation).map {
                 "\"\(deployment.relation.name)\" begins with the records after \(TextFormat.string(.timestamp($0))) UTC; older ones were deleted"
             }
-            results.append(StatementResult(.created(deployment.relation.kind), notice: notice))
+            results.append(
+                StatementResult(.created(deployment.relation.kind), notice: notice ?? deployment.relation.sinkNotice))
         }
         add(first)
         others: for statement in others {
@@ -419,9 +421,11 @@ package actor SQLSession {
     }
 
     private func bind(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
-        try await compile(bytes: statement.isPlain ? nil : statement.text.utf8.count) { () throws(SQLError) in
+        let connectors = platform.coordinator.connectors.descriptions
+        return try await compile(bytes: statement.isPlain ? nil : statement.text.utf8.count) { () throws(SQLError) in
             try SQLCompiler.bind(
-                statement, catalog: catalog, connectors: Coordinator.connectors, clock: WallClock.microseconds)
+                statement, catalog: catalog, connectors: connectors,
+                clock: WallClock.microseconds)
         }
     }
 

@@ -1,6 +1,7 @@
 // The list of connectors in docs/connectors.md comes from the registry: WRITE_REFERENCE=1 writes it, and this test fails when it differs.
 // Catches: a connector or an option that the documentation does not have.
 import Actors
+import Connectors
 import Dataflow
 import Foundation
 import Reading
@@ -28,9 +29,9 @@ import Testing
     }
 
     static func reference() -> String {
-        let descriptions = ConnectorRegistry.descriptions
+        let descriptions = ConnectorRegistry.shared.descriptions
         var text = "### Connectors of tables\n\nEvery table can set these:\n\n" + table(ConnectorOption.common)
-        let formats = ConnectorRegistry.formats.all.map(\.description)
+        let formats = ConnectorRegistry.shared.formats.all.map(\.description)
         text += "\nTables with a format can also set these:\n\n"
         text += table([.format(among: formats)] + ConnectorOption.reading)
         for connector in descriptions {

@@ -1,6 +1,7 @@
 // Debezium's encodings of values, from the message to the row.
 // Catches: a unit, scale or sign that is misread, a value that is guessed, a mark that replaces the stored value.
 import Actors
+import Connectors
 import Dataflow
 import Log
 import Reading
@@ -89,7 +90,10 @@ import Testing
             .bytea, named("debezium.data.geometry.Point", "struct"), #"{"x":1,"y":2,"wkb":"AQI=","srid":null}"#,
             #"\x0102"#
         ),
-        (.array(of: .date), #""type":"array","items":{\#(named("debezium.time.Date"))}"#, "[0, null]", "{1970-01-01,NULL}"),
+        (
+            .array(of: .date), #""type":"array","items":{\#(named("debezium.time.Date"))}"#, "[0, null]",
+            "{1970-01-01,NULL}"
+        ),
         (.array(of: .numeric), #""type":"array","items":{\#(decimal(1))}"#, #"["Dw=="]"#, "{1.5}"),
         (.boolean, #""type":"int16""#, "1", "true"),
         (.date, named("debezium.time.Date"), "null", "NULL"),

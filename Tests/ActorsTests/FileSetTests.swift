@@ -1,4 +1,5 @@
 // Followed files that are rotated in the usual ways, packed and cut off: each record comes once.
+import Connectors
 import Dataflow
 import Foundation
 import Glibc
@@ -115,6 +116,49 @@ import Actors
         #expect(try Self.rest(of: try folder.set("a.json", follow: false)).records == Self.records(7))
         try folder.write(packed.dropLast(9), to: "b.json")
         #expect(throws: ConnectorError.self) { try Self.rest(of: try folder.set("b.json", follow: false)) }
+    }
+
+    @Test func framesToSkipAndZerosAtTheEndAreNoRecords() throws {
+        let folder = try Folder()
+        let (gzip, zstd) = (PackedFiles.gzip, PackedFiles.skipped + PackedFiles.zstd)
+        for bytes in [gzip + gzip + Array(repeating: 0, count: 300_000), zstd + zstd] {
+            try folder.write(Data(bytes), to: "a")
+            #expect(try Self.rest(of: try folder.set("a", follow: false)).records == Self.records(7, 7))
+        }
+    }
+
+    @Test(arguments: [[9, 2, 3], [1, 9, 3], [1, 2, 9, 4]], [true, false])
+    func aFileThatWasEditedStopsItsSource(edited: [Int], isRestarted: Bool) throws {
+        let folder = try Folder()
+        try folder.write(Self.lines(1, 2, 3), to: "a.log")
+        let (plain, keyed) = (try folder.set("a.log"), try folder.set("a.log", key: [0]))
+        let position = try Self.rest(of: plain).position
+        #expect(try Self.rest(of: keyed).records.count == 3)
+        try folder.write(edited.map { Self.lines($0) }.joined(), to: "new")
+        folder.move("new", to: "a.log")
+        let set = isRestarted ? try folder.set("a.log", recorded: position) : plain
+        let error = #expect(throws: ConnectorError.self) { try Self.rest(of: set) }
+        #expect(error?.isFinal == true && error?.message.contains("a.log\" was edited") == true)
+        #expect(try Self.rest(of: keyed).records.count == edited.count)
+    }
+
+    @Test func aRotatedFileMayBeginLikeTheOneBefore() throws {
+        let folder = try Folder()
+        try folder.write(Self.lines(1, 2, 3), to: "a.log")
+        let set = try folder.set("a.log")
+        #expect(try Self.rest(of: set).records.count == 3)
+        try folder.write(Self.lines(1, 4, 5), to: "new")
+        folder.move("new", to: "a.log")
+        #expect(try Self.rest(of: set).records == Self.records(1, 4, 5))
+    }
+
+    @Test func aFileWhoseNameIsNoTextIsNamed() throws {
+        let folder = try Folder()
+        try folder.write(Self.lines(1), to: "a.log")
+        let name = Array((folder.path + "/").utf8CString.dropLast()) + [CChar(truncatingIfNeeded: 0xFF), 0]
+        #expect(link(folder.path + "/a.log", name) == 0)
+        defer { unlink(name) }
+        #expect(try folder.set("*").next().notes.contains { $0.contains("its name is not UTF-8") })
     }
 
     @Test func aFileThatIsMissingIsNamed() throws {

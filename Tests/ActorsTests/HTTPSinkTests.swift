@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Dataflow
 import Foundation
 import Simulation
@@ -8,14 +9,18 @@ import Testing
 /// Keeps what is posted.
 private final class Listener: Poster {
     private let state = Mutex<[(headers: [String], body: String)]>([])
+    private let answer: PostAnswer
+
+    init(_ answer: PostAnswer = PostAnswer(status: 204)) { self.answer = answer }
+
     var headers: [[String]] { state.withLock { $0.map(\.headers) } }
     var bodies: [String] { state.withLock { $0.map(\.body) } }
 
     func post(
         _ body: [UInt8], to url: String, headers: [(name: String, value: String)]
-    ) throws(ConnectorError) -> (status: Int, text: String) {
+    ) throws(ConnectorError) -> PostAnswer {
         state.withLock { $0.append((headers.map { "\($0.name)=\($0.value)" }, String(decoding: body, as: UTF8.self))) }
-        return (204, "")
+        return answer
     }
 }
 
@@ -33,7 +38,7 @@ private final class Listener: Poster {
             options: ["url": "http://localhost:1", "headers": "file:\(path)"],
             columns: [ColumnSchema(name: "k", type: .bigint)], key: [], isAppendOnly: true)
         let listener = Listener()
-        let target = try HTTPConnector.target(sink, SinkContext(folders: .all, poster: listener))
+        let target = try ConnectorRegistry.standard(poster: listener).target(sink)
         try await target.publish(batch)
         return listener.headers
     }
@@ -57,7 +62,7 @@ private final class Listener: Poster {
         var requests: [[[String]]] = []
         for changes in [[rows, rows], merged] {
             let listener = Listener()
-            let target = try HTTPConnector.target(sink, SinkContext(folders: .all, poster: listener))
+            let target = try ConnectorRegistry.standard(poster: listener).target(sink)
             record.note = try await target.prepare(SinkBatch(record: record, changes: changes))
             try await target.publish(SinkBatch(record: record, changes: changes))
             requests.append(listener.headers + [listener.bodies])
@@ -76,7 +81,7 @@ private final class Listener: Poster {
         for _ in 0..<2 {
             let listener = Listener()
             let task = SinkTask(
-                sink, target: try HTTPConnector.target(sink, SinkContext(folders: .all, poster: listener)),
+                sink, target: try ConnectorRegistry.standard(poster: listener).target(sink),
                 log: try await SinkLog(sink, log), feed: input, interval: .zero)
             await withTaskGroup(of: Void.self) { group in
                 group.addTask { await task.run() }
@@ -86,6 +91,38 @@ private final class Listener: Poster {
             counts.append(listener.bodies.count)
         }
         #expect(counts[0] > 0 && counts[1] == 0)
+    }
+
+    @Test func nothingIsPostedWhileTheServerWantsItsRest() async throws {
+        let sink = SinkDefinition(
+            name: "out", id: 7, connector: "http", options: ["url": "http://localhost:1"],
+            columns: [ColumnSchema(name: "k", type: .bigint)], key: [], isAppendOnly: true)
+        let listener = Listener(PostAnswer(status: 429, retryAfter: "3600"))
+        let target = try ConnectorRegistry.standard(poster: listener).target(sink)
+        await #expect(throws: ConnectorError.self) { try await target.publish(Self.batch) }
+        // The listener would take a request even from a task that was cancelled.
+        let again = Task { try await target.publish(Self.batch) }
+        again.cancel()
+        await #expect(throws: ConnectorError.self) { try await again.value }
+        #expect(listener.bodies.count == 1)
+    }
+
+    @Test func aFolderThatWasReplacedGetsNoFile() async throws {
+        let (files, folder) = (
+            FileManager.default, FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)"
+        )
+        try files.createDirectory(atPath: folder, withIntermediateDirectories: false)
+        defer { #expect(throws: Never.self) { try files.removeItem(atPath: folder) } }
+        let target = try ConnectorRegistry.shared.target(
+            SinkDefinition(
+                name: "out", id: 7, connector: "file", options: ["path": folder],
+                columns: [ColumnSchema(name: "k", type: .bigint)], key: [], isAppendOnly: true))
+        #expect(try await target.open(nil))
+        _ = try await target.prepare(Self.batch)
+        for name in try files.contentsOfDirectory(atPath: folder) { try files.removeItem(atPath: folder + "/" + name) }
+        await #expect(throws: ConnectorError.self) { try await target.publish(Self.batch) }
+        await #expect(throws: ConnectorError.self) { try await target.prepare(Self.batch) }
+        #expect(try files.contentsOfDirectory(atPath: folder).isEmpty)
     }
 
     /// The bug: an error that shows the secret.

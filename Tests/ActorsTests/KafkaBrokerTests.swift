@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Dataflow
 import Foundation
 import Log
@@ -6,12 +7,6 @@ import Simulation
 import Testing
 
 private let brokers = ProcessInfo.processInfo.environment["KAFKA_BROKERS"]
-
-private struct NoServer: Poster {
-    func post(
-        _ body: [UInt8], to url: String, headers: [(name: String, value: String)]
-    ) throws(ConnectorError) -> (status: Int, text: String) { throw ConnectorError("nobody is there") }
-}
 
 /// A sink on the broker that `chaos/kafka.py` has started.
 @Suite(.enabled(if: brokers != nil), .timeLimit(.minutes(1))) struct KafkaBrokerTests {
@@ -27,7 +22,7 @@ private struct NoServer: Poster {
         let sink = SinkDefinition(
             name: "out", id: 7, connector: "kafka", options: ["brokers": brokers ?? "", "topic": topic],
             columns: [ColumnSchema(name: "k", type: .bigint)], key: [0], isAppendOnly: true)
-        return try KafkaConnector.target(sink, SinkContext(folders: .all, poster: NoServer()))
+        return try ConnectorRegistry.shared.target(sink)
     }
 
     private static func values(_ consumer: KafkaConsumer, _ topic: String) async throws -> [String] {
@@ -85,26 +80,25 @@ private struct NoServer: Poster {
             for number in 0..<count { records.append(value: Array("{\"a\":\(number)}".utf8)) }
             _ = try await producer.append([KafkaAppend(topic: topic, partition: 1, records: records)])
         }
-        func ends(start: String, found: [String] = []) throws -> KafkaTopicEnds {
-            let plan = try TopicPlan(
-                TableSchema(
-                    name: "t", topic: topic, columns: [ColumnSchema(name: "a", type: .bigint)], primaryKey: [],
-                    format: .json, connector: "kafka",
-                    options: ["brokers": brokers ?? "", "storage": "virtual", "start": start],
-                    rules: ReadingRules.newest))
-            guard case .kafka(let options) = plan.found(found).origin else { throw ConnectorError("it is stored") }
-            return KafkaTopicEnds(options, Secrets(folders: .all))
+        func made(start: String, found: [String] = []) throws -> any OutsideTopic {
+            let table = TableSchema(
+                name: "t", topic: topic, columns: [ColumnSchema(name: "a", type: .bigint)], primaryKey: [],
+                format: .json, connector: "kafka",
+                options: ["brokers": brokers ?? "", "storage": "virtual", "start": start], rules: ReadingRules.newest)
+            return try #require(ConnectorRegistry.shared.plan(of: table, found: found).origin.outside)
+        }
+        func counts(_ found: [String]) async throws -> [Int64] {
+            let watcher = try made(start: "earliest", found: found).watcher(name: topic, created: 0)
+            _ = try await watcher.prepare(memo: nil, wasRead: false)
+            return await watcher.look(covered: []).ends
         }
         try await append(5)
-        #expect(try await ends(start: "earliest").starts() == [0, 0])
-        #expect(try await ends(start: "latest").starts() == [0, 5])
+        #expect(try await made(start: "earliest").findPartitions() == ["0", "0"])
+        #expect(try await made(start: "latest").findPartitions() == ["0", "5"])
         try await append(3)
-        #expect(try await ends(start: "earliest", found: ["0", "0"]).counts() == [0, 8])
-        #expect(try await ends(start: "latest", found: ["0", "5"]).counts() == [0, 3])
-        let error = await #expect(throws: ConnectorError.self) {
-            try await ends(start: "earliest", found: ["0"]).counts()
-        }
-        #expect(error?.isFinal == true)
+        #expect(try await counts(["0", "0"]) == [0, 8])
+        #expect(try await counts(["0", "5"]) == [0, 3])
+        await #expect(throws: TopicStop.self) { try await counts(["0"]) }
         await producer.close()
     }
 
@@ -126,8 +120,7 @@ private struct NoServer: Poster {
         let schema = TableSchema(
             name: "t", topic: topic, columns: [ColumnSchema(name: "a", type: .text)], primaryKey: [], format: .json,
             connector: "kafka", options: ["brokers": brokers ?? ""], rules: ReadingRules.newest)
-        let source = try KafkaConnector.source(
-            schema, SourceContext(files: FileThread(), created: 0, secrets: Secrets(folders: .all)))
+        let source = try ConnectorRegistry.shared.source(schema, created: 0)
         let log = MemoryLog()
         try await log.createTopic(topic, TopicConfiguration(partitions: partitions))
         let (appended, appends) = AsyncStream.makeStream(of: (records: Int, bytes: Int).self)
@@ -167,8 +160,7 @@ private struct NoServer: Poster {
         let schema = TableSchema(
             name: "t", topic: topic, columns: [ColumnSchema(name: "a", type: .bigint)], primaryKey: [], format: .json,
             connector: "kafka", options: ["brokers": brokers ?? ""], rules: ReadingRules.newest)
-        let source = try KafkaConnector.source(
-            schema, SourceContext(files: FileThread(), created: 0, secrets: Secrets(folders: .all)))
+        let source = try ConnectorRegistry.shared.source(schema, created: 0)
         let log = MemoryLog()
         try await log.createTopic(topic, TopicConfiguration(partitions: 1))
         let bell = Doorbell()

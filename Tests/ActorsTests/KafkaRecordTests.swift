@@ -1,6 +1,7 @@
 // What becomes of the records of a Kafka topic on their way into the log.
 // Catches: parts that are lost or take another column's place, deletions that miss their row, gaps that nobody hears of.
 import Actors
+import Connectors
 import Dataflow
 import Log
 import Reading
@@ -31,7 +32,7 @@ import Testing
 
     /// Each record's value, or `-` and the key of a deletion.
     private static func texts(_ schema: TableSchema, _ records: [(key: String?, value: String?)]) -> [String] {
-        KafkaMessages(schema, ConnectorRegistry.formats.format(of: schema)).records(found(records), partition: 3)
+        KafkaMessages(schema, ConnectorRegistry.shared.formats.format(of: schema)).records(found(records), partition: 3)
             .records.map { key, value in
                 String(decoding: value ?? [UInt8(ascii: "-")] + (key ?? Array("nothing".utf8)), as: UTF8.self)
             }

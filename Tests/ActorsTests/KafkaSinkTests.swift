@@ -1,6 +1,7 @@
 // A sink that writes to Kafka, against a model of its input and a cluster whose transactions fail at every step. Its process dies, too.
 // Catches: changes that come twice or not at all after a commit whose answer was lost, or when an old process commits late.
 import Actors
+import Connectors
 import Dataflow
 import Log
 import Simulation
@@ -186,7 +187,7 @@ private actor SlowOutput: KafkaOutput {
         while !input.isOver {
             let task = SinkTask(
                 sink, target: Mortal(target(sink, kafka), seed: seed &* 1_000 &+ deaths),
-                log: try await SinkLog(sink, log), feed: input, interval: sink.interval,
+                log: try await SinkLog(sink, log), feed: input, interval: ConnectorRegistry.shared.interval(of: sink),
                 backoff: Backoff(first: .microseconds(1), most: .microseconds(2)))
             await withTaskGroup(of: Void.self) { group in
                 group.addTask { await task.run() }

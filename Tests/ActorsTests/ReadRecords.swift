@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Dataflow
 import Log
 import Reading
@@ -34,6 +35,24 @@ struct ReadRecords {
             found.times.append(0)
         }
         self.init(KafkaMessages(table, format).records(found, partition: 0), table)
+    }
+
+    /// A whole file or request.
+    init(text: [UInt8], _ table: TableSchema, _ format: any RecordFormat) {
+        let records = text.withUnsafeBytes { text in
+            let layout = format.layout(of: text, isWhole: true, for: table) ?? format.assumedLayout(for: table)
+            let input = FormatInput(table, layout: layout)
+            let reader = format.reader(input)
+            var (builder, lengths, position, toSkip) = (RecordBuilder(input), [RecordSet.Lengths](), 0, layout.skipped)
+            while let piece = reader.next(in: text, from: position, isLast: true) {
+                position = piece.end
+                guard !piece.record.isEmpty else { continue }
+                toSkip -= 1
+                if toSkip < 0 { lengths.append(.init(reading: piece.record, key: nil, with: reader, into: &builder)) }
+            }
+            return RecordSet(bytes: builder.bytes, lengths: lengths)
+        }
+        self.init(records, table)
     }
 
     static func line(_ columns: [Column], _ row: Int) -> String {

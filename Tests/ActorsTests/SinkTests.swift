@@ -2,18 +2,13 @@
 // is named after. Its process dies before and after every step.
 // Catches: a batch that comes twice or not at all, a change in the wrong batch, a file that is seen before it is complete.
 import Actors
+import Connectors
 import Dataflow
 import Foundation
 import Log
 import Reading
 import Simulation
 import Testing
-
-private struct Nobody: Poster {
-    func post(
-        _ body: [UInt8], to url: String, headers: [(name: String, value: String)]
-    ) throws(ConnectorError) -> (status: Int, text: String) { throw ConnectorError("nobody is there") }
-}
 
 @Suite(.timeLimit(.minutes(1))) struct SinkTests {
     private static func folder() throws -> String {
@@ -35,12 +30,12 @@ private struct Nobody: Poster {
     {
         var deaths = 0
         while !input.isOver {
-            let kind = try #require(ConnectorRegistry[sink.connector]).kind
             let target = Mortal(
-                try kind.target(sink, SinkContext(folders: .all, poster: Nobody())),
+                try ConnectorRegistry.shared.target(sink),
                 seed: seed &* 1_000 &+ UInt64(deaths))
             let task = SinkTask(
-                sink, target: target, log: try await SinkLog(sink, log), feed: input, interval: sink.interval)
+                sink, target: target, log: try await SinkLog(sink, log), feed: input,
+                interval: ConnectorRegistry.shared.interval(of: sink))
             await withTaskGroup(of: Void.self) { group in
                 group.addTask { await task.run() }
                 group.addTask { await input.end.wait() }
@@ -156,7 +151,7 @@ private struct Nobody: Poster {
         let folder = try Self.folder()
         defer { #expect(throws: Never.self) { try FileManager.default.removeItem(atPath: folder) } }
         let sink = Self.sink(folder, key: [0])
-        let target = try FileConnector.target(sink, SinkContext(folders: .all, poster: Nobody()))
+        let target = try ConnectorRegistry.shared.target(sink)
         let last = SinkRecord(writer: 0, from: nil, to: SinkPoint(epoch: 1, frontier: "f1", clock: nil))
         await #expect(throws: ConnectorError.self) { _ = try await target.open(last) }
         #expect(try await target.open(nil))

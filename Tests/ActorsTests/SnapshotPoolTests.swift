@@ -1,6 +1,7 @@
 // Workers that begin with what others have written, against workers that go on: finds rows, dead letters and positions
 // that a snapshot lacks, and state that is not the one of its epoch.
 import Actors
+import Connectors
 import Dataflow
 import Foundation
 import Log
@@ -48,7 +49,7 @@ import Testing
             folder: String = ""
         ) async throws {
             let placement = Placement(generation: 1, members: [Placement.Member(name: "", workers: workers)])
-            let pool = WorkerPool(placement, member: 0, log: log, files: FileThread(), edgeBytesMax: 1 << 20)
+            let pool = WorkerPool(placement, member: 0, log: log, connectors: .shared, edgeBytesMax: 1 << 20)
             self.pool = pool
             reading = Task { await pool.service.run() }
             let known = Dictionary(uniqueKeysWithValues: known.map { ($0.partition.partition, $0) })
@@ -56,7 +57,8 @@ import Testing
                 schema: schema, node: OperatorID(1), start: known.mapValues(\.position), keepsDeadLetters: true)
             table.known = known
             let topic = LaneSetup.Source(
-                topic: try TopicPlan(schema), name: "t", partitionCount: partitions, tables: [table])
+                topic: try ConnectorRegistry.shared.plan(of: schema), name: "t", partitionCount: partitions,
+                tables: [table])
             await pool.openLane(.main)
             shards = try await pool.install(LaneSetup(nodes: nodes, sources: [topic]), into: .main)
             if let source { try await pool.restore(source, from: SnapshotStore(folder: folder)) }

@@ -35,7 +35,7 @@ struct ViewMemoryTests {
         arguments: [
             (["old": 58, "new": 44, "tiny": 1], "new"), (["old": 90, "new": 12, "tiny": 1], "old"),
             (["old": 55, "new": 10, "tiny": 40], "tiny"),
-        ])
+        ] as [([RelationID: Int], RelationID)])
     func newcomer(used: [RelationID: Int], expected: RelationID) {
         let memory = ViewMemory(limit: 100)
         memory.admit(["old"])

@@ -1,4 +1,6 @@
+internal import Actors
 internal import Cluster
+internal import Connectors
 internal import Coordination
 
 /// What can happen next.
@@ -66,7 +68,7 @@ enum Pending {
 
 /// A running process' fold and node, and what is asked of them most: a reference, so that asking copies nothing.
 final class Core {
-    private(set) var state = ControlState()
+    private(set) var state = ControlState(.shared)
     private(set) var node: ClusterNode
     private(set) var own: NodeID?
     private(set) var isCoordinator = false

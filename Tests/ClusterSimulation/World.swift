@@ -1,4 +1,6 @@
+internal import Actors
 internal import Cluster
+internal import Connectors
 internal import Coordination
 internal import Dataflow
 internal import Log
@@ -66,7 +68,7 @@ package struct World {
     var changeRandom: SeededRandom
     /// The newest writer of the epochs' topic: earlier ones are fenced.
     var epochWriter: Int64 = 0
-    var folded = ControlState()
+    var folded = ControlState(.shared)
     var reference = ReferenceFold()
     /// By offset: whether it counts, and the fold's hash behind it.
     var verdicts: [Bool] = []

@@ -1,5 +1,6 @@
 import Actors
 import Cluster
+import Connectors
 import Coordination
 import Dataflow
 import Log
@@ -33,7 +34,9 @@ struct ChangeTests {
         let refused = fold.apply(.record(.change(.init(after: 0, operations: clash))), offset: 1, appendTime: 0)
         #expect(refused == .rejected("relation \"v\" exists already"))
         #expect(fold.catalog == before)
-        #expect(fold.apply(.record(.change(.init(after: 0, operations: replacement))), offset: 2, appendTime: 0) == .accepted)
+        #expect(
+            fold.apply(.record(.change(.init(after: 0, operations: replacement))), offset: 2, appendTime: 0)
+                == .accepted)
         #expect(fold.catalog[named: "v"]?.id == "w")
         #expect(fold.catalog[named: "w"] == nil && fold.catalog["v"] == nil)
     }
@@ -41,7 +44,7 @@ struct ChangeTests {
     @Test func namesAndIDsSurviveAFoldedState() throws {
         var bench = running()
         bench.change(.change(.init(after: 0, operations: replacement)))
-        var later = ControlState()
+        var later = ControlState(.shared)
         let entry = ControlCodec.decode(try ControlCodec.encode(.state(bench.fold.folded)))
         #expect(later.apply(entry, offset: 9, appendTime: 0) == .accepted)
         #expect(later.catalog == bench.fold.catalog)

@@ -1,4 +1,6 @@
+import Actors
 import Cluster
+import Connectors
 import Coordination
 import Testing
 
@@ -26,7 +28,7 @@ import Testing
 
     @Test("each event is one line that names the life; what only prepares one is none")
     func lines() {
-        var state = ControlState()
+        var state = ControlState(.shared)
         var lines: [String] = []
         for (offset, record) in Self.records.enumerated() {
             let before = state.cluster

@@ -1,5 +1,6 @@
 import Actors
 import Cluster
+import Connectors
 import Coordination
 import Log
 import Logging
@@ -30,7 +31,7 @@ struct ClusterNode: Sendable {
             },
             gossip: { _, _, _ in }, located: { own, _ in actors.setNode(own ?? unjoined) }, acceptEdges: { _ in },
             openEdges: { (_, _) async throws(CoordinationError) in })
-        var configuration = CoordinatorConfiguration(workers: 2)
+        var configuration = CoordinatorConfiguration(workers: 2, connectors: .standard())
         configure(&configuration)
         let coordinator = Coordinator(log: log, configuration: configuration, logger: Self.logger, cluster: seat)
         let port = actors.named(MemberPort.name) { coordinator.memberPort(in: $0) }

@@ -1,3 +1,5 @@
+import Actors
+import Connectors
 import Dataflow
 import Cluster
 import Coordination
@@ -6,7 +8,7 @@ import Testing
 /// The cluster's part of the fold, record by record. Catches an old term, life or generation that still counts, and bytes
 /// of version 1 that do not decode any more.
 @Suite struct ClusterStateTests {
-    private var state = ControlState()
+    private var state = ControlState(.shared)
 
     private static func name(_ text: String) -> NodeName {
         guard let name = NodeName(text) else { preconditionFailure("\(text) is a name") }
@@ -135,7 +137,7 @@ import Testing
         let bytes = try ControlCodec.encode(.state(state.folded))
         let entry = ControlCodec.decode(bytes)
         #expect(state.apply(entry, offset: 3, appendTime: 0) == .accepted)
-        var late = ControlState()
+        var late = ControlState(.shared)
         #expect(late.apply(entry, offset: 3, appendTime: 0) == .accepted)
         #expect(late.cluster == state.cluster)
         #expect(late.hash == state.hash)
@@ -206,7 +208,7 @@ import Testing
     }
 
     @Test mutating func historySaysWhoDidWhatAndWhy() {
-        var history = ControlHistory()
+        var history = ControlHistory(.shared)
         let join = history.add(.record(.cluster(Self.join("a", nonce: "1", after: nil))), offset: 0, appendTime: 5)
         #expect(join.who == "a#0" && join.kind == "join" && join.time == 5 && join.refusal == nil)
         let lead = history.add(.record(.cluster(Self.lead(1, by: 0))), offset: 1, appendTime: 6)
@@ -218,7 +220,7 @@ import Testing
 
     /// From the first record that changed the nodes to their new work.
     @Test func historySaysHowLongADecisionTook() {
-        var history = ControlHistory()
+        var history = ControlHistory(.shared)
         var entries: [ControlHistory.Entry] = []
         func add(_ record: ClusterRecord, at time: Int64) {
             entries.append(history.add(.record(.cluster(record)), offset: Int64(entries.count), appendTime: time))

@@ -1,3 +1,5 @@
+import Actors
+import Connectors
 import Coordination
 import Dataflow
 import Log
@@ -19,7 +21,7 @@ import Testing
     private let table = Fixture.table("t", id: 1)
 
     @Test func acceptsWhatFitsAndItsOffsetIsTheVersion() {
-        var state = ControlState()
+        var state = ControlState(.shared)
         let view = Fixture.view("v", id: 2, of: table)
         #expect(state.apply(deploy([table], after: -1), offset: 0, appendTime: 7) == .accepted)
         #expect(state.version == 0)
@@ -33,7 +35,7 @@ import Testing
     }
 
     @Test func rejectsStaleRecordsAndKeepsTheState() {
-        var state = ControlState()
+        var state = ControlState(.shared)
         _ = state.apply(deploy([table], after: -1), offset: 0, appendTime: 0)
         let before = state
         let other = Fixture.table("u", id: 9)
@@ -47,7 +49,7 @@ import Testing
     }
 
     @Test func ofTwoDecidedAtOneVersionTheFirstWins() {
-        var state = ControlState()
+        var state = ControlState(.shared)
         let first = Fixture.table("t", id: 1)
         let second = Fixture.table("u", id: 1)
         #expect(state.apply(deploy([first], after: -1), offset: 0, appendTime: 0) == .accepted)
@@ -56,7 +58,7 @@ import Testing
     }
 
     @Test func rejectsWhatDoesNotFit() {
-        var state = ControlState()
+        var state = ControlState(.shared)
         let view = Fixture.view("v", id: 2, of: table)
         #expect(isRejected(state.apply(deploy([view], after: -1), offset: 0, appendTime: 0)))
         #expect(state.apply(deploy([table, view], after: -1), offset: 1, appendTime: 0) == .accepted)
@@ -71,7 +73,7 @@ import Testing
     }
 
     @Test func dropsInOneRecordAndNeverReusesOperators() {
-        var state = ControlState()
+        var state = ControlState(.shared)
         let view = Fixture.view("v", id: 2, of: table)
         _ = state.apply(deploy([table, view], after: -1), offset: 0, appendTime: 0)
         #expect(state.readers(ofTopic: "t") == ["v"])
@@ -83,7 +85,7 @@ import Testing
     }
 
     @Test func skipsAndReportsUnknownKinds() throws {
-        var state = ControlState()
+        var state = ControlState(.shared)
         let bytes = Array(#"{"version":8,"kind":"teleport","body":{}}"#.utf8)
         #expect(ControlCodec.decode(bytes) == .unknown(kind: "teleport", version: 8))
         #expect(isRejected(state.apply(ControlCodec.decode(bytes), offset: 0, appendTime: 0)))
@@ -102,9 +104,9 @@ import Testing
         let extended = ControlCodec.decode(Array(text.utf8))
         #expect(extended == .unknown(kind: "deploy", version: 1))
         for entry in [deploy([later], after: 0), extended] {
-            var state = ControlState()
+            var state = ControlState(.shared)
             #expect(state.apply(deploy([table], after: -1), offset: 0, appendTime: 0) == .accepted)
-            #expect(state.isComplete && !ControlState.understands(entry))
+            #expect(state.isComplete && !ControlState(.shared).understands(entry))
             #expect(isRejected(state.apply(entry, offset: 1, appendTime: 0)))
             // The others have accepted it: what was decided at the version before it must not count here alone.
             #expect(isRejected(state.apply(deploy([Fixture.table("w", id: 12)], after: 0), offset: 2, appendTime: 0)))

@@ -1,4 +1,6 @@
+import Actors
 import Cluster
+import Connectors
 import Coordination
 import Testing
 
@@ -6,7 +8,7 @@ import Testing
 @Suite struct CoordinatorDecisionsTests {
     /// a coordinates, and shares the work with b and c. d is new. Then c is removed.
     private func nodesAfterAFailure(b: MemberStatus, d: MemberStatus) throws -> [String] {
-        var state = ControlState()
+        var state = ControlState(.shared)
         func fold(_ record: ClusterRecord) {
             #expect(state.apply(.record(.cluster(record)), offset: state.nextOffset, appendTime: 0) == .accepted)
         }

@@ -1,5 +1,6 @@
 import Actors
 import Cluster
+import Connectors
 import Coordination
 import Dataflow
 import Log
@@ -9,7 +10,7 @@ extension EpochDriverTests {
     /// A driver with the log that it follows. Members do at once what they are told to, but for what a test holds back.
     struct Bench {
         var driver: EpochDriver
-        var fold = ControlState()
+        var fold = ControlState(.shared)
         var end: Int64 = 0
         var now: Int64 = 0
         /// What was asked for, in order.

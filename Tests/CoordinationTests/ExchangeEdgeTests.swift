@@ -1,5 +1,6 @@
 import Actors
 import Cluster
+import Connectors
 import Coordination
 import Dataflow
 import Simulation
@@ -35,7 +36,7 @@ import Testing
         let placement = Placement(
             generation: Self.generation,
             members: [.init(name: "a", workers: 1), .init(name: "b", workers: 2), .init(name: "c", workers: 1)])
-        let pool = WorkerPool(placement, member: 0, log: MemoryLog(), files: FileThread(), edgeBytesMax: 1 << 20)
+        let pool = WorkerPool(placement, member: 0, log: MemoryLog(), connectors: .shared, edgeBytesMax: 1 << 20)
         let counters = ExchangeCounters()
         let exchange = RemoteExchange(fabric: pool.fabric, nodes: [a, b, c], counters: counters) { _ in }
         pool.fabric.attach(exchange)
@@ -76,8 +77,8 @@ import Testing
     /// A query that comes while a view is dropped finds no rows there, which is not an answer.
     @Test func aViewThatIsNotThereIsNotAViewWithoutRows() async throws {
         let placement = Placement(generation: 1, members: [Placement.Member(name: "", workers: 2)])
-        let pool = WorkerPool(placement, member: 0, log: MemoryLog(), files: FileThread(), edgeBytesMax: 1 << 20)
-        let member = LocalMember(pool, files: FileThread())
+        let pool = WorkerPool(placement, member: 0, log: MemoryLog(), connectors: .shared, edgeBytesMax: 1 << 20)
+        let member = LocalMember(pool)
         let error = await #expect(throws: CoordinationError.self) {
             _ = try await member.rows(.views, of: "v", asOf: 1)
         }

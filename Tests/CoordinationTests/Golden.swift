@@ -1,5 +1,6 @@
 import Actors
 import Cluster
+import Connectors
 import Coordination
 import Dataflow
 import Log
@@ -306,7 +307,7 @@ enum Golden {
     private static func folded(
         _ join: ClusterRecord.Join, _ deploy: ControlRecord.Change, _ assignment: Assignment
     ) throws -> FoldedState {
-        var state = ControlState()
+        var state = ControlState(.shared)
         let life = Incarnation(1)
         var (join, deploy, assignment) = (join, deploy, assignment)
         join.after = nil

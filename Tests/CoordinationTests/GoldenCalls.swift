@@ -1,5 +1,6 @@
 import Actors
 import Cluster
+import Connectors
 import Coordination
 import Dataflow
 import Foundation
@@ -32,9 +33,11 @@ enum GoldenCalls {
 
     private static let generation: Int64 = 6
     private static let lane = LaneID(2)
-    private static let files = FileTopicOptions(
-        files: ["f.csv"], isCSV: true, hasHeader: false, isFollowed: true, appendTime: 14)
-    private static let mark = FileMark(bytes: 100, records: 7, hash: .max)
+    private static let files = TopicOpening(
+        table: TableSchema(
+            name: "", topic: "", columns: [], format: .csv, connector: "file",
+            options: ["header": "false", "follow": "true"]), partitions: ["f.csv"], created: 14, layouts: nil)
+    private static let mark: [String: UInt64] = ["bytes": 100, "records": 7, "hash": .max]
     private static let partition = TopicPartition("t", 1)
     private static let plan = StepPlan(
         lane: lane, step: 7, epoch: 9, bounds: [partition: SourceBound(end: 4, readAheadEnd: 6)],
@@ -70,7 +73,7 @@ enum GoldenCalls {
             nodes: table.graph.nodes + [filter],
             sources: [
                 LaneSetup.Source(
-                    topic: try TopicPlan(schema), name: "t", partitionCount: 2,
+                    topic: try ConnectorRegistry.shared.plan(of: schema), name: "t", partitionCount: 2,
                     tables: [
                         LaneSetup.Table(schema: schema, node: OperatorID(1), start: [1: 5], keepsDeadLetters: true)
                     ])
@@ -162,9 +165,9 @@ enum GoldenCalls {
             plain("openLane", [argument(lane, isStruct: true)]) { try await $0.openLane(number, lane) },
             plain("closeLane", [argument(lane, isStruct: true)]) { try await $0.closeLane(number, lane) },
             plain("openFiles", [argument("f"), argument(files, isStruct: true), argument([0: mark])]) {
-                try await $0.openFiles(number, "f", files, expected: [0: mark])
+                try await $0.openTopic(number, "f", files, marks: [0: mark])
             },
-            plain("closeFiles", [argument("f")]) { try await $0.closeFiles(number, "f") },
+            plain("closeFiles", [argument("f")]) { try await $0.closeTopic(number, "f") },
             plain("install", [argument(setup, isStruct: true), argument(lane, isStruct: true)]) {
                 try await $0.install(number, setup, into: lane)
             },

@@ -1,3 +1,5 @@
+import Actors
+import Connectors
 import Coordination
 import Dataflow
 import FoundationEssentials
@@ -61,7 +63,8 @@ import Testing
         let log = MemoryLog()
         let lines = Mutex<[String]>([])
         let logger = Logger(label: "test") { _ in LineHandler { line in lines.withLock { $0.append(line) } } }
-        let coordinator = Coordinator(log: log, configuration: CoordinatorConfiguration(workers: 1), logger: logger)
+        let coordinator = Coordinator(
+            log: log, configuration: CoordinatorConfiguration(workers: 1, connectors: .standard()), logger: logger)
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
             #expect(await coordinator.waitUntilReady(atMost: .seconds(30)))

@@ -1,5 +1,6 @@
 import Actors
 import Cluster
+import Connectors
 import Coordination
 import Dataflow
 import Log
@@ -56,15 +57,15 @@ import Testing
         #expect(caller("-(bigint)").graph.nodes.allSatisfy { $0.missingFunction == nil })
         #expect(Expression.attempt(.now).missingFunction == nil)
         let entry = ControlEntry.record(Self.deploy([table, caller("prophesy(bigint)")], after: -1))
-        #expect(!ControlState.understands(entry))
-        var state = ControlState()
+        #expect(!ControlState(.shared).understands(entry))
+        var state = ControlState(.shared)
         #expect(Self.isRejected(state.apply(entry, offset: 0, appendTime: 0)))
         #expect(state.gap?.contains("prophesy(bigint)") == true && !state.isComplete)
     }
 
     /// The relations of the record before are missing, whatever kind it was.
     @Test func aChangeThatFollowsAnUnknownOneIsAGap() {
-        var state = ControlState()
+        var state = ControlState(.shared)
         #expect(state.apply(.record(Self.deploy([table], after: -1)), offset: 0, appendTime: 0) == .accepted)
         #expect(Self.isRejected(state.apply(.unknown(kind: "rename", version: 1), offset: 1, appendTime: 0)))
         #expect(state.gap == nil)
@@ -78,13 +79,13 @@ import Testing
 
     /// It would otherwise go on from nothing, fold that, and trim the rest.
     @Test(arguments: ["carrier pigeon", "blackhole"]) func aFoldedStateIsTakenWholeOrNotAtAll(_ connector: String) {
-        var writer = ControlState()
+        var writer = ControlState(.shared)
         #expect(
             writer.apply(.record(Self.deploy([table, sink("blackhole")], after: -1)), offset: 0, appendTime: 0)
                 == .accepted)
         var folded = writer.folded
         folded.nodes = table.graph.nodes + sink(connector).graph.nodes
-        var reader = ControlState()
+        var reader = ControlState(.shared)
         let verdict = reader.apply(.record(.state(folded)), offset: 7, appendTime: 0)
         let isKnown = connector == "blackhole"
         #expect((verdict == .accepted) == isKnown && reader.isComplete == isKnown && (reader.gap == nil) == isKnown)
@@ -92,7 +93,7 @@ import Testing
     }
 
     @Test func aFoldedStateIsTakenWithAllItsTables() {
-        var writer = ControlState()
+        var writer = ControlState(.shared)
         let second = Fixture.table("again", id: 3, topic: "t")
         #expect(writer.apply(.record(Self.deploy([table, second], after: -1)), offset: 0, appendTime: 0) == .accepted)
         var folded = writer.folded
@@ -103,7 +104,7 @@ import Testing
         schema.options["wings"] = "2"
         relation.kind = .table(schema)
         folded.catalog.apply(Deployment(relation: relation, graph: Graph()))
-        var reader = ControlState()
+        var reader = ControlState(.shared)
         #expect(Self.isRejected(reader.apply(.record(.state(folded)), offset: 7, appendTime: 0)))
         #expect(reader.gap?.contains("wings") == true)
     }
@@ -113,10 +114,10 @@ import Testing
         let bytes = try ControlCodec.encode(try Self.join("a", wire: 2))
         let text = String(decoding: bytes, as: UTF8.self).replacing(#""nonce":"#, with: #""colour":"red","nonce":"#)
         let entry = ControlCodec.decode(Array(text.utf8))
-        var state = ControlState()
+        var state = ControlState(.shared)
         #expect(state.apply(ControlCodec.decode(bytes), offset: 0, appendTime: 0) == .accepted)
         #expect(state.isComplete)
-        state = ControlState()
+        state = ControlState(.shared)
         #expect(state.apply(entry, offset: 0, appendTime: 0) == .accepted)
         #expect(state.cluster.lives.map(\.node.name.text) == ["a"] && !state.isComplete && state.gap == nil)
     }
@@ -161,7 +162,7 @@ import Testing
 
     /// A change and a member that passes over it exclude each other, whichever comes first.
     @Test func aChangeAndAnOlderMemberExcludeEachOther() throws {
-        var state = ControlState()
+        var state = ControlState(.shared)
         var offset: Int64 = -1
         func fold(_ record: ControlRecord, _ state: inout ControlState) -> ControlState.Verdict {
             offset += 1
@@ -182,7 +183,7 @@ import Testing
         // Whoever begins from the folded state refuses it, too; the first release cannot begin from it.
         let bytes = try ControlCodec.encode(.state(state.folded))
         #expect(String(decoding: bytes, as: UTF8.self).hasSuffix(#""kind":"state","version":2}"#))
-        var reader = ControlState()
+        var reader = ControlState(.shared)
         offset += 1
         #expect(state.apply(ControlCodec.decode(bytes), offset: offset, appendTime: 0) == .accepted)
         #expect(reader.apply(ControlCodec.decode(bytes), offset: offset, appendTime: 0) == .accepted)
@@ -193,7 +194,7 @@ import Testing
 
     /// The older member itself knows that the change does not count, and misses nothing.
     @Test func aChangeThatCountsForNobodyIsNoGap() throws {
-        var state = ControlState()
+        var state = ControlState(.shared)
         #expect(state.apply(.record(try Self.join("old", wire: 2)), offset: 0, appendTime: 0) == .accepted)
         #expect(Self.isRejected(state.apply(.unknown(kind: "deploy", version: 3), offset: 1, appendTime: 0)))
         #expect(state.gap == nil && !state.isComplete)

@@ -1,3 +1,5 @@
+import Actors
+import Connectors
 import Coordination
 import Dataflow
 import Log
@@ -10,7 +12,7 @@ enum Pipeline {
         _ log: any EventLog, workers: Int = 2, configure: (inout CoordinatorConfiguration) -> Void = { _ in },
         _ body: @Sendable (Coordinator) async throws -> Result
     ) async throws -> Result {
-        var configuration = CoordinatorConfiguration(workers: workers)
+        var configuration = CoordinatorConfiguration(workers: workers, connectors: .standard())
         configure(&configuration)
         var logger = Logger(label: "test")
         logger.logLevel = .error

@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Coordination
 import Dataflow
 import Log
@@ -24,7 +25,7 @@ import Testing
             _ = try await writer.append([append], idempotency: nil)
         }
         let placement = Placement(generation: 1, members: [Placement.Member(name: "", workers: 1)])
-        let pool = WorkerPool(placement, member: 0, log: log, files: FileThread(), edgeBytesMax: 1 << 20)
+        let pool = WorkerPool(placement, member: 0, log: log, connectors: .shared, edgeBytesMax: 1 << 20)
         guard case .table(let schema) = table.relation.kind else { return }
         let source = LaneSetup.Table(schema: schema, node: OperatorID(1), start: [:], keepsDeadLetters: true)
         let views = [Fixture.view("v", id: 2, of: table), Fixture.view("w", id: 4, of: table)]
@@ -33,7 +34,9 @@ import Testing
             LaneSetup(
                 nodes: ([table] + views).flatMap(\.graph.nodes),
                 sources: [
-                    LaneSetup.Source(topic: try TopicPlan(schema), name: "t", partitionCount: 1, tables: [source])
+                    LaneSetup.Source(
+                        topic: try ConnectorRegistry.shared.plan(of: schema), name: "t", partitionCount: 1,
+                        tables: [source])
                 ]), into: .main)
         let reading = Task { await pool.service.run() }
         var plan = StepPlan(
@@ -52,7 +55,7 @@ import Testing
     /// A query that is still at an earlier epoch must not mix a view's new rows with the old ones of others.
     @Test func aViewThatCameBackHasNoRowsOfEarlierEpochs() async throws {
         let placement = Placement(generation: 1, members: [Placement.Member(name: "", workers: 1)])
-        let pool = WorkerPool(placement, member: 0, log: MemoryLog(), files: FileThread(), edgeBytesMax: 1 << 20)
+        let pool = WorkerPool(placement, member: 0, log: MemoryLog(), connectors: .shared, edgeBytesMax: 1 << 20)
         let view = Fixture.view("v", id: 2, of: table)
         await pool.openLane(.main)
         let first = try await pool.install(
@@ -116,7 +119,7 @@ import Testing
         let memory = ViewMemory(limit: 1 << 20)
         let placement = Placement(generation: 1, members: [Placement.Member(name: "", workers: 1)])
         let pool = WorkerPool(
-            placement, member: 0, log: MemoryLog(), files: FileThread(), edgeBytesMax: 1 << 20, memory: memory)
+            placement, member: 0, log: MemoryLog(), connectors: .shared, edgeBytesMax: 1 << 20, memory: memory)
         let view = Fixture.view("v", id: 2, of: table)
         await pool.openLane(.main)
         let shards = try await pool.install(

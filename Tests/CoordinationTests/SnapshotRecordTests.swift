@@ -1,5 +1,6 @@
 import Actors
 import Cluster
+import Connectors
 import Coordination
 import Dataflow
 import Log
@@ -13,7 +14,7 @@ import Testing
 
     /// A fold with its next record.
     private struct Control {
-        var state = ControlState()
+        var state = ControlState(.shared)
 
         @discardableResult
         mutating func apply(_ record: ControlRecord) -> ControlState.Verdict {
@@ -61,7 +62,7 @@ import Testing
         #expect(count(after: 5..<10, time: 1) == 1, "the same report again")
         #expect(count(after: 10..<20, time: 2) == 1, "the view got past the first")
         #expect(count(after: 0..<30, time: 3) == 2)
-        var other = ControlState()
+        var other = ControlState(.shared)
         #expect(other.apply(.record(.state(control.state.folded)), offset: 99, appendTime: 0) == .accepted)
         #expect(other.traps == control.state.traps)
     }
@@ -87,7 +88,7 @@ import Testing
         #expect(control.state.snapshots.isEmpty)
         // Whoever begins from a folded state knows the same.
         control.apply(.snapshot(.init(made: control.manifest(10, to: 9))))
-        var reader = ControlState()
+        var reader = ControlState(.shared)
         let bytes = try ControlCodec.encode(.state(control.state.folded))
         #expect(reader.apply(ControlCodec.decode(bytes), offset: 90, appendTime: 0) == .accepted)
         #expect(reader.snapshots == control.state.snapshots && reader.snapshots.count == 1)

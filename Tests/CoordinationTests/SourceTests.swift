@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Coordination
 import Dataflow
 import Foundation
@@ -99,24 +100,18 @@ import Testing
         let schema = TableSchema(
             name: "bid", topic: "bid", columns: [], format: .native, connector: "generator",
             options: ["storage": "virtual", "rate": "1000", "count": "2500", "partitions": "2"])
-        let options = try GeneratorOptions(schema)
-        #expect(options.events(created: 5_000_000, now: 5_000_000) == 0)
-        #expect(options.events(created: 5_000_000, now: 5_999_999) == 999)
-        #expect(options.events(created: 5_000_000, now: 4_000_000) == 0)
-        #expect(options.events(created: 5_000_000, now: 500_000_000) == 2_500)
-        #expect([0, 1].map { options.end(partition: $0, events: 999) } == [500, 499])
-        #expect([0, 1].map { options.end(partition: $0, events: 0) } == [0, 0])
+        let topic = try #require(ConnectorRegistry.shared.plan(of: schema).origin.computed)
+        func ends(after age: Int64) -> [Int64] { [0, 1].map { topic.end(of: $0, after: age) } }
+        #expect(ends(after: 0) == [0, 0] && ends(after: -1_000_000) == [0, 0])
+        #expect(ends(after: 999_999) == [500, 499] && ends(after: 495_000_000) == [1250, 1250])
         // An event came to be at the first time at which there are so many.
-        for (partition, offset, number) in [(0, 0, 0), (1, 0, 1), (0, 7, 14), (1, 1249, 2499)] as [(Int, Int64, Int64)]
-        {
-            let time = try #require(options.emitted(partition: partition, offset: offset, created: 5_000_000))
-            #expect(options.events(created: 5_000_000, now: time) == number + 1)
-            #expect(options.events(created: 5_000_000, now: time - 1) == number)
+        for (partition, offset) in [(0, 0), (1, 0), (0, 7), (1, 1249)] as [(Int, Int64)] {
+            let age = topic.age(of: offset, in: partition)
+            #expect(ends(after: age)[partition] == offset + 1 && ends(after: age - 1)[partition] == offset)
         }
-        #expect(throws: OptionError.self) {
-            _ = try GeneratorOptions(
-                TableSchema(name: "bid", topic: "bid", columns: [], format: .native, connector: "generator"))
-        }
+        var endless = schema
+        endless.options = ["storage": "virtual"]
+        #expect(throws: OptionError.self) { try ConnectorRegistry.shared.plan(of: endless) }
     }
 
     @Test func aStoredGeneratorGoesOnExactlyAfterARestart() async throws {
@@ -145,11 +140,13 @@ import Testing
         }
         #expect(lines.count == 27_600)
         // Events made at once: each line is one of them.
-        let generator = NexmarkGenerator(try GeneratorOptions(schema(of: bid)).configuration)
+        var table = try schema(of: bid)
+        table.options["storage"] = "virtual"
+        let generator = try #require(ConnectorRegistry.shared.plan(of: table).origin.computed).generator()
         let names = (NexmarkGenerator.schemas["bid"] ?? []).map(\.name)
         var expected: [String] = []
         for partition in 0..<3 {
-            guard let rows = generator.generate(partition: partition, from: 0, count: 10_000).bid else { continue }
+            guard let rows = generator.rows(in: partition, from: 0, count: 10_000, for: [table])[0] else { continue }
             for row in 0..<rows.count {
                 var text: [UInt8] = []
                 JSONFormat.appendRow(names, Array(rows.columns.prefix(names.count)), row: row, to: &text)
@@ -342,11 +339,12 @@ import Testing
             try write(lines(0..<50), to: path)
             let log = MemoryLog()
             try await Self.store(#"{"k":1,"v":"a"}"#, in: log)
-            let files = FileThread()
-            try await Self.open(path, in: files)
+            let connectors = ConnectorRegistry.standard()
+            try await Self.open(path, in: connectors)
             try write(lines(0..<20), to: path)
             let placement = Placement(generation: 1, members: [Placement.Member(name: "", workers: 2)])
-            try await checkStep(WorkerPool(placement, member: 0, log: log, files: files, edgeBytesMax: 1 << 20))
+            try await checkStep(
+                WorkerPool(placement, member: 0, log: log, connectors: connectors, edgeBytesMax: 1 << 20))
         }
     }
 
@@ -359,12 +357,14 @@ import Testing
         _ = try await writer.append([append], idempotency: nil)
     }
 
-    private static func open(_ path: String, in files: FileThread) async throws {
-        let options = FileTopicOptions(
-            files: [path], isCSV: false, hasHeader: false, isFollowed: false, appendTime: 0)
-        try await files.open("t", options, expected: [:])
-        let state = await files.scan("t")
-        #expect(state.ends == [50])
+    private static func open(_ path: String, in connectors: ConnectorRegistry) async throws {
+        let table = TableSchema(
+            name: "t", topic: "t", columns: [], format: .json, connector: "file",
+            options: ["path": path, "storage": "virtual"])
+        let watcher = try #require(connectors.plan(of: table, found: [path]).origin.outside).watcher(
+            name: "t", created: 0)
+        try await connectors.open("t", try #require(try await watcher.prepare(memo: nil, wasRead: false)))
+        #expect(await watcher.look(covered: [0]).ends == [50])
     }
 
     private func checkStep(_ pool: WorkerPool) async throws {
@@ -380,7 +380,8 @@ import Testing
             let setup = LaneSetup.Table(schema: schema, node: node, start: [:], keepsDeadLetters: true)
             sources.append(
                 LaneSetup.Source(
-                    topic: try TopicPlan(schema), name: schema.topic, partitionCount: 1, tables: [setup]))
+                    topic: try pool.connectors.plan(of: schema), name: schema.topic, partitionCount: 1, tables: [setup])
+            )
         }
         await pool.openLane(.main)
         let setup = LaneSetup(nodes: (tables + views).flatMap(\.graph.nodes), sources: sources)

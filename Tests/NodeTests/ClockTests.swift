@@ -1,3 +1,5 @@
+import Actors
+import Connectors
 import Coordination
 import Dataflow
 import Log
@@ -123,7 +125,8 @@ import Testing
         var logger = Logger(label: "test")
         logger.logLevel = .error
         let coordinator = Coordinator(
-            log: log, configuration: CoordinatorConfiguration(workers: workers), logger: logger)
+            log: log, configuration: CoordinatorConfiguration(workers: workers, connectors: .standard()), logger: logger
+        )
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
             guard await coordinator.waitUntilReady(atMost: .seconds(30)) else { return try await group.next() ?? () }

@@ -1,3 +1,5 @@
+import Actors
+import Connectors
 import Foundation
 import Testing
 

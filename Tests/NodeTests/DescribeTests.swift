@@ -68,6 +68,39 @@ import Testing
         }
     }
 
+    static let awkward: [(text: String, shown: [String])] = [
+        ("\"name\",\"size\"\n\"x\",\"1\"\n", ["size bigint"]),
+        ("\"name\";\"size\"\n\"x\";\"1\"\n", ["size bigint", "semicolons"]),
+        ("Date;Time;Until\n17/03/2026;18.05.10;18.00.00\n", ["date  date", "time  text", "until text"]),
+        ("a - [1] \"GET /\" (X; Y)\nb - [2] \"GET /\" (Z; Y)\n", ["format = 'raw')", "line text"]),
+        ("1;a;b\n2;c\n3;d;e\n", ["format = 'raw')"]),
+        ("id,said\n1,\"a \\\"b\\\", c\\\\\"\n", ["escape = '\\'", "a \"b\", c\\"]),
+        ("day,n\n04/05/2026,1\n", ["day text", "set date_order"]),
+        (
+            "id,n\n" + String(repeating: "1,2\n", count: 20_000) + "Total,2.5\n",
+            ["id text", "n  numeric", "if it has totals"]
+        ),
+    ]
+
+    @Test(arguments: awkward.indices) func whatItPrintsReadsItsFile(number: Int) throws {
+        let found = try Self.report("a.txt", Self.awkward[number].text)
+        for part in Self.awkward[number].shown { #expect(found.contains(part), "\(found)") }
+        #expect(!found.contains("refused"), "\(found)")
+    }
+
+    @Test func recordsThatNoTableReadsAreCounted() throws {
+        #expect(try Self.report("a.csv", "id,n\n1,2\n3\n4,5\n").contains("1 of 3 records will be refused"))
+    }
+
+    @Test func aPushSaysWhatItsTextLooksLike() async throws {
+        try await TestNode.with { node in
+            #expect(try await node.push("events", "id,name\n1,a\n").body.contains("looks like CSV"))
+            _ = try await node.sql("CREATE TABLE sums (item text, n int) WITH (format = 'csv')")
+            #expect(try await node.push("sums", "item,n\na,1\nTotal,1\n").body.contains("if it has totals"))
+            #expect(try await !node.push("sums", "item,n\nTotal,1\na,1\n").body.contains("totals"))
+        }
+    }
+
     @Test func optionsAreChecked() throws {
         #expect(try DescribeCommand.parse("delimiter=|") == ("delimiter", "|"))
         for option in ["delimiter=xx", "decimal", "colour=red", "encoding=klingon"] {

@@ -1,3 +1,5 @@
+import Actors
+import Connectors
 import Coordination
 import Foundation
 import Hummingbird
@@ -13,7 +15,8 @@ import Testing
 @Suite struct OpenAPITests {
     private func routes() -> Set<String> {
         let coordinator = Coordinator(
-            log: MemoryLog(), configuration: CoordinatorConfiguration(workers: 1), logger: Logger(label: "test"))
+            log: MemoryLog(), configuration: CoordinatorConfiguration(workers: 1, connectors: .standard()),
+            logger: Logger(label: "test"))
         let api = HTTPAPI(
             sessions: Sessions(coordinator), coordinator: coordinator, settings: TestNode.settings("/nowhere"))
         return Set(api.router().routes.map { "\($0.method.rawValue) \($0.path.description)" })

@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Dataflow
 import Foundation
 import Testing

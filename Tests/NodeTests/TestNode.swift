@@ -1,3 +1,5 @@
+import Actors
+import Connectors
 import Coordination
 import Dataflow
 import Foundation
@@ -30,7 +32,7 @@ struct TestNode: Sendable {
 
     static func with(
         bodyTime: Duration = .seconds(60), headerTime: Duration = .seconds(30), allowedOrigins: Set<String> = [],
-        memory: MemoryBudget = MemoryBudget(),
+        memory: MemoryBudget = MemoryBudget(), connectors: ConnectorRegistry = .standard(),
         _ body: @Sendable (TestNode) async throws -> Void
     ) async throws {
         let directory = FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)"
@@ -38,7 +40,7 @@ struct TestNode: Sendable {
         let log = try EmbeddedLog(directory: directory)
         var logger = Logger(label: "test")
         logger.logLevel = .critical
-        var configuration = CoordinatorConfiguration(workers: 2)
+        var configuration = CoordinatorConfiguration(workers: 2, connectors: connectors)
         configuration.memory = memory
         let coordinator = Coordinator(log: log, configuration: configuration, logger: logger)
         var settings = settings(directory)

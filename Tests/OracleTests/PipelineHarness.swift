@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Dataflow
 import Reading
 import SQL
@@ -83,7 +84,7 @@ final class PipelineHarness {
         for statement in try SQLCompiler.parse(text) {
             guard
                 case .create(let deployment, _) = try SQLCompiler.bind(
-                    statement, catalog: catalog, connectors: ConnectorRegistry.descriptions)
+                    statement, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
             else {
                 throw OracleError(message: "not a CREATE statement: \(text)")
             }

@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Dataflow
 import SQL
 import Testing
@@ -61,7 +62,7 @@ import Testing
             guard let last = try SQLCompiler.parse(text, arguments: arguments, own: own).last else {
                 return .success("")
             }
-            switch try SQLCompiler.bind(last, catalog: catalog, connectors: ConnectorRegistry.descriptions) {
+            switch try SQLCompiler.bind(last, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions) {
             case .nothing(let notice): return .success(notice)
             case .create(let deployment, _):
                 return .success("\(deployment.relation.name): \(deployment.relation.columns.map(\.name))")

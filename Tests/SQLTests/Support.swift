@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Dataflow
 import Glibc
 import SQL
@@ -16,7 +17,8 @@ struct Pipeline {
     mutating func run(_ text: String) throws(SQLError) -> [BoundStatement] {
         var results: [BoundStatement] = []
         for statement in try SQLCompiler.parse(text) {
-            let bound = try SQLCompiler.bind(statement, catalog: catalog, connectors: ConnectorRegistry.descriptions)
+            let bound = try SQLCompiler.bind(
+                statement, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
             switch bound {
             case .create(var deployment, _):
                 deployment.relation.sequence = Int64(catalog.relations.count)

@@ -1,3 +1,5 @@
+import Actors
+import Connectors
 import Coordination
 import Dataflow
 import Log
@@ -18,7 +20,7 @@ import Testing
     ) async throws {
         var logger = Logger(label: "test")
         logger.logLevel = .critical
-        var configuration = CoordinatorConfiguration(workers: 2)
+        var configuration = CoordinatorConfiguration(workers: 2, connectors: .standard())
         configuration.memory = memory
         let coordinator = Coordinator(log: MemoryLog(), configuration: configuration, logger: logger)
         try await withThrowingTaskGroup(of: Void.self) { group in

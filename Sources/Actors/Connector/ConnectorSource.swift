@@ -1,3 +1,4 @@
+package import Dataflow
 package import Log
 
 /// The task of a connector: it appends outside records to a stored topic until there are no more.
@@ -70,6 +71,15 @@ package actor ConnectorWriter {
 
     /// Adds a note about the source for the user.
     package nonisolated func note(_ text: String) { noted(text) }
+
+    /// Appends a table's records together with the position that covers them, all or none. If the table has a key, that
+    /// decides each record's partition. Otherwise all go to the first one.
+    package func append(_ records: RecordSet, of table: TableSchema, position: [UInt8]) async throws(ConnectorError) {
+        let placed =
+            table.primaryKey.isEmpty
+            ? PlacedRecords(records, partition: 0) : KeyPlacement(table, partitionCount: partitionCount).place(records)
+        try await append(zip(placed.partitions, placed.sets).map { ($0, $1) }, position: position)
+    }
 
     /// Appends records to partitions together with the position that covers them, all or none. Records of one partition
     /// keep their order.

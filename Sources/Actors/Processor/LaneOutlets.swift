@@ -30,7 +30,7 @@ final class LaneOutlets: OutletProvider {
     }
 
     func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet {
-        guard sink.connector == BlackholeConnector.description.name else {
+        guard sink.connector == BlackholeConnector.name else {
             let shard =
                 inherited[sink.id]
                 ?? ViewShard(id: sink.id, worker: worker, types: types, key: [], home: .backlog, executor: executor)

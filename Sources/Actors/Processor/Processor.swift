@@ -305,14 +305,12 @@ package actor Processor {
     ) -> any SourceFeed {
         let key = TopicPartition(source.name, partition)
         let start = tables.map(\.start).min() ?? 0
-        switch source.topic.origin {
-        case .stored, .files, .kafka:
-            return StoredFeed(
-                lane: lane, partition: key, start: start, tables: tables, mailbox: fabric.mailbox(of: index),
-                service: service, origin: source.topic.origin)
-        case .generator(let options):
-            return GeneratorFeed(partition: key, start: start, options: options, tables: tables)
+        if let topic = source.topic.origin.computed {
+            return ComputedFeed(partition: key, start: start, topic: topic, tables: tables)
         }
+        return StoredFeed(
+            lane: lane, partition: key, start: start, tables: tables, mailbox: fabric.mailbox(of: index),
+            service: service, outside: source.topic.origin.outside)
     }
 
     /// Before the first step of a lane, once everything is installed: takes back what former workers kept.

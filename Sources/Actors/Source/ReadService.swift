@@ -19,12 +19,15 @@ package final class ReadService: Sendable {
         var offset: Int64
         var bytesMax: Int
         var mailbox: Mailbox
-        var origin: TopicPlan.Origin
+        /// nil for a topic of the log.
+        var outside: (any OutsideTopic)?
     }
 
     private struct State {
         var requests: [Request] = []
         var isClosed = false
+        /// Of outside topics, by their names in frontiers.
+        var readers: [String: any TopicReader] = [:]
         var lastErrors: [TopicPartition: String] = [:]
     }
 
@@ -32,16 +35,10 @@ package final class ReadService: Sendable {
     private static let patience = Duration.seconds(60)
 
     private let log: any EventLog
-    private let files: FileThread
-    private let kafka: KafkaTopicReads
     private let state = Mutex(State())
     private let doorbell = Doorbell()
 
-    package init(log: any EventLog, files: FileThread) {
-        self.log = log
-        self.files = files
-        kafka = KafkaTopicReads(Secrets(folders: files.folders))
-    }
+    package init(log: any EventLog) { self.log = log }
 
     /// The errors of reads that are being repeated.
     package var lastErrors: [TopicPartition: String] { state.withLock { $0.lastErrors } }
@@ -70,7 +67,7 @@ package final class ReadService: Sendable {
             }
             for request in take(closing: true) { answer(request, .failed("reading has stopped", alone: false)) }
         }
-        await kafka.close()
+        for reader in state.withLock({ Array($0.readers.values) }) { await reader.close() }
     }
 
     private func take(closing: Bool) -> [Request] {
@@ -82,42 +79,26 @@ package final class ReadService: Sendable {
         }
     }
 
+    private enum Try {
+        case done(FetchResult)
+        /// It has failed for a reason that may pass.
+        case again(String)
+    }
+
     private func serve(_ request: Request) async {
-        if case .files = request.origin {
-            do throws(ConnectorError) {
-                let batches = try await files.read(
-                    request.partition, lane: request.lane, from: request.offset, bytesMax: request.bytesMax)
-                answer(request, .batches(batches))
-            } catch {
-                answer(request, .failed(error.message, alone: true))
-            }
-            return
-        }
-        // All views wait for the log. But a virtual topic must not hold up the others for long.
-        let isStored = request.origin.isStored
+        let reader = request.outside.map { self.reader(of: $0, named: request.partition.topic) }
         let deadline = ContinuousClock.now + Self.patience
         var backoff = Backoff(first: .milliseconds(10), most: .seconds(5))
         while true {
-            do throws(LogError) {
-                let batches = try await read(request)
-                state.withLock { $0.lastErrors[request.partition] = nil }
-                answer(request, .batches(batches))
-                return
-            } catch {
-                switch error.code {
-                case .busy, .storage, .diskFull, .indefinite, .recordTooLarge, .fenced:
-                    guard isStored || .now < deadline else {
-                        return answer(request, .failed(error.description, alone: true))
-                    }
-                    state.withLock { $0.lastErrors[request.partition] = error.description }
-                case .corrupt, .formatUnknown, .topicUnknown, .partitionUnknown:
-                    return answer(request, .failed(error.description, alone: true))
-                case .offsetOutOfRange where isStored:
-                    return answer(request, .failed(error.description, alone: await isDeleted(request)))
-                case .offsetOutOfRange, .closed, .nameInvalid, .topicExists, .idempotencyConflict:
-                    answer(request, .failed(error.description, alone: !isStored))
-                    return
-                }
+            let outcome: Try = if let reader { await read(request, with: reader) } else { await readLog(request) }
+            switch outcome {
+            case .done(let result):
+                if case .batches = result { state.withLock { $0.lastErrors[request.partition] = nil } }
+                return answer(request, result)
+            case .again(let reason):
+                // All views wait for the log. But a virtual topic must not hold up the others for long.
+                guard reader == nil || .now < deadline else { return answer(request, .failed(reason, alone: true)) }
+                state.withLock { $0.lastErrors[request.partition] = reason }
             }
             do {
                 try await Task.sleep(for: backoff.next())
@@ -138,11 +119,39 @@ package final class ReadService: Sendable {
         }
     }
 
-    private func read(_ request: Request) async throws(LogError) -> [RecordBatch] {
-        guard case .kafka(let options) = request.origin else {
-            return try await log.read(request.partition, from: request.offset, bytesMax: request.bytesMax)
+    private func reader(of topic: any OutsideTopic, named name: String) -> any TopicReader {
+        state.withLock { state in
+            let reader = state.readers[name] ?? topic.reader(name: name)
+            state.readers[name] = reader
+            return reader
         }
-        return try await kafka.read(request.partition, options, from: request.offset, bytesMax: request.bytesMax)
+    }
+
+    private func read(_ request: Request, with reader: any TopicReader) async -> Try {
+        do throws(ConnectorError) {
+            let batches = try await reader.read(
+                partition: request.partition.partition, from: request.offset, bytesMax: request.bytesMax,
+                lane: request.lane)
+            return .done(.batches(batches))
+        } catch {
+            return error.isFinal ? .done(.failed(error.message, alone: true)) : .again(error.message)
+        }
+    }
+
+    private func readLog(_ request: Request) async -> Try {
+        do throws(LogError) {
+            return .done(
+                .batches(try await log.read(request.partition, from: request.offset, bytesMax: request.bytesMax)))
+        } catch {
+            switch error.code {
+            case .busy, .storage, .diskFull, .indefinite, .recordTooLarge, .fenced: return .again(error.description)
+            case .corrupt, .formatUnknown, .topicUnknown, .partitionUnknown:
+                return .done(.failed(error.description, alone: true))
+            case .offsetOutOfRange: return .done(.failed(error.description, alone: await isDeleted(request)))
+            case .closed, .nameInvalid, .topicExists, .idempotencyConflict:
+                return .done(.failed(error.description, alone: false))
+            }
+        }
     }
 
     private func answer(_ request: Request, _ result: FetchResult) {

@@ -2,7 +2,7 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Reads a partition of a stored topic, or of a virtual one in files or Kafka. It requests batches ahead of time from the ``ReadService`` and
+/// Reads a partition of a stored topic, or of an ``OutsideTopic``. It requests batches ahead of time from the ``ReadService`` and
 /// decodes them.
 final class StoredFeed: SourceFeed {
     /// How many payload bytes one request asks for. This is small enough for the first rows to come soon, and large
@@ -49,7 +49,8 @@ final class StoredFeed: SourceFeed {
     let partition: TopicPartition
     private let mailbox: Mailbox
     private let service: ReadService
-    private let origin: TopicPlan.Origin
+    /// nil for a topic of the log.
+    private let outside: (any OutsideTopic)?
     private var inputs: [Input]
 
     private(set) var position: Int64
@@ -71,13 +72,13 @@ final class StoredFeed: SourceFeed {
 
     init(
         lane: LaneID, partition: TopicPartition, start: Int64, tables: [SourceTable], mailbox: Mailbox,
-        service: ReadService, origin: TopicPlan.Origin
+        service: ReadService, outside: (any OutsideTopic)?
     ) {
         self.lane = lane
         self.partition = partition
         self.mailbox = mailbox
         self.service = service
-        self.origin = origin
+        self.outside = outside
         position = start
         fetchOffset = start
         inputs = tables.map { Input($0, partition: partition.partition) }
@@ -147,7 +148,7 @@ final class StoredFeed: SourceFeed {
         service.request(
             ReadService.Request(
                 lane: lane, partition: partition, offset: fetchOffset, bytesMax: Self.fetchBytes, mailbox: mailbox,
-                origin: origin))
+                outside: outside))
     }
 
     func receive(_ result: FetchResult) {

@@ -12,12 +12,14 @@ package struct HTTPPoster: Poster {
 
     /// How long a server may take for an answer.
     private static let answerLimit = TimeAmount.seconds(30)
+    /// How long the body of an answer may take. The status counts without it.
+    private static let bodyLimit = Duration.seconds(2)
     /// How much of an answer is read.
     private static let answerBytesMax = 65_536
 
     package func post(
         _ body: [UInt8], to url: String, headers: [(name: String, value: String)]
-    ) async throws(ConnectorError) -> (status: Int, text: String) {
+    ) async throws(ConnectorError) -> PostAnswer {
         guard let parts = URL(string: url), let named = parts.host else { throw ConnectorError("\(url) is no address") }
         let host = named.trimmingCharacters(in: CharacterSet(charactersIn: "[]"))
         let port = parts.port ?? (parts.scheme?.lowercased() == "https" ? 443 : 80)
@@ -30,18 +32,47 @@ package struct HTTPPoster: Poster {
             do {
                 let client = await PostClients.shared.client(for: host, at: address)
                 let response = try await client.execute(request, timeout: Self.answerLimit)
-                var text = ""
-                for try await part in response.body {
-                    text += String(buffer: part)
-                    if text.utf8.count >= Self.answerBytesMax { break }
-                }
-                return (Int(response.status.code), text)
+                return PostAnswer(
+                    status: Int(response.status.code), text: await Self.beginning(of: response.body),
+                    retryAfter: response.headers.first(name: "Retry-After"))
             } catch {
                 // A server may listen at another one of its addresses.
-                failure = "\(error)"
+                failure = RequestFailure.reason(error)
             }
         }
         throw ConnectorError("cannot post to \(url): \(failure)")
+    }
+
+    /// As much of a body as comes in time. Reading all of it lets the connection be used again.
+    private static func beginning(of body: HTTPClientResponse.Body) async -> String {
+        await withTaskGroup(of: String?.self) { group in
+            group.addTask {
+                var text = ""
+                do {
+                    for try await part in body {
+                        text += String(buffer: part)
+                        if text.utf8.count >= answerBytesMax { break }
+                    }
+                } catch {
+                    text += " (the rest of the answer did not come)"
+                }
+                return text
+            }
+            group.addTask {
+                do {
+                    try await Task.sleep(for: bodyLimit)
+                } catch {
+                    // The body has come.
+                }
+                return nil
+            }
+            var text = ""
+            for await part in group {
+                group.cancelAll()
+                text = part ?? text
+            }
+            return text
+        }
     }
 
     /// Those of a host that may be posted to; nil stands for all that it has.

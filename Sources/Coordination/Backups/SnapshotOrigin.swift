@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 internal import Cluster
 internal import Dataflow
 package import Log
@@ -65,12 +65,12 @@ package struct SnapshotOrigin: Sendable {
     /// The log as if all records that the snapshot covers had been deleted, and no others had come.
     ///
     /// - Parameter content: the snapshot's other text.
-    package func found(content: String) throws -> Founding {
+    package func found(content: String, connectors: ConnectorRegistry) throws -> Founding {
         let content: SnapshotContent = try ControlCodec.decodeValue(Array(content.utf8))
         guard let frontier = Frontier(token: manifest.frontier) else {
             throw CoordinationError(.log, "it has no frontier")
         }
-        let state = try trimmed(to: frontier, content.reports)
+        let state = try trimmed(to: frontier, content.reports, connectors)
         var folded = state.folded
         folded.snapshots = [manifest]
         // Topics of dropped tables keep their offsets, too. Virtual ones have an @ in their names.
@@ -110,8 +110,10 @@ package struct SnapshotOrigin: Sendable {
     }
 
     /// The state after a trim of all that the snapshot covers.
-    private func trimmed(to frontier: Frontier, _ reports: [SourceReport]) throws(CoordinationError) -> ControlState {
-        var (folded, whole, state) = (folded, manifest, ControlState())
+    private func trimmed(to frontier: Frontier, _ reports: [SourceReport], _ connectors: ConnectorRegistry)
+        throws(CoordinationError) -> ControlState
+    {
+        var (folded, whole, state) = (folded, manifest, ControlState(connectors))
         // The records are gone, whether or not the fold would allow that.
         (whole.controlVersion, whole.without) = (.max, [])
         folded.snapshots = [whole]

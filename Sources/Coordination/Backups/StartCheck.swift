@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 internal import Dataflow
 package import Log
 
@@ -19,8 +19,8 @@ package struct StartCheck: Sendable {
     }
 
     /// - Throws: why no node starts on this log, whatever snapshots it has.
-    package init(_ outline: LogOutline) throws(CoordinationError) {
-        let state = try Self.fold(outline)
+    package init(_ outline: LogOutline, connectors: ConnectorRegistry) throws(CoordinationError) {
+        let state = try Self.fold(outline, connectors)
         (self.state, last) = (state, try Self.lastEpoch(outline))
         for partition in state.orderedTopics.filter(\.plan.origin.isStored).flatMap(\.partitions) {
             let (covered, end) = (last?.record.frontier[partition] ?? 0, outline.bounds[partition]?.end ?? 0)
@@ -41,8 +41,10 @@ package struct StartCheck: Sendable {
         sinkRecords = records
     }
 
-    private static func fold(_ outline: LogOutline) throws(CoordinationError) -> ControlState {
-        var state = ControlState()
+    private static func fold(_ outline: LogOutline, _ connectors: ConnectorRegistry) throws(CoordinationError)
+        -> ControlState
+    {
+        var state = ControlState(connectors)
         let topic = PlatformTopic.control.topic
         for (offset, time, value) in outline.values(of: PlatformTopic.control) where offset >= state.nextOffset {
             let isFirstLeft = state.nextOffset == 0 && offset > 0
@@ -78,12 +80,7 @@ package struct StartCheck: Sendable {
 
     /// Tables whose records are in files or in topics of others. The log has no copy of them.
     package var outsideTables: [String] {
-        state.orderedTopics.filter { topic in
-            switch topic.plan.origin {
-            case .files, .kafka: true
-            case .stored, .generator: false
-            }
-        }.flatMap { $0.tables.map(\.schema.name) }
+        state.orderedTopics.filter { $0.plan.origin.outside != nil }.flatMap { $0.tables.map(\.schema.name) }
     }
 
     /// Sinks with a target: their names by their ``Holds`` numbers.

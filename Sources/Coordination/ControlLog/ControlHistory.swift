@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 internal import Cluster
 internal import Dataflow
 internal import Log
@@ -22,9 +22,9 @@ package struct ControlHistory: Sendable {
     }
 
     /// The state after the records seen so far.
-    package private(set) var state = ControlState()
+    package private(set) var state: ControlState
 
-    package init() {}
+    package init(_ connectors: ConnectorRegistry) { state = ControlState(connectors) }
 
     /// Folds the next record and describes it.
     package mutating func add(_ entry: ControlEntry, offset: Int64, appendTime: Int64) -> Entry {

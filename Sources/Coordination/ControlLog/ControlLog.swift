@@ -6,7 +6,7 @@ internal import Logging
 /// The control log as far as this node has read it. It holds the folded state and appends new records.
 @NodeActor final class ControlLog {
     private let context: NodeContext
-    private(set) var state = ControlState()
+    private(set) var state: ControlState
     private var writer: (any LogWriter)?
     /// Whether the log was folded up to its end at the start. Later records are news.
     private(set) var isFollowing = false
@@ -22,6 +22,7 @@ internal import Logging
     }
 
     nonisolated init(_ context: NodeContext) {
+        state = ControlState(context.connectors)
         self.context = context
     }
 
@@ -267,7 +268,7 @@ internal import Logging
     func history(asOf: Int64?) async throws(CoordinationError) -> (entries: [ControlHistory.Entry], state: ControlState)
     {
         let partition = PlatformTopic.control
-        var history = ControlHistory()
+        var history = ControlHistory(context.connectors)
         var entries: [ControlHistory.Entry] = []
         let bounds = try await context.bounds([partition])[partition]
         let begin = bounds?.earliest ?? 0

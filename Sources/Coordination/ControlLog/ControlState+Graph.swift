@@ -87,7 +87,7 @@ extension ControlState {
 
     /// Whether epochs cover the topic.
     package func isRead(_ topic: Topic) -> Bool {
-        if case .generator = topic.plan.origin { return hasConsumers(topic) }
+        if topic.plan.origin.computed != nil { return hasConsumers(topic) }
         return true
     }
 

@@ -62,7 +62,7 @@ package struct ControlState: Sendable {
         /// The name in frontiers. A virtual topic gets one that no later topic of the same name will have.
         package var frontierName: String
         package var partitionCount: Int
-        /// The partitions of a virtual topic: its files, or for Kafka the offsets at which they begin.
+        /// The partitions of a virtual topic (``VirtualTopic/findPartitions()``), such as its files.
         package var files: [String] = []
         /// The offset and append time (microseconds since 1970) of the record that made its first table.
         package var createdVersion: Int64
@@ -107,7 +107,10 @@ package struct ControlState: Sendable {
     /// Enough to see what went wrong recently.
     package static let rejectionsMax = 100
 
-    package init() {}
+    /// What this build can run. A table or sink that needs more is not understood.
+    package let connectors: ConnectorRegistry
+
+    package init(_ connectors: ConnectorRegistry) { self.connectors = connectors }
 
     /// Folds the record at `offset`. Offsets may have gaps, because records are trimmed.
     package mutating func apply(_ entry: ControlEntry, offset: Int64, appendTime: Int64) -> Verdict {
@@ -246,10 +249,12 @@ package struct ControlState: Sendable {
         }
         // Whatever is wrong with it, there is nothing else to begin from.
         guard state.version < offset else { return miss("it holds a later version than its offset") }
-        if let reason = Self.unknown(state.catalog.ordered, state.nodes) { return miss(reason) }
+        if let reason = unknown(state.catalog.ordered, state.nodes) { return miss(reason) }
         var topics: [String: Topic] = [:]
         for folded in state.topics {
-            guard let topic = folded.topic else { return miss("topic \"\(folded.name)\" has no valid table") }
+            guard let topic = folded.topic(connectors) else {
+                return miss("topic \"\(folded.name)\" has no valid table")
+            }
             topics[folded.name] = topic
         }
         version = state.version
@@ -278,7 +283,7 @@ package struct ControlState: Sendable {
         }
         guard let start = Frontier(token: change.start) else { return .rejected("start is not a frontier") }
         // Nobody appends what its own build does not know.
-        if let reason = Self.unknown(change) { return miss(reason) }
+        if let reason = unknown(change) { return miss(reason) }
         if let used: Deployment = change.operations.deployments.first(where: { catalog[$0.relation.id] != nil }) {
             return .rejected("relation \"\(used.relation.name)\" exists already")
         }
@@ -305,27 +310,24 @@ package struct ControlState: Sendable {
     }
 
     /// Whether this build understands the record in full.
-    package static func understands(_ entry: ControlEntry) -> Bool {
+    package func understands(_ entry: ControlEntry) -> Bool {
         guard case .record(let record) = entry else { return false }
         guard case .change(let change) = record else { return true }
         return unknown(change) == nil
     }
 
-    private static func unknown(_ change: ControlRecord.Change) -> String? {
+    private func unknown(_ change: ControlRecord.Change) -> String? {
         let deployments: [Deployment] = change.operations.deployments
         return unknown(deployments.map(\.relation), deployments.flatMap(\.graph.nodes))
     }
 
     /// The function, connector or option that this build does not know. nil if it can run all of these.
-    private static func unknown(_ relations: [Relation], _ nodes: [GraphNode]) -> String? {
+    private func unknown(_ relations: [Relation], _ nodes: [GraphNode]) -> String? {
         for node in nodes {
             if let key = node.missingFunction { return "function \(key) of \"\(node.owner.label)\" is not known" }
             guard case .sink(let sink) = node.kind else { continue }
-            guard let known = ConnectorRegistry[sink.connector]?.description.sink else {
-                return "sink connector \"\(sink.connector)\" is not known"
-            }
-            for key in sink.options.keys.sorted() where !known.options.contains(where: { $0.key == key }) {
-                return "option \"\(key)\" of \"\(sink.id.label)\" is not known to the connector \"\(sink.connector)\""
+            if let reason = connectors.unknown(sink: sink.id.label, connector: sink.connector, options: sink.options) {
+                return reason
             }
         }
         for relation in relations {
@@ -334,7 +336,7 @@ package struct ControlState: Sendable {
                 return "function \(key) of \"\(schema.name)\" is not known"
             }
             do throws(OptionError) {
-                _ = try TopicPlan(schema)
+                _ = try connectors.plan(of: schema)
             } catch {
                 return error.description
             }
@@ -405,7 +407,7 @@ package struct ControlState: Sendable {
         let plan: TopicPlan
         let files = topics[schema.topic]?.files ?? change.files[schema.topic] ?? []
         do throws(OptionError) {
-            plan = try TopicPlan(schema).found(files)
+            plan = try connectors.plan(of: schema, found: files)
         } catch {
             return error.description
         }
@@ -427,8 +429,8 @@ package struct ControlState: Sendable {
         if let partitions = plan.partitions, partitions != topic.partitionCount {
             return "topic \"\(schema.topic)\" has \(topic.partitionCount) partitions, not \(partitions)"
         }
-        if ConnectorRegistry.hasTask(schema),
-            let other = topic.tables.first(where: { ConnectorRegistry.hasTask($0.schema) })
+        if connectors.hasTask(schema),
+            let other = topic.tables.first(where: { connectors.hasTask($0.schema) })
         {
             return "topic \"\(schema.topic)\" is written by the connector of \"\(other.schema.name)\""
         }

@@ -58,11 +58,11 @@ package struct FoldedState: Hashable, Sendable, Codable {
         }
 
         /// nil if a table's options are not valid.
-        var topic: ControlState.Topic? {
+        func topic(_ connectors: ConnectorRegistry) -> ControlState.Topic? {
             guard let first = tables.first else { return nil }
             do throws(OptionError) {
                 var topic = ControlState.Topic(
-                    plan: try TopicPlan(first.schema).found(files), frontierName: frontierName,
+                    plan: try connectors.plan(of: first.schema, found: files), frontierName: frontierName,
                     partitionCount: partitionCount, files: files, createdVersion: createdVersion,
                     createdTime: createdTime,
                     tables: tables.map { .init(schema: $0.schema, node: $0.node, start: $0.start, highest: $0.highest) }

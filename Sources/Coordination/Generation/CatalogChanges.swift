@@ -166,9 +166,11 @@ internal import Log
                 throw CoordinationError(
                     .refused, "the retention of \"\(schema.name)\" needs snapshots: start the nodes with --snapshots")
             }
+            // Older builds would accept the table, and read it by other rules.
+            if schema.rules >= ReadingRules.messages { deploy.wire = max(deploy.wire, WireVersions.messageRules) }
             let plan: TopicPlan
             do throws(OptionError) {
-                plan = try TopicPlan(schema)
+                plan = try context.connectors.plan(of: schema)
             } catch {
                 throw CoordinationError(.refused, error.description)
             }
@@ -177,41 +179,18 @@ internal import Log
                 if topic.plan.origin.isStored { start = try await earliest(topic.partitions, into: start) }
                 continue
             }
-            switch plan.origin {
-            case .generator(let options):
-                deploy.partitions[schema.topic] = options.partitions
-            case .files(let options):
-                let files: [String]
-                do throws(ConnectorError) {
-                    files = try await context.files.files(matching: options.path)
-                } catch {
-                    throw CoordinationError(.refused, error.message)
-                }
-                guard (1...TopicPlan.partitionsMax).contains(files.count) else {
-                    throw CoordinationError(
-                        .refused, "\"\(options.path)\" names \(files.count) files, not 1 to \(TopicPlan.partitionsMax)")
-                }
-                do throws(ConnectorError) {
-                    try await context.files.check(files)
-                } catch {
-                    throw CoordinationError(.refused, error.message)
-                }
-                deploy.partitions[schema.topic] = files.count
-                deploy.files[schema.topic] = files
-            case .kafka(let options):
-                let topic = KafkaTopicEnds(options, Secrets(folders: context.configuration.fileFolders))
-                do throws(ConnectorError) {
-                    let starts = try await topic.starts()
-                    deploy.partitions[schema.topic] = starts.count
-                    deploy.files[schema.topic] = KafkaTopicOptions.texts(starts)
-                } catch {
-                    throw CoordinationError(.refused, error.message)
-                }
-                await topic.close()
-            case .stored:
+            guard let virtual = plan.origin.topic else {
                 let count = try await makeTopic(schema.topic, partitions: plan.partitions, &existing)
                 deploy.partitions[schema.topic] = count
                 start = try await earliest((0..<count).map { TopicPartition(schema.topic, $0) }, into: start)
+                continue
+            }
+            do throws(ConnectorError) {
+                let found = try await virtual.findPartitions()
+                deploy.partitions[schema.topic] = plan.origin.computed?.partitionCount ?? found.count
+                if !found.isEmpty { deploy.files[schema.topic] = found }
+            } catch {
+                throw CoordinationError(.refused, error.message)
             }
         }
         deploy.start = start.token

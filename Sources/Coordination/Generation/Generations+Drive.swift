@@ -205,7 +205,7 @@ extension Generations {
     /// Counts the commit for rates and latencies. They cover what was appended or generated since the node started.
     private func noteCommit(after before: Frontier, isLive: Bool) {
         let committed = current.progress.committed
-        sources.files.isRead = true
+        sources.outside.noteCommit()
         context.configuration.logFields.set(epoch: committed.epoch)
         if isLive { served.throughput.emitted(state.orderedTopics, from: before, to: committed.frontier) }
         served.throughput.committed(committed.frontier, after: before, epochs: 1)

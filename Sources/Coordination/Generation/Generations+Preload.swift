@@ -24,7 +24,7 @@ extension Generations {
             seat.adopted?.contains(own) != true, !context.configuration.isSafe
         else { return }
         let pool = WorkerPool(
-            placement, member: index, log: context.log, files: context.files,
+            placement, member: index, log: context.log, connectors: context.connectors,
             edgeBytesMax: context.configuration.edgeBytesMax, former: formerWorkers, answers: false)
         var setup = LaneSetup(nodes: state.feeders { start.relations.contains($0.owner) }, sources: [])
         if !start.spread.isEmpty { setup.spread = start.spread }

@@ -115,10 +115,10 @@ internal import Synchronization
         // The edges that begin here may fill an eighth of what is not for views.
         let edges = placement.workers(ofMember: index).count * placement.workerCount
         let pool = WorkerPool(
-            placement, member: index, log: context.log, files: context.files,
+            placement, member: index, log: context.log, connectors: context.connectors,
             edgeBytesMax: min(context.configuration.edgeBytesMax, max(memory.others / 8 / edges, Self.edgeBytesMin)),
             memory: ViewMemory(limit: memory.views), former: context.cluster == nil ? nil : formerWorkers)
-        return LocalMember(pool, files: context.files, memory: memory, snapshots: snapshots.store) {
+        return LocalMember(pool, memory: memory, snapshots: snapshots.store) {
             [weak self] epoch, error in
             self?.resignation.withLock { $0 = (epoch, error) }
             self?.current.partBell.ring()
@@ -171,7 +171,7 @@ internal import Synchronization
                     return .background
                 }
                 group.addTask {
-                    await self.sources.kafka.run()
+                    await self.sources.outside.run()
                     return .background
                 }
             }

@@ -9,8 +9,8 @@ internal import Logging
     let control: ControlLog
     let generation: CurrentGeneration
     let served: Served
-    let files: FileTopics
-    let connectors: Connectors
+    let outside: OutsideTopics
+    let connectors: SourceTasks
 
     private var state: ControlState { control.state }
     private var epochs: EpochProgress { generation.progress }
@@ -36,19 +36,16 @@ internal import Logging
     private func boundedEnd() async throws(CoordinationError) -> Frontier? {
         var end = Frontier()
         for topic in state.orderedTopics where epochs.readTopics.contains(topic.frontierName) {
-            switch topic.plan.origin {
-            case .generator(let options):
-                guard let count = options.count else { continue }
+            if let computed = topic.plan.origin.computed {
                 for partition in topic.partitions {
-                    end[partition] = options.end(partition: partition.partition, events: count)
+                    if let last = computed.lastEnd(of: partition.partition) { end[partition] = last }
                 }
-            case .files(let options):
-                guard !options.isFollowed, epochs.stoppedSources[topic.frontierName] == nil else { continue }
-                guard let files = self.files.read(topic.frontierName), files.isComplete else { return nil }
-                for (partition, count) in zip(topic.partitions, files.ends) { end[partition] = count }
-            case .kafka: continue
-            case .stored:
-                for table in topic.tables where ConnectorRegistry.hasTask(table.schema) {
+            } else if let source = topic.plan.origin.outside {
+                guard source.isBounded, epochs.stoppedSources[topic.frontierName] == nil else { continue }
+                guard let look = outside.lastLook(at: topic), look.isComplete else { return nil }
+                for (partition, count) in zip(topic.partitions, look.ends) { end[partition] = count }
+            } else {
+                for table in topic.tables where context.connectors.hasTask(table.schema) {
                     guard let connector = connectors.running[table.schema.id] else { continue }
                     if let failure = await connector.failure {
                         throw CoordinationError(

@@ -9,51 +9,42 @@ internal import Log
     private let control: ControlLog
     private let generation: CurrentGeneration
     private let ticks: Ticks
-    let files: FileTopics
-    let kafka: KafkaTopics
+    let outside: OutsideTopics
 
     nonisolated init(_ context: NodeContext, control: ControlLog, generation: CurrentGeneration, ticks: Ticks) {
         self.context = context
         self.control = control
         self.generation = generation
         self.ticks = ticks
-        files = FileTopics(context, control: control, generation: generation)
-        kafka = KafkaTopics(context, generation: generation)
+        outside = OutsideTopics(context, control: control, generation: generation)
     }
 
     private var state: ControlState { control.state }
     private var epochs: EpochProgress { generation.progress }
 
     /// A generation begins, and has nothing open.
-    func reset() {
-        files.reset()
-        kafka.reset()
-    }
+    func reset() { outside.reset() }
 
     /// Opens the topics that the setup reads, unless they are open.
     func open(_ setup: LaneSetup, _ group: WorkerGroup) async throws(CoordinationError) {
-        try await files.open(setup, group)
-        try await kafka.open(setup)
+        try await outside.open(setup, group)
     }
 
     func close(_ topics: Set<String>, _ group: WorkerGroup) async throws(CoordinationError) {
-        for topic in topics { kafka.close(topic) }
-        for topic in topics.sorted() where files.close(topic) {
-            try await group.perform(CloseFiles(topic: topic))
-        }
+        try await outside.close(topics, group)
     }
 
     /// Waits until there may be more to read.
     func wait(_ wait: EpochDriver.Wait) async throws(CoordinationError) {
         let bell = generation.bell
-        if generation.epochWriter != nil { try await files.recordMarks() }
+        if generation.epochWriter != nil { try await outside.recordMemos() }
         switch wait {
         case .none: break
         case .news:
-            if let wait = files.wait { await bell.wait(atMost: wait) } else { await bell.wait() }
+            if let wait = outside.wait { await bell.wait(atMost: wait) } else { await bell.wait() }
         case .until(let time):
             let limit = Duration.microseconds(max(1, time - context.now))
-            await bell.wait(atMost: min(files.wait ?? limit, limit))
+            await bell.wait(atMost: min(outside.wait ?? limit, limit))
         }
     }
 
@@ -65,22 +56,50 @@ internal import Log
         let now = WallClock.microseconds
         let read = epochs.readTopics
         for topic in state.orderedTopics where read.contains(topic.frontierName) && state.isRead(topic) {
-            switch topic.plan.origin {
-            case .stored:
-                stored += topic.partitions
-            case .generator(let options):
-                let events = options.events(created: topic.createdTime, now: now)
+            if let computed = topic.plan.origin.computed {
                 for partition in topic.partitions {
-                    ends[partition] = options.end(partition: partition.partition, events: events)
-                    if options.rate > 0 { paced.insert(partition) }
+                    ends[partition] = computed.end(of: partition.partition, after: now - topic.createdTime)
+                    if computed.rate > 0 { paced.insert(partition) }
                 }
-            case .files: ends.merge(await files.scan(topic)) { $1 }
-            case .kafka: ends.merge(kafka.ends(topic)) { $1 }
+            } else if topic.plan.origin.isStored {
+                stored += topic.partitions
+            } else {
+                ends.merge(await outside.ends(of: topic)) { $1 }
             }
         }
         guard !stored.isEmpty else { return (ends, paced) }
-        ends.merge(try await kafka.ends(stored: stored)) { $1 }
+        ends.merge(try await self.ends(stored: stored)) { $1 }
         return (ends, paced)
+    }
+
+    /// The ends of partitions of the log, as one cut. In Kafka, others can delete a table's topic or make it anew. Only
+    /// that source stops then, so that the other views go on and its tables can be dropped.
+    private func ends(stored partitions: [TopicPartition]) async throws(CoordinationError) -> [TopicPartition: Int64] {
+        while true {
+            let read = partitions.filter { epochs.stoppedSources[$0.topic] == nil }
+            do throws(CoordinationError) {
+                let bounds = try await context.bounds(read)
+                return partitions.reduce(into: [:]) { $0[$1] = bounds[$1]?.end ?? epochs.covered[$1] }
+            } catch {
+                guard await stopMissing(read) else { throw error }
+            }
+        }
+    }
+
+    /// Stops the sources whose topics have lost their records. Returns false if there are none.
+    private func stopMissing(_ partitions: [TopicPartition]) async -> Bool {
+        var hasStopped = false
+        for (name, own) in Dictionary(grouping: partitions, by: \.topic) where !name.hasPrefix(PlatformTopic.prefix) {
+            do throws(LogError) {
+                _ = try await context.log.bounds(own)
+            } catch {
+                guard [.topicUnknown, .partitionUnknown, .offsetOutOfRange].contains(error.code) else { continue }
+                let message = "\(error.message). Drop its tables, and create them with another topic name"
+                generation.stop(topic: name, StoppedSource(message: message, isLost: true))
+                hasStopped = hasStopped || epochs.stoppedSources[name] != nil
+            }
+        }
+        return hasStopped
     }
 
     /// The frontier, moved so that it cuts no atomic append. The `limited` partitions have more input than it takes.

@@ -4,7 +4,6 @@ package import Dataflow
 /// This node's workers in one generation.
 package actor LocalMember: Member {
     package nonisolated let pool: WorkerPool
-    nonisolated let files: FileThread
     /// nil if this node has no folder for snapshots.
     nonisolated let snapshots: SnapshotStore?
     private nonisolated let memory: MemoryBudget
@@ -16,14 +15,13 @@ package actor LocalMember: Member {
     var aside: [LaneID: [ShardSet]] = [:]
 
     package init(
-        _ pool: WorkerPool, files: FileThread, memory: MemoryBudget = MemoryBudget(), snapshots: SnapshotStore? = nil,
+        _ pool: WorkerPool, memory: MemoryBudget = MemoryBudget(), snapshots: SnapshotStore? = nil,
         resign: @escaping @Sendable (Int64, CoordinationError) -> Void = { _, _ in }
     ) {
         self.resign = resign
         self.memory = memory
         self.snapshots = snapshots
         self.pool = pool
-        self.files = files
         shards = Array(repeating: ShardSet(), count: pool.local.count)
     }
 

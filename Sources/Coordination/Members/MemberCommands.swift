@@ -27,10 +27,11 @@ extension MemberPort {
         await table.method("member.openLane", of: Self.self) { try await $0.openLane(0, .main) }
         await table.method("member.closeLane", of: Self.self) { try await $0.closeLane(0, .main) }
         await table.method("member.openFiles", of: Self.self) {
-            let options = FileTopicOptions(files: [], isCSV: false, hasHeader: false, isFollowed: false, appendTime: 0)
-            try await $0.openFiles(0, "", options, expected: [:])
+            let table = TableSchema(name: "", topic: "", columns: [], format: .json, connector: "")
+            let opening = TopicOpening(table: table, partitions: [], created: 0, layouts: nil)
+            try await $0.openTopic(0, "", opening, marks: [:])
         }
-        await table.method("member.closeFiles", of: Self.self) { try await $0.closeFiles(0, "") }
+        await table.method("member.closeFiles", of: Self.self) { try await $0.closeTopic(0, "") }
         await table.method("member.install", of: Self.self) {
             try await $0.install(0, LaneSetup(nodes: [], sources: []), into: .main)
         }
@@ -69,7 +70,7 @@ struct CloseLane: MemberCommand {
 
     func perform(by member: isolated LocalMember) async {
         await member.pool.closeLane(lane)
-        await member.files.close(lane: lane)
+        await member.pool.connectors.close(lane: lane)
         member.aside[lane] = nil
     }
 
@@ -90,7 +91,7 @@ struct AdoptLane: MemberCommand {
 
     func perform(by member: isolated LocalMember) async {
         await member.pool.adopt(nodes, tables: tables, from: lane)
-        await member.files.close(lane: lane)
+        await member.pool.connectors.close(lane: lane)
         member.merge(member.aside.removeValue(forKey: lane) ?? [])
     }
 
@@ -107,46 +108,46 @@ extension MemberPort {
     }
 }
 
-// MARK: Files
+// MARK: Virtual topics
 
-/// Opens a virtual file topic for reading. `expected` says how far each partition was read before.
-struct OpenFiles: MemberCommand {
+/// Opens a virtual topic for reading.
+struct OpenTopic: MemberCommand {
     let topic: String
-    let options: FileTopicOptions
-    let expected: [Int: FileMark]
+    let opening: TopicOpening
 
     func perform(by member: isolated LocalMember) async throws(CoordinationError) {
         do throws(ConnectorError) {
-            try await member.files.open(topic, options, expected: expected)
+            try await member.pool.connectors.open(topic, opening)
         } catch {
             throw CoordinationError(.sourceFailed, error.message)
         }
     }
 
     func call(_ port: MemberPort, _ generation: Int64) async throws {
-        try await port.openFiles(generation, topic, options, expected: expected)
+        try await port.openTopic(generation, topic, opening, marks: [:])
     }
 }
 
 extension MemberPort {
-    package distributed func openFiles(
-        _ generation: Int64, _ topic: String, _ options: FileTopicOptions, expected: [Int: FileMark]
+    /// - Parameter marks: builds up to wire version 6 send how far files were read. Only the driver ever needed that.
+    package distributed func openTopic(
+        _ generation: Int64, _ topic: String, _ opening: TopicOpening, marks: [Int: [String: UInt64]]
     ) async throws {
-        try await perform(OpenFiles(topic: topic, options: options, expected: expected), generation)
+        try await perform(OpenTopic(topic: topic, opening: opening), generation)
     }
 }
 
-struct CloseFiles: MemberCommand {
+struct CloseTopic: MemberCommand {
     let topic: String
 
-    func perform(by member: isolated LocalMember) async { await member.files.close(topic) }
+    func perform(by member: isolated LocalMember) async { await member.pool.connectors.close(topic) }
 
-    func call(_ port: MemberPort, _ generation: Int64) async throws { try await port.closeFiles(generation, topic) }
+    func call(_ port: MemberPort, _ generation: Int64) async throws { try await port.closeTopic(generation, topic) }
 }
 
 extension MemberPort {
-    package distributed func closeFiles(_ generation: Int64, _ topic: String) async throws {
-        try await perform(CloseFiles(topic: topic), generation)
+    package distributed func closeTopic(_ generation: Int64, _ topic: String) async throws {
+        try await perform(CloseTopic(topic: topic), generation)
     }
 }
 

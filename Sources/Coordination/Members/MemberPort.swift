@@ -101,7 +101,7 @@ package distributed actor MemberPort {
 
     /// Whether this build understands a control record in full. `record` is its text.
     package distributed func understands(_ record: String) async throws -> Bool {
-        ControlState.understands(ControlCodec.decode(Array(record.utf8)))
+        ControlState(changes.context.connectors).understands(ControlCodec.decode(Array(record.utf8)))
     }
 }
 

@@ -262,7 +262,7 @@ internal import Logging
 
     /// The tables whose connectors have a task.
     private var tasks: [String] {
-        control.state.orderedTopics.flatMap(\.tables).filter { ConnectorRegistry.hasTask($0.schema) }
+        control.state.orderedTopics.flatMap(\.tables).filter { context.connectors.hasTask($0.schema) }
             .map(\.schema.id.rawValue).sorted()
     }
 

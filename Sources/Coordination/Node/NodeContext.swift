@@ -14,8 +14,6 @@ struct NodeContext: Sendable {
     let logger: Logger
     /// Calls other nodes. nil for a node that never joins a cluster.
     let cluster: ClusterSeat?
-    /// Reads files as long as the node runs.
-    let files: FileThread
 
     init(
         log: any EventLog, configuration: CoordinatorConfiguration, logger: Logger, cluster: ClusterSeat?
@@ -26,8 +24,9 @@ struct NodeContext: Sendable {
         self.configuration = configuration
         self.logger = logger
         self.cluster = cluster
-        files = FileThread(folders: configuration.fileFolders)
     }
+
+    var connectors: ConnectorRegistry { configuration.connectors }
 
     var now: Instant { Instant(microseconds: MonotonicClock.nanoseconds / 1_000) }
 

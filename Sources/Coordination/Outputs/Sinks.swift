@@ -137,9 +137,7 @@ internal import Logging
     private func start(_ sink: SinkDefinition, _ part: Part) async -> SinkTask? {
         do {
             if let reason = holds.allSinks ?? holds.reasons[sink.id] { throw ConnectorError(reason) }
-            let configuration = context.configuration
-            let target = try ConnectorRegistry.target(
-                sink, SinkContext(folders: configuration.fileFolders, poster: configuration.poster ?? NoPoster()))
+            let target = try context.connectors.target(sink)
             var log = logs.removeValue(forKey: sink.id)
             // Opening it fences whoever writes it now. And what a later driver has written says nothing about this one.
             if log == nil, await drives(part) { log = try await open(sink) }
@@ -160,7 +158,7 @@ internal import Logging
                 feed: CommittedChanges(
                     sink: sink.relation, since: since, control: control, generation: generation, served: served,
                     group: part.group, bell: bell),
-                interval: sink.interval)
+                interval: context.connectors.interval(of: sink))
         } catch {
             guard failures.updateValue("\(error)", forKey: sink.id) != "\(error)" else { return nil }
             context.logger.error("the sink cannot start", metadata: ["sink": "\(sink.name)", "error": "\(error)"])
@@ -248,15 +246,6 @@ internal import Logging
             found[state.catalog.name(of: sink.relation)] = status
         }
         return found
-    }
-}
-
-/// For a node that cannot send requests.
-private struct NoPoster: Poster {
-    func post(
-        _ body: [UInt8], to url: String, headers: [(name: String, value: String)]
-    ) throws(ConnectorError) -> (status: Int, text: String) {
-        throw ConnectorError("this node cannot post to servers")
     }
 }
 

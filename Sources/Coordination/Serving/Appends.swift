@@ -151,7 +151,7 @@ package struct AppendKey: Sendable, Equatable {
             throw CoordinationError(
                 .notWritable, "topic \"\(name)\" is virtual, so it takes no records")
         }
-        if let table = topic.tables.first(where: { ConnectorRegistry.hasTask($0.schema) }) {
+        if let table = topic.tables.first(where: { context.connectors.hasTask($0.schema) }) {
             throw CoordinationError(
                 .notWritable,
                 "topic \"\(name)\" is written by the \(table.schema.connector) connector of \"\(table.schema.name)\"")

@@ -28,14 +28,14 @@ package struct ViewRead: Sendable {
     let generation: CurrentGeneration
     let served: Served
     let ticks: Ticks
-    let connectors: Connectors
+    let connectors: SourceTasks
     let tableReads: TableReads
     /// For look-ups. It is made anew when a view comes that it does not know.
     var places = ViewPlaces([])
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
-        ticks: Ticks, connectors: Connectors, tableReads: TableReads
+        ticks: Ticks, connectors: SourceTasks, tableReads: TableReads
     ) {
         self.context = context
         self.control = control

@@ -106,7 +106,7 @@ internal import Logging
         let placement = Placement(
             generation: 1, members: [Placement.Member(name: "", workers: context.configuration.workers)])
         let pool = WorkerPool(
-            placement, member: 0, log: context.log, files: context.files,
+            placement, member: 0, log: context.log, connectors: context.connectors,
             edgeBytesMax: context.configuration.edgeBytesMax)
         let result = await withTaskGroup(of: Void.self) { group -> Result<Found, CoordinationError> in
             group.addTask { await pool.service.run() }
@@ -120,7 +120,7 @@ internal import Logging
             group.cancelAll()
             return result
         }
-        await context.files.close(lane: read.lane)
+        await context.connectors.close(lane: read.lane)
         return try result.get()
     }
 

@@ -75,7 +75,7 @@ struct SnapshotReplay: Sendable {
         _ lane: LaneID, _ work: (WorkerPool, LaneID) async throws(CoordinationError) -> Int64
     ) async throws(CoordinationError) -> [RelationID: SinkTotals] {
         let pool = WorkerPool(
-            placement, member: 0, log: context.log, files: context.files,
+            placement, member: 0, log: context.log, connectors: context.connectors,
             edgeBytesMax: context.configuration.edgeBytesMax)
         let result = await withTaskGroup(of: Void.self) {
             group -> Result<[RelationID: SinkTotals], CoordinationError> in
@@ -102,7 +102,7 @@ struct SnapshotReplay: Sendable {
             return result
         }
         // The pipeline itself reads files in the main lane.
-        if lane != .main { await context.files.close(lane: lane) }
+        if lane != .main { await context.connectors.close(lane: lane) }
         return try result.get()
     }
 

@@ -14,7 +14,7 @@ extension Reports {
             found[state.catalog.name(of: table)] = status
         }
         for topic in state.orderedTopics {
-            guard let failure = sources.kafka.failure(of: topic.frontierName) else { continue }
+            guard let failure = sources.outside.lastLook(at: topic)?.outage else { continue }
             for table in topic.tables {
                 var status = ConnectorStatus(connector: table.schema.connector, state: .waiting)
                 status.node = seat.own?.name.text
@@ -72,9 +72,9 @@ extension Reports {
         for topic in state.orderedTopics {
             for table in topic.tables where !table.schema.connector.isEmpty {
                 let name: String = self.state.catalog.name(of: table.schema.id)
-                let state: ConnectorStatus.State = ConnectorRegistry.hasTask(table.schema) ? .starting : .passive
+                let state: ConnectorStatus.State = context.connectors.hasTask(table.schema) ? .starting : .passive
                 var status = ConnectorStatus(connector: table.schema.connector, state: state)
-                let notes = sources.files.notes(of: topic)
+                let notes = sources.outside.lastLook(at: topic)?.notes ?? []
                 if !notes.isEmpty { status.notes = notes }
                 found[name] = own[name] ?? others[name] ?? status
             }

@@ -14,7 +14,7 @@ internal import Logging
     let appends: Appends
     let snapshots: Snapshots
     let sources: Sources
-    let connectors: Connectors
+    let connectors: SourceTasks
     let sinks: Sinks
     let retention: Retention
     let move: MovePreparation
@@ -25,7 +25,7 @@ internal import Logging
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
-        appends: Appends, snapshots: Snapshots, sources: Sources, connectors: Connectors, sinks: Sinks,
+        appends: Appends, snapshots: Snapshots, sources: Sources, connectors: SourceTasks, sinks: Sinks,
         retention: Retention, move: MovePreparation, generations: Generations
     ) {
         self.context = context
@@ -81,14 +81,10 @@ internal import Logging
         let now = WallClock.microseconds
         var stored: [TopicPartition] = []
         for topic in state.orderedTopics {
-            switch topic.plan.origin {
-            case .stored: stored += topic.partitions
-            case .generator(let options):
-                let events = options.events(created: topic.createdTime, now: now)
-                for partition in topic.partitions {
-                    ends[partition] = options.end(partition: partition.partition, events: events)
-                }
-            case .files, .kafka: continue
+            if topic.plan.origin.isStored { stored += topic.partitions }
+            guard let computed = topic.plan.origin.computed else { continue }
+            for partition in topic.partitions {
+                ends[partition] = computed.end(of: partition.partition, after: now - topic.createdTime)
             }
         }
         do throws(LogError) {

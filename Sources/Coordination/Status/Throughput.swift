@@ -45,18 +45,14 @@ struct Throughput {
     mutating func emitted(_ topics: [ControlState.Topic], from: Frontier, to: Frontier) {
         let now = WallClock.microseconds
         for topic in topics {
-            guard case .generator(let options) = topic.plan.origin, options.rate > 0 else { continue }
+            guard let computed = topic.plan.origin.computed, computed.rate > 0 else { continue }
             // Samples are spread evenly over the events, so that long epochs count as much as their events do.
-            let step = max(1, options.rate / Double(options.partitions) / Self.pacedSamplesPerSecond)
+            let step = max(1, computed.rate / Double(computed.partitionCount) / Self.pacedSamplesPerSecond)
             for partition in topic.partitions {
                 let (first, end) = (Int64(step.rounded()), to[partition])
                 var offset = (from[partition] + first - 1) / first * first
                 while offset < end {
-                    if let emitted = options.emitted(
-                        partition: partition.partition, offset: offset, created: topic.createdTime)
-                    {
-                        latency.record(now - emitted)
-                    }
+                    latency.record(now - topic.createdTime - computed.age(of: offset, in: partition.partition))
                     offset += first
                 }
             }

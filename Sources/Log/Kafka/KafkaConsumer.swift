@@ -160,7 +160,10 @@ package final class KafkaConsumer: Sendable {
             guard element.err == RD_KAFKA_RESP_ERR_NO_ERROR else {
                 throw client.error(element.err, "cannot ask for an offset of \(partition)")
             }
-            found[partition] = element.offset
+            guard element.offset < KafkaOffset.range.upperBound else {
+                throw KafkaOffset.error(element.offset, of: partition)
+            }
+            found[partition] = max(element.offset, -1)
         }
         guard result == RD_KAFKA_RESP_ERR_NO_ERROR else {
             throw client.error(result, "cannot ask for offsets of \(partitions[0])")
@@ -191,10 +194,13 @@ package final class KafkaConsumer: Sendable {
         try await call { () throws(LogError) in
             let client = self.client
             var metadata: UnsafePointer<rd_kafka_metadata>?
-            let handle = topic.map { rd_kafka_topic_new(client.pointer, $0, nil) }
+            let handle = topic.flatMap { rd_kafka_topic_new(client.pointer, $0, nil) }
+            if let topic, handle == nil {
+                throw LogError(.nameInvalid, "Kafka: \"\(topic.prefix(60))…\" cannot be the name of a topic")
+            }
             defer { if let handle { rd_kafka_topic_destroy(handle) } }
             let result = rd_kafka_metadata(
-                client.pointer, topic == nil ? 1 : 0, handle ?? nil, &metadata, Self.answerMilliseconds)
+                client.pointer, topic == nil ? 1 : 0, handle, &metadata, Self.answerMilliseconds)
             guard result == RD_KAFKA_RESP_ERR_NO_ERROR, let metadata else {
                 throw client.error(result, "cannot ask for the topics")
             }

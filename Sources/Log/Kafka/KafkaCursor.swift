@@ -110,7 +110,13 @@ package final class KafkaCursor: @unchecked Sendable {
                 for index in 0..<taken {
                     guard let message = messages[index] else { continue }
                     defer { rd_kafka_message_destroy(message) }
-                    if message.pointee.err == RD_KAFKA_RESP_ERR_NO_ERROR {
+                    let isPlace =
+                        message.pointee.err == RD_KAFKA_RESP_ERR_NO_ERROR
+                        || message.pointee.err == RD_KAFKA_RESP_ERR__PARTITION_EOF
+                    if isPlace, !KafkaOffset.range.contains(message.pointee.offset) {
+                        failure =
+                            failure ?? KafkaOffset.error(message.pointee.offset, of: TopicPartition(topic, partition))
+                    } else if message.pointee.err == RD_KAFKA_RESP_ERR_NO_ERROR {
                         guard failure == nil else { continue }
                         each(message)
                         position = message.pointee.offset + 1

@@ -55,7 +55,7 @@ final class KafkaDeliveries: @unchecked Sendable {
         }
         let offset = message.pointee.offset
         // If a record comes a second time, a broker may confirm it without saying where it is.
-        guard offset >= 0 else {
+        guard KafkaOffset.range.contains(offset) else {
             isIndefinite = true
             return fail(number, RD_KAFKA_RESP_ERR_DUPLICATE_SEQUENCE_NUMBER)
         }

@@ -15,3 +15,13 @@ enum KafkaTime {
         microseconds(rd_kafka_message_timestamp(message, nil))
     }
 }
+
+/// A broker may name any number as an offset.
+package enum KafkaOffset {
+    /// No partition gets so far, and the offsets of a thousand partitions can be added up.
+    package static let range: Range<Int64> = 0..<(1 << 52)
+
+    static func error(_ offset: Int64, of partition: TopicPartition) -> LogError {
+        LogError(.corrupt, "Kafka: a broker names the offset \(offset) of \(partition), which cannot be")
+    }
+}

@@ -1,4 +1,5 @@
 internal import Actors
+internal import Connectors
 internal import Coordination
 internal import Foundation
 internal import Log
@@ -18,7 +19,7 @@ struct BackupReader {
     func read(into target: (directory: String, mark: CopyMark)? = nil) async throws -> Outcome {
         guard let head = backup.pieces.first else { throw CommandFailure("backup \(backup.number) has no log") }
         let cut = try LogCut(head: try await store.read(head))
-        let check = try StartCheck(cut.outline)
+        let check = try StartCheck(cut.outline, connectors: .shared)
         if let span = cut.compare(backup.pieces.compactMap(\.span)).lacking.first {
             throw CommandFailure("backup \(backup.number) lacks records of \(cut.partition(of: span))")
         }

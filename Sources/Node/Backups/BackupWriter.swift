@@ -1,4 +1,5 @@
 internal import Actors
+internal import Connectors
 internal import Coordination
 internal import Foundation
 internal import Log
@@ -89,7 +90,7 @@ struct BackupWriter {
         let identity = try await log.identity()
         var files = try await files(of: identity, try await LogHome.read(log), before)
         for _ in 0..<LogSource.roundsMax {
-            let check = try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics))
+            let check = try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics), connectors: .shared)
             guard try await files.read(check) else { continue }
             var outcome = try outcome(identity, check, files, before)
             guard let manifest = check.snapshots.first(where: { $0.epoch == outcome.findings.epoch }) else {
@@ -98,7 +99,8 @@ struct BackupWriter {
                 )
             }
             let node = Coordinator(
-                log: log, configuration: CoordinatorConfiguration(workers: 1), logger: Logger(label: "backup"))
+                log: log, configuration: CoordinatorConfiguration(workers: 1, connectors: .standard()),
+                logger: Logger(label: "backup"))
             let head = try await node.exportHead(of: manifest, sizes: manifest.allFiles.map { files.whole[$0] ?? 0 })
             outcome.backup.export = Backup.Export(head: Data(head), files: manifest.allFiles)
             outcome.backup.epoch = manifest.epoch

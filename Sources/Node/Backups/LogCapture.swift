@@ -1,4 +1,5 @@
 internal import Actors
+internal import Connectors
 internal import Coordination
 internal import Log
 
@@ -19,7 +20,7 @@ struct LogCapture {
         var copied = copied
         for _ in 0..<LogSource.roundsMax {
             let cut = try source.cut()
-            let check = try StartCheck(cut.outline)
+            let check = try StartCheck(cut.outline, connectors: .shared)
             var isWhole = try await files.read(check)
             for var rest in cut.compare(copied).lacking {
                 while !rest.isEmpty, let (span, piece) = try source.take(from: &rest, of: cut) {

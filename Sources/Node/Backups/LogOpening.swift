@@ -1,4 +1,5 @@
 internal import Actors
+internal import Connectors
 internal import Coordination
 internal import Foundation
 internal import Log
@@ -74,7 +75,7 @@ struct LogOpening {
     private var place: String? { given.map { "\($0)/\(identity)\(home.ending)" } }
 
     private func check() async throws -> StartCheck {
-        try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics))
+        try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics), connectors: .shared)
     }
 
     /// - Parameter isUsual: false if the data directory has not seen this log in this place.
@@ -123,7 +124,8 @@ struct LogOpening {
             return false
         }
         guard let newest = names.compactMap({ SnapshotFile.Owner(file: $0)?.epoch }).max() else { return false }
-        return try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics.suffix(1))).epoch < newest
+        return try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics.suffix(1)), connectors: .shared)
+            .epoch < newest
     }
 
     private mutating func beginAsCopy(_ kind: CopyMark.Kind) async throws {

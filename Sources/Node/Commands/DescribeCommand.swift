@@ -1,5 +1,6 @@
 internal import Actors
 internal import ArgumentParser
+internal import Connectors
 internal import Dataflow
 internal import Foundation
 internal import Reading
@@ -10,9 +11,9 @@ struct DescribeCommand: AsyncParsableCommand {
         commandName: "describe",
         abstract: "Writes the CREATE TABLE statement for a file and shows how the file is read.",
         discussion: """
-            Works for CSV and JSON files, plain or compressed. The findings and the first rows are printed as SQL
-            comments, so you can save the output as a pipeline file. Use --option to set what cannot be detected, as in
-            WITH (…): delimiter, quote, null, encoding, decimal, date_order, header.
+            Works for CSV, JSON and log files, plain or compressed. It tries the statement on the file. The findings
+            and the first rows are printed as SQL comments, so you can save the output as a pipeline file. Use --option
+            to set what cannot be detected, as in WITH (…): delimiter, quote, escape, null, encoding, decimal, date_order, header.
 
             Examples:
               dataprism describe orders.csv
@@ -88,7 +89,9 @@ struct DescribeCommand: AsyncParsableCommand {
             lines.append("    \(column.name)\(blanks) \(column.type.name)\(comma)\(reason)")
         }
         var settings = [("connector", "file"), ("path", path), ("format", found.schema.formatName)]
-        settings += found.schema.options.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+        settings += found.schema.options.filter { $0.key != "format" }.sorted { $0.key < $1.key }.map {
+            ($0.key, $0.value)
+        }
         let texts = settings.map { "\($0) = '\($1.replacing("'", with: "''"))'" }
         return (lines + [") WITH (\(texts.joined(separator: ", ")));"]).joined(separator: "\n")
     }

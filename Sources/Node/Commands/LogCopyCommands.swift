@@ -1,5 +1,6 @@
 internal import Actors
 internal import ArgumentParser
+internal import Connectors
 internal import Coordination
 internal import Log
 
@@ -73,7 +74,7 @@ extension LogCommand {
             defer { withExtendedLifetime(scratch) {} }
             var files = SnapshotFiles(in: try snapshots.stores(directory, try source.cut(), scratch))
             for _ in 0..<LogSource.roundsMax {
-                let check = try StartCheck(try source.cut().outline)
+                let check = try StartCheck(try source.cut().outline, connectors: .shared)
                 if try await files.read(check) { return files.findings(check) }
             }
             throw LogCapture.tooSlow

@@ -131,7 +131,7 @@ extension SnapshotCommand {
             let opening = try await LogOpening(settings, for: .snapshots, logger)
             let log = opening.log
             do {
-                var configuration = CoordinatorConfiguration(workers: 1)
+                var configuration = CoordinatorConfiguration(workers: 1, connectors: .standard())
                 configuration.snapshots = try opening.snapshots()
                 let intake = Coordinator(log: log, configuration: configuration, logger: logger).importSnapshot()
                 while let piece = try await next() { try await intake.add(piece) }

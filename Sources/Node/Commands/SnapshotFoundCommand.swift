@@ -1,5 +1,6 @@
 internal import Actors
 internal import ArgumentParser
+internal import Connectors
 internal import Coordination
 internal import Foundation
 internal import Log
@@ -42,7 +43,8 @@ extension SnapshotCommand {
                 let origin = try await take(from: try await store(scratch), to: new.snapshots)
                 let manifest = origin.manifest
                 let founding = try origin.found(
-                    content: try await new.snapshots.text(run: manifest.run, epoch: manifest.epoch))
+                    content: try await new.snapshots.text(run: manifest.run, epoch: manifest.epoch), connectors: .shared
+                )
                 try await new.publish(founding.cut, CopyMark(.founded))
                 return (manifest, founding)
             }

@@ -66,6 +66,7 @@ struct Ingest {
     ) throws {
         var toSkip = layout.skipped
         var position = start
+        var last: UnsafeRawBufferPointer?
         var lengths: [RecordSet.Lengths] = []
         builder.bytes.reserveCapacity(text.count)
         while let piece = reader.next(in: text, from: position, isLast: true) {
@@ -75,12 +76,14 @@ struct Ingest {
                 toSkip -= 1
                 continue
             }
+            last = piece.record
             let before = builder.bytes.count
             let outcome = reader.read(piece.record, key: nil, into: &builder)
             lengths.append(RecordSet.Lengths(outcome, bytes: builder.bytes.count - before))
             starts.append(position)
             if starts.count.isMultiple(of: Delta.rowsMax) { try hold(starts.count) }
         }
+        if let note = last.flatMap(reader.note(onLast:)) { layout.notes.append(note) }
         records = RecordSet(bytes: builder.bytes, lengths: lengths)
     }
 

@@ -1,4 +1,5 @@
 internal import Actors
+internal import Connectors
 internal import Coordination
 internal import Dataflow
 internal import Log
@@ -58,7 +59,7 @@ final class SmallPushes: Sendable {
         let tables: [TableSchema] = await coordinator.tables(of: topic)
         var taken: [(push: Push, ingest: Ingest)] = []
         for push in group {
-            if let ingest: Ingest = Self.ingest(push.body, tables) {
+            if let ingest: Ingest = ingest(push.body, tables) {
                 taken.append((push, ingest))
             } else {
                 Self.send([(push, .declined)])
@@ -78,10 +79,10 @@ final class SmallPushes: Sendable {
     }
 
     /// nil unless the body is plain text with records.
-    private static func ingest(_ body: [UInt8], _ tables: [TableSchema]) -> Ingest? {
+    private func ingest(_ body: [UInt8], _ tables: [TableSchema]) -> Ingest? {
         guard !tables.isEmpty, BodyEncoding(firstBytesOf: body) == nil else { return nil }
         do {
-            let ingest: Ingest = try Ingest(body, tables: tables, formats: ConnectorRegistry.formats)
+            let ingest: Ingest = try Ingest(body, tables: tables, formats: coordinator.connectors.formats)
             return ingest.records.count > 0 ? ingest : nil
         } catch {
             return nil

@@ -83,6 +83,9 @@ package protocol RecordReader: AnyObject {
     /// default, each line is a record.
     func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece?
 
+    /// What the user should know about the last record of a file or request. By default, nothing.
+    func note(onLast record: UnsafeRawBufferPointer) -> String?
+
     /// Whether each line that begins with a brace is a record that the log holds as it is.
     var keepsObjectLines: Bool { get }
 }
@@ -97,6 +100,8 @@ extension RecordReader {
     package func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
         RecordCutter().line(in: text, from: start, isLast: isLast)
     }
+
+    package func note(onLast record: UnsafeRawBufferPointer) -> String? { nil }
 
     package var keepsObjectLines: Bool { false }
 }

@@ -28,8 +28,27 @@ package struct InputDescription: Sendable {
         if layout.lineEnd == 0x0D { findings.insert("lines end with a carriage return alone", at: 0) }
     }
 
+    /// Describes the text as lines, each of which is one value.
+    package mutating func readLines() {
+        (columns, schema.columns, schema.format) = ([], [], .json)
+        schema.options = schema.options.filter { $0.key == "encoding" }
+        schema.options["format"] = "raw"
+        add("line", written: "line", .text, nil)
+        layout = InputLayout(linesOf: schema)
+        findings = ["the lines have no fields in common, so each is one text: take it apart in a view"]
+    }
+
+    /// Gives a column that has refused a value a type that takes more. Returns false if it takes any text already.
+    package mutating func widen(_ index: Int, because reason: String) -> Bool {
+        guard columns[index].type != .text else { return false }
+        let type: DataType = columns[index].type == .bigint ? .numeric : .text
+        (columns[index].type, columns[index].reason) = (type, reason)
+        schema.columns[index].type = type
+        return true
+    }
+
     /// Finds the layout by which a table with the columns reads the text.
-    mutating func findLayout(_ text: UnsafeRawBufferPointer, _ isWhole: Bool) {
+    package mutating func findLayout(_ text: UnsafeRawBufferPointer, _ isWhole: Bool) {
         let format = schema.logForm
         layout = format.layout(of: text, isWhole: isWhole, for: schema) ?? format.assumedLayout(for: schema)
     }

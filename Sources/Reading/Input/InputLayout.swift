@@ -51,6 +51,8 @@ package struct InputLayout: Hashable, Sendable, Codable {
     package var delimiter: UInt8 = 0x2C
     /// 0 for none.
     package var quote: UInt8 = 0x22
+    /// In a quoted field, it stands before a quote or before itself. nil for none.
+    var escape: UInt8?
     /// Fields do not include the blank behind each delimiter.
     package var isSpaced = false
     /// Records at the start that are not data: a title, or the names of the columns.

@@ -31,6 +31,9 @@ enum ValueGuess {
         }
         if all(isNumber) { return isTime ? (.timestamp, "the numbers count from 1970") : (.numeric, nil) }
         if all({ reads($0, as: .uuid) }) { return (.uuid, nil) }
+        if name.hasSuffix("time"), all({ $0.bytes.count == 8 && $0.bytes[2] == 0x2E && $0.bytes[5] == 0x2E }) {
+            return (.text, "these look like times of day with points")
+        }
         if all(isDate) {
             if all({ !$0.bytes.contains(0x3A) }) { return (.date, nil) }
             let hasZone = values.contains { value in
@@ -68,7 +71,10 @@ enum ValueGuess {
 
     private static func isDate(_ value: FieldText) -> Bool {
         guard value.bytes.count >= 8 else { return false }
-        let isSpelled = value.bytes.withUnsafeBufferPointer { SpelledDate($0) != nil }
+        // 18.00.00 is spelled like one.
+        let isSpelled =
+            value.bytes.withUnsafeBufferPointer { SpelledDate($0) != nil }
+            && ["dmy", "mdy"].contains { reads(value, as: .timestamptz, ["date_order": $0]) }
         let hasSeparator = value.bytes.contains { $0 == 0x2D || $0 == 0x2F }
         return isSpelled || hasSeparator && value.bytes[0] &- 0x30 <= 9 && reads(value, as: .timestamptz)
     }
@@ -87,10 +93,10 @@ enum ValueGuess {
             || name.hasSuffix("_at") || name.hasSuffix("edat")
     }
 
-    private static func reads(_ value: FieldText, as type: DataType) -> Bool {
+    private static func reads(_ value: FieldText, as type: DataType, _ options: [String: String] = [:]) -> Bool {
         value.bytes.withUnsafeBufferPointer { text in
             do throws(RowFailure) {
-                _ = try InputText(ReadingOptions()).datum(text, type, nil)
+                _ = try InputText(ReadingOptions(options)).datum(text, type, nil)
                 return true
             } catch {
                 return false

@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Dataflow
 import PostgresOracle
 import SQL
@@ -21,7 +22,7 @@ struct ErrorOracleTests {
             for statement in try SQLCompiler.parse(text) {
                 guard
                     case .create(let deployment, _) = try SQLCompiler.bind(
-                        statement, catalog: catalog, connectors: ConnectorRegistry.descriptions)
+                        statement, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
                 else {
                     continue
                 }
@@ -60,7 +61,7 @@ struct ErrorOracleTests {
             for statement in try SQLCompiler.parse(text) {
                 guard
                     case .query(let plan, let relations) = try SQLCompiler.bind(
-                        statement, catalog: catalog, connectors: ConnectorRegistry.descriptions)
+                        statement, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
                 else {
                     continue
                 }

@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Dataflow
 import SQL
 
@@ -40,7 +41,8 @@ enum SQLTypes {
     static func isSupported(_ type: String) -> Bool {
         do throws(SQLError) {
             for statement in try SQLCompiler.parse("CREATE TABLE t (a \(type))") {
-                _ = try SQLCompiler.bind(statement, catalog: Catalog(), connectors: ConnectorRegistry.descriptions)
+                _ = try SQLCompiler.bind(
+                    statement, catalog: Catalog(), connectors: ConnectorRegistry.shared.descriptions)
             }
             return true
         } catch {

@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Dataflow
 import PostgresOracle
 import SQL
@@ -85,14 +86,14 @@ struct RuleOracleTests {
         var catalog = Catalog()
         for statement in try SQLCompiler.parse(table) {
             if case .create(let deployment, _) = try SQLCompiler.bind(
-                statement, catalog: catalog, connectors: ConnectorRegistry.descriptions)
+                statement, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
             {
                 catalog.apply(deployment)
             }
         }
         guard let statement = try SQLCompiler.parse(insert).first,
             case .insert(let plan) = try SQLCompiler.bind(
-                statement, catalog: catalog, connectors: ConnectorRegistry.descriptions)
+                statement, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
         else { throw OracleError(message: "not an INSERT: \(insert)") }
         return plan.rows
     }

@@ -17,7 +17,7 @@ package struct SinkDefinition: Sendable {
 
     /// The name as topics and HTTP headers allow it: any other byte is written as "-" and its hexadecimal digits. Use it
     /// together with the id, because two names may give the same.
-    var plainName: String {
+    package var plainName: String {
         name.utf8.map { byte in
             let letter: Character = Character(Unicode.Scalar(byte))
             let isPlain: Bool = letter.isASCII && (letter.isLetter || letter.isNumber || "._-".contains(letter))
@@ -28,7 +28,7 @@ package struct SinkDefinition: Sendable {
     /// nil if the relation is not a sink with a target.
     package init?(_ relation: Relation, _ catalog: Catalog) {
         guard case .sink = relation.kind, let node = catalog.nodes.first(where: { $0.id == relation.node }),
-            case .sink(let sink) = node.kind, sink.connector != BlackholeConnector.description.name
+            case .sink(let sink) = node.kind, sink.connector != BlackholeConnector.name
         else { return nil }
         self.init(
             relation: relation.id, name: relation.firstName, id: relation.sequence, connector: sink.connector,
@@ -50,37 +50,4 @@ package struct SinkDefinition: Sendable {
         self.key = key
         self.isAppendOnly = isAppendOnly
     }
-
-    /// The shortest time between two batches.
-    package var interval: Duration {
-        OptionType.microseconds(values.text("interval") ?? "").map { .microseconds($0) } ?? .zero
-    }
-
-    /// The sink's options, with their types.
-    var values: OptionValues {
-        OptionValues(name, options, ConnectorRegistry[connector]?.description.sink?.options ?? [])
-    }
-}
-
-/// What a node provides to the sinks that it runs.
-package struct SinkContext: Sendable {
-    /// The folders that sinks may write to.
-    package var folders: FileFolders
-    package var poster: any Poster
-    var secrets: Secrets { Secrets(folders: folders) }
-
-    package init(folders: FileFolders, poster: any Poster) {
-        self.folders = folders
-        self.poster = poster
-    }
-}
-
-/// Posts data to servers over HTTP.
-package protocol Poster: Sendable {
-    /// The status and the beginning of the answer. Redirects are not followed.
-    ///
-    /// - Throws: an error if no answer comes in time.
-    func post(
-        _ body: [UInt8], to url: String, headers: [(name: String, value: String)]
-    ) async throws(ConnectorError) -> (status: Int, text: String)
 }

@@ -103,5 +103,5 @@ package struct SinkBatch: Sendable {
         }
     }
     /// How much memory the rows take. As text, they take about as much.
-    var byteCount: Int { changes.reduce(0) { $0 + $1.byteCount } }
+    package var byteCount: Int { changes.reduce(0) { $0 + $1.byteCount } }
 }

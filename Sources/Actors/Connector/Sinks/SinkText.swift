@@ -22,7 +22,7 @@ package struct SinkText {
         self.init(batch, of: sink, format, slices: Self.sliceCount(batch.rowCount, rowsMax: rowsMax))
     }
 
-    static func sliceCount(_ rows: Int, rowsMax: Int) -> Int { max(1, (rows + rowsMax - 1) / rowsMax) }
+    package static func sliceCount(_ rows: Int, rowsMax: Int) -> Int { max(1, (rows + rowsMax - 1) / rowsMax) }
 
     /// - Parameter isMessages: the transport itself removes a row that has a key.
     package init(

@@ -38,7 +38,7 @@ struct RecordRoutes {
         let key = try Self.key(request, body)
         let tables: [TableSchema] = await coordinator.tables(of: topic)
         let ingest = try Ingest(
-            body, tables: tables, formats: ConnectorRegistry.formats,
+            body, tables: tables, formats: coordinator.connectors.formats,
             charset: request.headers[.contentType].flatMap(Self.charset)
         ) {
             try bodies.hold(body.count, records: $0, in: room)

@@ -5,12 +5,14 @@ struct CSVCutter {
     private let cutter: RecordCutter
     private let delimiter: UInt8
     private let quote: UInt8
+    private let escape: UInt8?
     private let isSpaced: Bool
     private let hasSeveralColumns: Bool
 
     init(_ layout: InputLayout) {
         cutter = RecordCutter(lineEnd: layout.lineEnd)
         (delimiter, quote, isSpaced) = (layout.delimiter, layout.quote, layout.isSpaced)
+        escape = layout.escape
         hasSeveralColumns = layout.columns.count > 1
     }
 
@@ -45,7 +47,7 @@ struct CSVCutter {
 
     /// Whether a line is a whole record, as most are: each quote from `first` on opens or closes a field, or is doubled.
     private func closesQuotes(_ base: UnsafeRawPointer, _ start: Int, _ first: Int, _ line: Int?) -> Bool {
-        guard let line, line - start < RecordCutter.recordBytesMax else { return false }
+        guard escape == nil, let line, line - start < RecordCutter.recordBytesMax else { return false }
         var (next, closed): (Int?, Int) = (first, start - 1)
         while let opening: Int = next {
             guard opening == closed + 1 || base.load(fromByteOffset: opening - 1, as: UInt8.self) == delimiter,
@@ -66,7 +68,10 @@ struct CSVCutter {
         while position < limit {
             let byte = text[position]
             if isQuoted {
-                if byte == quote {
+                if byte == escape, position + 1 < text.count, text[position + 1] == quote || text[position + 1] == byte
+                {
+                    position += 1
+                } else if byte == quote {
                     if position + 1 < text.count, text[position + 1] == byte { position += 1 } else { isQuoted = false }
                     hasClosed = !isQuoted
                 }

@@ -19,6 +19,8 @@ final class CSVReader: RecordReader {
     /// Whether numbers may have other marks than a decimal point.
     private let convertsNumbers: Bool
     private let null: [UInt8]?
+    /// The last record that had escapes, without them.
+    private var unescaped: [UInt8] = []
     /// The last date that was converted.
     private var dateText: [UInt8] = []
 
@@ -47,7 +49,51 @@ final class CSVReader: RecordReader {
         append(record, to: &builder.bytes)
     }
 
+    func note(onLast record: UnsafeRawBufferPointer) -> String? {
+        guard layout.skipped > 0, let label = texts(record)?.first(where: { !$0.isBlank }), label.bytes.count <= 20,
+            Self.totals.contains(HeaderMatch.word(label.string))
+        else { return nil }
+        return "the last line begins with \"\(label.string)\" and is read as a record: if it has totals, delete it"
+    }
+
+    private static let totals: Set<String> = [
+        "total", "totals", "grandtotal", "sum", "summe", "gesamt", "gesamtsumme", "totale", "totaal", "somme", "suma",
+    ]
+
     func append(_ record: UnsafeRawBufferPointer, to bytes: inout [UInt8]) -> Outcome {
+        guard layout.escape != nil, unescape(record) else { return appendUnescaped(record, to: &bytes) }
+        return unescaped.withUnsafeBytes { appendUnescaped($0, to: &bytes) }
+    }
+
+    /// Sets ``unescaped`` to the record with doubled quotes in place of escaped ones. Returns false if it has no escapes.
+    private func unescape(_ record: UnsafeRawBufferPointer) -> Bool {
+        guard let escape = layout.escape, record.contains(escape) else { return false }
+        unescaped.removeAll(keepingCapacity: true)
+        var (position, isQuoted, mayOpen) = (0, false, true)
+        while position < record.count {
+            let byte = record[position]
+            position += 1
+            if isQuoted, byte == escape, position < record.count,
+                record[position] == escape || record[position] == layout.quote
+            {
+                if record[position] == layout.quote { unescaped.append(layout.quote) }
+                unescaped.append(record[position])
+                position += 1
+                continue
+            }
+            unescaped.append(byte)
+            if byte == layout.quote, isQuoted || mayOpen {
+                // The second of two quotes opens the field again.
+                (isQuoted, mayOpen) = (!isQuoted, true)
+            } else {
+                mayOpen = byte == layout.delimiter || mayOpen && layout.isSpaced && byte == 0x20
+            }
+        }
+        return true
+    }
+
+    @inline(__always)
+    private func appendUnescaped(_ record: UnsafeRawBufferPointer, to bytes: inout [UInt8]) -> Outcome {
         guard !isPlain || mayGroup(record), record.count <= SourceDecoder.recordBytesMax else {
             bytes.append(contentsOf: record)
             return .value
@@ -225,6 +271,10 @@ final class CSVReader: RecordReader {
 
     /// The fields of a record as text; nil if the quoting is broken.
     func texts(_ record: UnsafeRawBufferPointer) -> [FieldText]? {
+        unescape(record) ? unescaped.withUnsafeBytes(unescapedTexts) : unescapedTexts(record)
+    }
+
+    private func unescapedTexts(_ record: UnsafeRawBufferPointer) -> [FieldText]? {
         guard split(record) else { return nil }
         return fields[..<fieldCount].map { field in
             var text: [UInt8] = []

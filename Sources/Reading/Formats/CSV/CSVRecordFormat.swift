@@ -11,6 +11,9 @@ package struct CSVRecordFormat: LogForm {
         options: [
             ConnectorOption("delimiter", .delimiter, "The character between fields, or `tab`."),
             ConnectorOption("quote", .quote, "The mark around fields, or `none`."),
+            ConnectorOption(
+                "escape", .oneOf(["\\"]),
+                "What stands before a quote inside a quoted field. By default, the quote is doubled."),
             ConnectorOption("null", .text, "The text that stands for NULL."),
         ],
         endings: [".csv", ".tsv"], output: .init(mediaType: "text/csv", ending: ".csv"), logForm: .csv
@@ -25,8 +28,9 @@ package struct CSVRecordFormat: LogForm {
     package func assumedLayout(for table: TableSchema) -> InputLayout { Self.layout(table.columns, table.options) }
 
     static func layout(_ columns: [ColumnSchema], _ options: [String: String]) -> InputLayout {
-        let options = ReadingOptions(options)
         var layout = InputLayout(.fields, .fields)
+        layout.escape = options["escape"]?.utf8.first
+        let options = ReadingOptions(options)
         layout.delimiter = options.delimiter ?? layout.delimiter
         layout.quote = options.quote ?? layout.quote
         layout.null = options.null

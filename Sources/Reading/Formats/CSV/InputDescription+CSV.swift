@@ -2,6 +2,10 @@
 extension InputDescription {
     mutating func readFields(_ text: UnsafeRawBufferPointer, _ isWhole: Bool) -> Bool {
         schema.format = .csv
+        if schema.options["escape"] == nil, Self.hasEscapes(text) {
+            schema.options["escape"] = "\\"
+            findings.append("a backslash stands before quotes inside fields")
+        }
         var best: (records: [[FieldText]], width: Int, share: Double)?
         let given = ReadingOptions(schema.options).delimiter.map { [$0] }
         for delimiter in given ?? [0x2C, 0x3B, 0x09, 0x7C] {
@@ -9,7 +13,6 @@ extension InputDescription {
             layout.delimiter = delimiter
             layout.lineEnd = RecordCutter.lineEnd(of: text, isWhole: isWhole)
             let records = Self.records(text, layout, isWhole)
-            guard !records.isEmpty else { return false }
             // The number of fields that most records have.
             var counts: [Int: Int] = [:]
             for record in records { counts[record.count, default: 0] += 1 }
@@ -48,6 +51,13 @@ extension InputDescription {
         // A table takes a single word for a value.
         if hasHeader, columns.map(\.type) == [.text] { schema.options["header"] = "true" }
         guard !columns.isEmpty else { return false }
+        if !hasHeader, given == nil, columns.allSatisfy({ $0.type == .text }),
+            columns.count == 1 || records.allSatisfy({ $0[0].bytes.count { $0 == 0x20 } >= 3 })
+        {
+            // A log's lines may have a few commas or semicolons, too.
+            readLines()
+            return true
+        }
         findLayout(text, isWhole)
         if hasUnclearNumber, layout.delimiter == 0x2C, layout.decimal == 0x2E, layout.hasProvenPoint == nil,
             schema.options["decimal"] == nil
@@ -58,6 +68,18 @@ extension InputDescription {
         }
         describeFields()
         return true
+    }
+
+    /// Whether a quote follows a backslash and does not end its field, and none is doubled inside a word.
+    private static func hasEscapes(_ text: UnsafeRawBufferPointer) -> Bool {
+        let ends: [UInt8] = [0x2C, 0x3B, 0x09, 0x7C, 0x0A, 0x0D, 0x22]
+        func has(_ mark: UInt8) -> Bool {
+            text.indices.dropFirst().dropLast(2).contains {
+                text[$0] == mark && text[$0 + 1] == 0x22 && !ends.contains(text[$0 + 2])
+                    && (mark != 0x22 || !ends.contains(text[$0 - 1]) && text[$0 - 1] != 0x5C)
+            }
+        }
+        return has(0x5C) && !has(0x22)
     }
 
     private mutating func describeFields() {

@@ -19,7 +19,14 @@ package struct JSONLayoutFinder {
         var documents = layout
         documents.shape = .documents
         if sample[start] == 0x5B { return documents }
-        guard sample[start] == 0x7B else { return layout }
+        guard sample[start] == 0x7B else {
+            var layout = layout
+            let line = sample[start...].prefix { $0 != layout.lineEnd }
+            if !line.contains(0x7B), line.contains(where: { $0 == 0x2C || $0 == 0x3B || $0 == 0x09 }) {
+                layout.notes.append("the text looks like CSV, but the table reads JSON: create it with format = 'csv'")
+            }
+            return layout
+        }
         let line = sample[start...].firstIndex(of: layout.lineEnd)
         guard let end = JSONCutter.documentEnd(sample, start, sample.count) else {
             // An object without an end is a broken line, unless more of it may come.

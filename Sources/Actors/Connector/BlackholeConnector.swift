@@ -1,0 +1,11 @@
+package import Dataflow
+
+/// Counts rows and forgets them. The workers do this themselves (``BlackholeOutlet``).
+package struct BlackholeConnector: ConnectorKind {
+    static let name = "blackhole"
+
+    package let description = ConnectorDescription(
+        name: Self.name, sink: .init(help: "Counts rows and forgets them.", hasFormat: false))
+
+    package init() {}
+}

@@ -1,0 +1,46 @@
+package import Dataflow
+package import Log
+package import Reading
+
+extension RecordSet.Lengths {
+    /// Those of the record that a reader has just added, which has so many bytes.
+    package init(_ outcome: RecordBuilder.Outcome, bytes: Int) {
+        let length = Int32(bytes)
+        self.init(key: outcome == .deletion ? length : -1, value: outcome == .value ? length : -1)
+    }
+}
+
+extension RecordSet {
+    /// The log's records for messages of a table, one for each.
+    package init(reading messages: [[UInt8]], as format: any RecordFormat, for table: TableSchema) {
+        let input = FormatInput(messagesOf: table)
+        let reader = format.reader(input)
+        var builder = RecordBuilder(input)
+        let lengths = messages.map { message in
+            message.withUnsafeBytes { Lengths(reading: $0, key: nil, with: reader, into: &builder) }
+        }
+        self.init(bytes: builder.bytes, lengths: lengths)
+    }
+}
+
+extension RecordSet.Lengths {
+    /// Reads one message into the builder. One that is too large becomes its refusal, because the log may not take it.
+    package init(
+        reading value: UnsafeRawBufferPointer?, key: UnsafeRawBufferPointer?, with reader: any RecordReader,
+        into builder: inout RecordBuilder
+    ) {
+        let start = builder.bytes.count
+        var outcome =
+            if let value { reader.read(value, key: key, into: &builder) } else {
+                reader.read(onlyKey: key, into: &builder)
+            }
+        let size = builder.bytes.count - start
+        if size > SourceDecoder.recordBytesMax {
+            builder.bytes.removeSubrange(start...)
+            outcome = builder.addRefusal(
+                value ?? key ?? .init(start: nil, count: 0),
+                because: "the record has \(size) bytes; the limit is \(SourceDecoder.recordBytesMax)")
+        }
+        self.init(outcome, bytes: builder.bytes.count - start)
+    }
+}

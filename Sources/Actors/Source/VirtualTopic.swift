@@ -1,0 +1,165 @@
+package import Dataflow
+package import Log
+package import Reading
+
+/// A topic whose records are not in the log. Each replay must get the same records again.
+///
+/// A connector makes a ``ComputedTopic`` or an ``OutsideTopic``.
+package protocol VirtualTopic: Sendable {
+    /// Finds the partitions when the first table is created: a text for each, such as its file or its first offset. The
+    /// control log keeps them.
+    func findPartitions() async throws(ConnectorError) -> [String]
+
+    /// What the tables of a topic must agree on. Connectors that came after wire version 6 need none.
+    var settings: TopicSettings? { get }
+}
+
+extension VirtualTopic {
+    package var settings: TopicSettings? { nil }
+}
+
+// MARK: Computed
+
+/// A topic whose rows follow from its options and their numbers. Workers compute them, and only while a view reads them.
+package protocol ComputedTopic: VirtualTopic {
+    var partitionCount: Int { get }
+    /// Records per second in all partitions. 0 if all are there from the start.
+    var rate: Double { get }
+
+    /// How many records a partition has so many microseconds after the table was created.
+    func end(of partition: Int, after age: Int64) -> Int64
+    /// How many it will have in the end. nil if it has no end.
+    func lastEnd(of partition: Int) -> Int64?
+    /// How many microseconds after the table was created a record is due.
+    func age(of offset: Int64, in partition: Int) -> Int64
+
+    func generator() -> any RowGenerator
+}
+
+extension ComputedTopic {
+    package func findPartitions() -> [String] { [] }
+}
+
+/// Computes the rows of a topic on one worker's thread.
+package protocol RowGenerator {
+    /// The rows that each table gets of these records, with the columns of its source. nil for a table that gets none.
+    func rows(in partition: Int, from offset: Int64, count: Int, for tables: [TableSchema]) -> [Delta?]
+}
+
+// MARK: Outside
+
+/// A topic whose records another system keeps. They are read in place.
+package protocol OutsideTopic: VirtualTopic {
+    /// Whether it ends, so that a command can wait until all of it is read.
+    var isBounded: Bool { get }
+
+    /// For the node that drives the epochs, during one generation.
+    ///
+    /// - Parameters:
+    ///   - name: the topic's name in frontiers.
+    ///   - created: when its first table was created, in microseconds since 1970.
+    func watcher(name: String, created: Int64) -> any TopicWatcher
+
+    /// For all workers of a node, during one generation or query.
+    func reader(name: String) -> any TopicReader
+}
+
+/// Reads an outside topic. Several calls may run at a time.
+package protocol TopicReader: Sendable {
+    /// The records of a partition from `offset` on, about `bytesMax` bytes, in the log's form. There are some.
+    ///
+    /// A read that fails is repeated for a minute, unless its error is final. Then the source stops.
+    func read(
+        partition: Int, from offset: Int64, bytesMax: Int, lane: LaneID
+    ) async throws(ConnectorError) -> [RecordBatch]
+
+    func close() async
+}
+
+extension TopicReader {
+    package func close() {}
+}
+
+/// Tells how many records an outside topic has.
+package protocol TopicWatcher: Sendable {
+    /// Gets ready. If it returns an opening, all nodes open the topic with it before they read (``TopicOpener``).
+    ///
+    /// - Parameters:
+    ///   - memo: the last ``memo()`` that was recorded.
+    ///   - wasRead: whether epochs have covered any of its records.
+    func prepare(memo: [UInt8]?, wasRead: Bool) async throws(TopicStop) -> TopicOpening?
+
+    /// The topic as it is now. This comes before every epoch, so it must be quick.
+    ///
+    /// - Parameter covered: how many records of each partition epochs have covered.
+    func look(covered: [Int64]) async -> TopicLook
+
+    /// Does the slow work, such as asking a server, until it is closed or cancelled. It calls `changed` when a look is due.
+    func follow(changed: @escaping @Sendable () -> Void) async
+
+    /// Whether it has a ``memo()``.
+    var keepsMemo: Bool { get }
+
+    /// What the log shall keep for the next watcher, such as hashes of what was read. nil for nothing new.
+    func memo() async -> [UInt8]?
+
+    func close() async
+}
+
+extension TopicWatcher {
+    package func prepare(memo: [UInt8]?, wasRead: Bool) -> TopicOpening? { nil }
+    package func follow(changed: @escaping @Sendable () -> Void) {}
+    package var keepsMemo: Bool { false }
+    package func memo() -> [UInt8]? { nil }
+    package func close() {}
+}
+
+/// What a watcher has found.
+package struct TopicLook: Sendable {
+    /// How many records each partition has.
+    package var ends: [Int64]
+    /// Whether all records that are there were counted.
+    package var isComplete = true
+    /// The longest time until the next look. nil if the watcher says when one is due.
+    package var nextLook: Duration?
+    /// Why the other system does not answer at the moment.
+    package var outage: String?
+    /// Why the topic is not read any further.
+    package var stop: TopicStop?
+    /// Findings about the input, for the user.
+    package var notes: [String] = []
+
+    package init(ends: [Int64]) { self.ends = ends }
+}
+
+/// Why a source stops until somebody acts.
+package struct TopicStop: Error, Sendable, Equatable {
+    package var message: String
+    /// Whether records that were read before cannot be read again.
+    package var isLost: Bool
+
+    package init(_ message: String, isLost: Bool) { (self.message, self.isLost) = (message, isLost) }
+}
+
+/// What a watcher has settled, and every node must know before it reads the topic.
+package struct TopicOpening: Hashable, Sendable {
+    package var table: TableSchema
+    /// See ``VirtualTopic/findPartitions()``.
+    package var partitions: [String]
+    /// When the table was created, in microseconds since 1970.
+    package var created: Int64
+    /// How each partition is written. nil for tables with the first reading rules.
+    package var layouts: [InputLayout]?
+
+    package init(table: TableSchema, partitions: [String], created: Int64, layouts: [InputLayout]?) {
+        (self.table, self.partitions, self.created, self.layouts) = (table, partitions, created, layouts)
+    }
+}
+
+/// A connector whose watchers return openings. It holds its open topics for the whole node, by their names in frontiers.
+package protocol TopicOpener: ConnectorKind {
+    func open(_ topic: String, _ opening: TopicOpening, format: any RecordFormat) async throws(ConnectorError)
+    func close(_ topic: String) async
+    /// Forgets the places at which a lane that has ended was reading.
+    func close(lane: LaneID) async
+}

@@ -1,0 +1,33 @@
+internal import Actors
+package import Dataflow
+
+/// The options of a table with connector `file`.
+package struct FileOptions: Hashable, Sendable, Codable {
+    package var path: String
+    package var isFollowed: Bool
+    // Builds up to wire version 6 get a topic's options in this form.
+    private var hasHeader: Bool
+    private var isCSV: Bool
+    /// nil means the first reading rules.
+    private var rules: Int?
+    private var encoding: String?
+
+    /// For a table whose options were accepted.
+    static func isFollowed(_ schema: TableSchema) -> Bool {
+        ["true", "on", "yes", "1"].contains(schema.options["follow"])
+    }
+
+    package init(_ schema: TableSchema) throws(OptionError) {
+        let options = OptionValues(schema, FileConnector.tables)
+        path = try options.required("path")
+        isFollowed = try options.flag("follow") ?? false
+        hasHeader = try options.flag("header") ?? false
+        isCSV = schema.format == .csv
+        guard schema.rules >= ReadingRules.lenient else { return }
+        rules = schema.rules
+        encoding = options.text("encoding")
+        if let encoding, TextEncoding(encoding) == nil {
+            throw OptionError(table: schema.name, option: "encoding", "is \"\(encoding)\", which is not supported")
+        }
+    }
+}

@@ -1,0 +1,95 @@
+internal import Actors
+internal import Dataflow
+internal import FoundationEssentials
+internal import Log
+internal import Reading
+
+/// How far a connector has read one of its files. The positions of all files are recorded with the records that they
+/// cover.
+struct FilePosition: Codable, Sendable, Equatable {
+    var path: String
+    var partition: Int
+    var mark = FileMark()
+    /// The mark's hash after the first record. nil if it was not kept.
+    var first: UInt64?
+    /// Of a followed file, hashes of its first and last records. nil if they were not kept.
+    var samples: RecordSamples?
+    /// 0 if they were not kept.
+    var device: UInt64 = 0
+    var inode: UInt64 = 0
+    /// nil if it must still be found.
+    var layout: InputLayout?
+    /// Whether the text is no longer at its path. It is remembered, so that a copy of it is recognised.
+    var isPast = false
+
+    init(path: String, partition: Int) {
+        self.path = path
+        self.partition = partition
+    }
+
+    /// Tables with the first reading rules keep the lines `partition bytes records hash path`, which older builds can
+    /// read.
+    static func encode(_ positions: [FilePosition], rules: Int) throws(ConnectorError) -> [UInt8] {
+        if rules < ReadingRules.lenient {
+            let lines = positions.filter { !$0.isPast }.map {
+                "\($0.partition) \($0.mark.bytes) \($0.mark.records) \($0.mark.hash) \($0.path)"
+            }
+            return Array(lines.joined(separator: "\n").utf8)
+        }
+        do {
+            return Array(try JSONEncoder().encode(positions))
+        } catch {
+            throw ConnectorError("the position cannot be written: \(error)", isFinal: true)
+        }
+    }
+
+    static func decode(_ bytes: [UInt8]?) throws(ConnectorError) -> [FilePosition] {
+        guard let bytes else { return [] }
+        if bytes.first == UInt8(ascii: "[") {
+            do {
+                return try JSONDecoder().decode([FilePosition].self, from: Data(bytes))
+            } catch {
+                throw ConnectorError("the recorded position cannot be read: \(error)", isFinal: true)
+            }
+        }
+        return try String(decoding: bytes, as: UTF8.self).split(separator: "\n").map { line throws(ConnectorError) in
+            let fields = line.split(separator: " ", maxSplits: 4)
+            guard fields.count == 5, let partition = Int(fields[0]), let bytes = Int64(fields[1]),
+                let records = Int64(fields[2]), let hash = UInt64(fields[3])
+            else { throw ConnectorError("the recorded position cannot be read: \(line)", isFinal: true) }
+            var position = FilePosition(path: String(fields[4]), partition: partition)
+            position.mark = FileMark(bytes: bytes, records: records, hash: hash)
+            return position
+        }
+    }
+}
+
+/// Hashes of the first and the last few records that were read. They show whether a new text is an old one with changes.
+struct RecordSamples: Codable, Sendable, Equatable {
+    private var first: [UInt64] = []
+    private var last: [UInt64] = []
+
+    private static let count = 4
+
+    var all: Set<UInt64> { Set(first + last) }
+
+    mutating func add(_ records: RecordSet) {
+        let numbers = 0..<records.count
+        first += Self.hashes(of: records, numbers.prefix(Self.count - first.count))
+        last = (last + Self.hashes(of: records, numbers.suffix(Self.count))).suffix(Self.count)
+    }
+
+    /// The hashes of records at the beginning or at the end of a set.
+    static func hashes(of records: RecordSet, _ numbers: Range<Int>) -> [UInt64] {
+        let sizes = records.lengths[numbers].map { Int(max($0.key, 0)) + Int(max($0.value, 0)) }
+        var start = numbers.lowerBound == 0 ? 0 : records.bytes.count - sizes.reduce(0, +)
+        return records.bytes.withUnsafeBytes { bytes in
+            sizes.map { size in
+                var mark = FileMark()
+                mark.add(UnsafeRawBufferPointer(rebasing: bytes[start..<start + size]), isHashed: true)
+                start += size
+                return mark.hash
+            }
+        }
+    }
+}

@@ -1,0 +1,359 @@
+package import Actors
+internal import Dataflow
+internal import Glibc
+package import Log
+internal import Reading
+
+/// The files of a connector. Each is read once, even if files grow, are renamed, are copied and truncated, or are
+/// compressed.
+///
+/// A file is known by its inode. If a new file begins with everything that was read of a missing one, it is a copy, and
+/// reading continues there. Use it from one thread.
+package final class FileSet {
+    private let files: TableFiles
+    private let options: FileOptions
+    private let partitionCount: Int
+    private var positions: [FilePosition]
+    /// Open files, by their index in `positions`.
+    private var cursors: [Int: FileCursor] = [:]
+    /// Files that are not followed and were read to their end. They are closed, since there may be thousands.
+    private var finished: Set<Int> = []
+    /// Files that may be unfinished copies, by path: their size, and since when they have had it.
+    private var doubts: [String: (size: Int64, since: ContinuousClock.Instant)] = [:]
+    /// Since when a file that left its path has had no new data, by its index.
+    private var silentSince: [Int: ContinuousClock.Instant] = [:]
+    /// Notes that were not returned yet.
+    private var notes: [String] = []
+
+    /// How many bytes and records of one file are read at once.
+    private static let bytesPerRead = 2 << 20
+    private static let recordsPerRead: Int64 = 50_000
+    /// How many missing files are remembered.
+    private static let pastMax = 100
+    /// A file may look like a copy of another one. It waits this long for the other one to be truncated or removed, or
+    /// for more data of its own.
+    private static let doubtTime = Duration.seconds(2)
+    /// How long a renamed file is still read. Its writer may not have noticed yet.
+    private static let renamedTime = Duration.seconds(60)
+
+    package init(
+        _ files: TableFiles, _ options: FileOptions, partitionCount: Int, recorded: [UInt8]?
+    ) throws(ConnectorError) {
+        self.files = files
+        self.options = options
+        self.partitionCount = partitionCount
+        positions = try FilePosition.decode(recorded)
+    }
+
+    /// The result of reading all files once.
+    package struct Step: Sendable {
+        /// The records of each file, in order.
+        package var records: [(partition: Int, records: RecordSet)] = []
+        /// The position after these records.
+        package var position: [UInt8] = []
+        /// News for the user.
+        package var notes: [String] = []
+    }
+
+    package func next() throws(ConnectorError) -> Step {
+        var step = Step()
+        try findFiles()
+        for place in positions.indices where !positions[place].isPast && !finished.contains(place) {
+            let records = try read(place)
+            guard records.count > 0 else { continue }
+            silentSince[place] = nil
+            step.records.append((positions[place].partition, records))
+            // Rows of later files replace those with the same key, so they must not overtake them.
+            if !files.schema.primaryKey.isEmpty, cursors[place]?.isAtEnd == false { break }
+        }
+        (step.notes, notes) = (notes, [])
+        if !step.records.isEmpty { step.position = try FilePosition.encode(positions, rules: files.schema.rules) }
+        return step
+    }
+
+    private func read(_ place: Int) throws(ConnectorError) -> RecordSet {
+        guard let cursor = try cursor(place) else { return RecordSet() }
+        let records = try cursor.read(
+            bytesMax: Self.bytesPerRead, recordsMax: Self.recordsPerRead, collecting: true)
+        positions[place].mark = cursor.mark
+        if options.isFollowed, records.count > 0 {
+            var samples = positions[place].samples ?? RecordSamples()
+            samples.add(records)
+            positions[place].samples = samples
+        }
+        if !options.isFollowed, cursor.isAtEnd, !cursor.hasRest {
+            cursors[place] = nil
+            finished.insert(place)
+            if let note = cursor.noteOnLastRecord { notes.append("\(positions[place].path): \(note)") }
+        } else if cursor.isStuckInLine {
+            notes.append("\(positions[place].path): the last line is not read until it has a line end")
+        }
+        return records
+    }
+
+    // MARK: finding files
+
+    private struct Found {
+        var path: String
+        var device: UInt64
+        var inode: UInt64
+        var size: Int64
+    }
+
+    private static func look(at path: String) -> Found? {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return nil }
+        return Found(
+            path: path, device: UInt64(status.st_dev), inode: UInt64(status.st_ino), size: Int64(status.st_size))
+    }
+
+    private func findFiles() throws(ConnectorError) {
+        // Files that are not followed are searched for only once.
+        if !options.isFollowed, !positions.isEmpty { return }
+        let known = Set(positions.lazy.filter { !$0.isPast }.map(\.path))
+        let paths = try files.folders.files(matching: options.path, known: known)
+        let found = paths.compactMap { Self.look(at: $0) }
+        for path in paths where path.unicodeScalars.contains("\u{FFFD}") && !found.contains(where: { $0.path == path })
+        {
+            notes.append("\(path): it is not read, because its name is not UTF-8: rename it")
+        }
+        if found.isEmpty, !options.isFollowed {
+            throw ConnectorError("no file matches \"\(options.path)\"", isMissing: true)
+        }
+        try followKnown(found)
+        for file in found where !isKnown(file) {
+            guard !file.path.utf8.contains(0x0A) else {
+                throw ConnectorError("a file's name has a line end: \"\(file.path)\"", isFinal: true)
+            }
+            try add(file, found)
+        }
+        forgetPast()
+    }
+
+    private func isKnown(_ file: Found) -> Bool {
+        positions.contains { !$0.isPast && $0.inode == file.inode && $0.device == file.device }
+    }
+
+    /// Notices what has happened to the known files.
+    private func followKnown(_ found: [Found]) throws(ConnectorError) {
+        for place in positions.indices where !positions[place].isPast {
+            if positions[place].inode == 0, let file = found.first(where: { $0.path == positions[place].path }) {
+                (positions[place].device, positions[place].inode) = (file.device, file.inode)
+            }
+            let file = found.first { $0.inode == positions[place].inode && $0.device == positions[place].device }
+            if let file {
+                positions[place].path = file.path
+                silentSince[place] = nil
+                if options.isFollowed, try cursors[place]?.isUnchanged() == false { beginAnew(place) }
+                continue
+            }
+            // The file was renamed or removed. The open file can still be read for a while.
+            let now = ContinuousClock.now
+            let since = silentSince[place] ?? now
+            silentSince[place] = since
+            if cursors[place] == nil && !findRenamed(place) || now - since > Self.renamedTime { forget(place) }
+        }
+    }
+
+    /// Finds a renamed file after a restart. It is in the same folder.
+    private func findRenamed(_ place: Int) -> Bool {
+        let position = positions[place]
+        let folder = position.path.lastIndex(of: "/").map { String(position.path[...$0]) } ?? "./"
+        guard position.inode != 0, let opened = opendir(folder) else { return false }
+        defer { closedir(opened) }
+        while let entry = readdir(opened) {
+            guard UInt64(entry.pointee.d_ino) == position.inode else { continue }
+            let name = withUnsafeBytes(of: entry.pointee.d_name) { bytes in
+                String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
+            }
+            guard let file = Self.look(at: folder + name), file.device == position.device else { continue }
+            positions[place].path = file.path
+            return true
+        }
+        return false
+    }
+
+    /// The file was truncated, and is written again from its start.
+    private func beginAnew(_ place: Int) {
+        let position = positions[place]
+        forget(place)
+        var anew = FilePosition(path: position.path, partition: position.partition)
+        (anew.device, anew.inode) = (position.device, position.inode)
+        positions.append(anew)
+    }
+
+    private func forget(_ place: Int) {
+        positions[place].isPast = true
+        cursors[place] = nil
+        silentSince[place] = nil
+    }
+
+    private func forgetPast() {
+        let past = positions.count { $0.isPast }
+        guard past > Self.pastMax || positions.contains(where: { $0.isPast && $0.mark.records == 0 }) else { return }
+        var surplus = past - Self.pastMax
+        var kept: [(place: Int, position: FilePosition)] = []
+        for (place, position) in positions.enumerated() {
+            if position.isPast, surplus > 0 || position.mark.records == 0 {
+                surplus -= 1
+                continue
+            }
+            kept.append((place, position))
+        }
+        let old = (cursors, silentSince)
+        (cursors, silentSince) = ([:], [:])
+        for (place, entry) in kept.enumerated() {
+            cursors[place] = old.0[entry.place]
+            silentSince[place] = old.1[entry.place]
+        }
+        positions = kept.map(\.position)
+    }
+
+    // MARK: new files
+
+    private func add(_ file: Found, _ found: [Found]) throws(ConnectorError) {
+        let before = positions.last { $0.path == file.path || $0.isPast && $0.inode == file.inode }
+        var position = FilePosition(
+            path: file.path, partition: before?.partition ?? positions.count { !$0.isPast } % partitionCount)
+        (position.device, position.inode) = (file.device, file.inode)
+        guard options.isFollowed else {
+            positions.append(position)
+            return
+        }
+        guard let layout = try layout(of: file.path), let first = try first(of: file.path, layout) else { return }
+        (position.layout, position.first) = (layout, first)
+        var isDoubtful = false
+        for (place, other) in positions.enumerated()
+        where other.first == first && other.mark.records > 0 && Self.isRelated(other.path, file.path) {
+            let isGone = other.isPast || !found.contains { $0.inode == other.inode && $0.device == other.device }
+            switch try compare(file.path, layout, with: other.mark) {
+            case .different: continue
+            case .same where isGone:
+                (position.mark, position.samples) = (other.mark, other.samples)
+                position.partition = other.partition
+                forget(place)
+                positions[place].mark = FileMark()
+                doubts[file.path] = nil
+                positions.append(position)
+                return
+            case .same, .shorter: isDoubtful = true
+            }
+        }
+        if isDoubtful {
+            let now = ContinuousClock.now
+            let known = doubts[file.path].flatMap { $0.size == file.size ? $0 : nil } ?? (size: file.size, since: now)
+            doubts[file.path] = known
+            if now - known.since < Self.doubtTime { return }
+        }
+        doubts[file.path] = nil
+        positions.append(position)
+    }
+
+    /// Whether a file may have got this name when it was rotated, such as `a.log` and `a.log.1`, `a.log.2.gz` or
+    /// `a-20260105.log`.
+    private static func isRelated(_ first: String, _ second: String) -> Bool {
+        func stem(_ path: String) -> Substring {
+            let name = path[(path.lastIndex(of: "/").map { path.index(after: $0) } ?? path.startIndex)...]
+            return name.prefix { $0 != "." }
+        }
+        let (first, second) = (stem(first), stem(second))
+        return !first.isEmpty && !second.isEmpty && (first.hasPrefix(second) || second.hasPrefix(first))
+    }
+
+    private enum Comparison { case same, shorter, different }
+
+    private func compare(_ path: String, _ layout: InputLayout, with mark: FileMark) throws(ConnectorError)
+        -> Comparison
+    {
+        let cursor = try FileCursor(path: path, of: files, layout, isFollowed: true, isHashing: true)
+        try Self.pass(cursor, to: mark.records)
+        if cursor.mark.records < mark.records { return .shorter }
+        return cursor.mark.hash == mark.hash ? .same : .different
+    }
+
+    /// The hash of the first record. nil if there is none yet.
+    private func first(of path: String, _ layout: InputLayout) throws(ConnectorError) -> UInt64? {
+        let cursor = try FileCursor(path: path, of: files, layout, isFollowed: true, isHashing: true)
+        try Self.pass(cursor, to: 1)
+        return cursor.mark.records == 1 ? cursor.mark.hash : nil
+    }
+
+    /// Reads up to this number of records, or to the present end.
+    private static func pass(_ cursor: FileCursor, to records: Int64) throws(ConnectorError) {
+        while cursor.mark.records < records {
+            let before = cursor.mark.records
+            _ = try cursor.read(bytesMax: 4 << 20, recordsMax: records - before, collecting: false)
+            if cursor.mark.records == before, cursor.isAtEnd { return }
+        }
+    }
+
+    private func layout(of path: String) throws(ConnectorError) -> InputLayout? {
+        var layout = try files.layout(of: path, isFollowed: options.isFollowed)
+        if options.isFollowed,
+            let earlier = positions.last(where: {
+                $0.layout != nil && ($0.path.hasPrefix(path) || path.hasPrefix($0.path))
+            })?.layout
+        {
+            layout = layout?.continuing(earlier)
+        }
+        notes += (layout?.notes ?? []).map { "\(path): \($0)" }
+        return layout
+    }
+
+    /// A new text at a path is read from its start, as after a rotation. But if it has most of the former one's records,
+    /// somebody has edited the file, and these would come twice. With a key, they only replace themselves.
+    private func checkNotEdited(_ place: Int, _ layout: InputLayout) throws(ConnectorError) {
+        let path = positions[place].path
+        guard let former = positions[..<place].last(where: { $0.path == path && $0.mark.records > 0 }),
+            let samples = former.samples?.all, samples.count > 1
+        else { return }
+        let cursor = try FileCursor(path: path, of: files, layout, isFollowed: true, isHashing: false)
+        var missing = samples
+        while true {
+            let records = try cursor.read(
+                bytesMax: Self.bytesPerRead, recordsMax: Self.recordsPerRead, collecting: true)
+            missing.subtract(RecordSamples.hashes(of: records, 0..<records.count))
+            if cursor.isAtEnd || cursor.mark.records > 2 * former.mark.records { break }
+        }
+        let found = samples.count - missing.count
+        guard found > missing.count || found == missing.count && cursor.mark.records >= former.mark.records else {
+            return
+        }
+        guard files.schema.primaryKey.isEmpty else {
+            return notes.append("\(path): it was edited, so all its records are read again")
+        }
+        throw ConnectorError(
+            "\"\(path)\" was edited after \(former.mark.records) of its records were read, and reading it again would "
+                + "double them. Put it back as it was and restart the node, or create the table again", isFinal: true)
+    }
+
+    // MARK: opening
+
+    /// Opens the file at its position. nil if it is still empty. Everything before the position must be what was read
+    /// then.
+    private func cursor(_ place: Int) throws(ConnectorError) -> FileCursor? {
+        if let cursor = cursors[place] { return cursor }
+        let position = positions[place]
+        if position.layout == nil { positions[place].layout = try layout(of: position.path) }
+        guard let layout = positions[place].layout else { return nil }
+        if options.isFollowed, position.mark.records == 0 { try checkNotEdited(place, layout) }
+        let cursor = try FileCursor(
+            path: position.path, of: files, layout, isFollowed: options.isFollowed, isHashing: true)
+        try Self.pass(cursor, to: position.mark.records)
+        let isShorter = cursor.mark.records < position.mark.records
+        if isShorter || position.mark.records > 0 && cursor.mark.hash != position.mark.hash {
+            if options.isFollowed {
+                beginAnew(place)
+                return nil
+            }
+            throw ConnectorError(
+                isShorter
+                    ? "\"\(position.path)\" has \(cursor.mark.records) records, but \(position.mark.records) were read before"
+                    : "\"\(position.path)\" has changed: its first \(position.mark.records) records differ from those read before",
+                isFinal: true)
+        }
+        if position.first == nil, options.isFollowed { positions[place].first = try first(of: position.path, layout) }
+        cursors[place] = cursor
+        return cursor
+    }
+}

@@ -1,0 +1,174 @@
+internal import Actors
+internal import Dataflow
+internal import Glibc
+internal import Reading
+
+/// Writes each batch of a sink to a file of its own, exactly once.
+///
+/// A batch is first written to a hidden file and synced. Then the log records it, and the file gets its name. So for
+/// each recorded file, either the hidden or the finished one exists, unless somebody has taken the finished one away. A
+/// file's name has the number of its last epoch: `<sink>-000000000042.ndjson`.
+actor FileSink: SinkTarget {
+    private let sink: SinkDefinition
+    private let folder: String
+    private let format: any RecordFormat
+    private let folders: FileFolders
+    private nonisolated let executor = WorkerExecutor(index: -1)
+    /// The sink's name in the form used in file names.
+    private let name: String
+    private var mayHaveLeftovers = true
+
+    nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
+
+    /// How many rows are held in memory as text at once.
+    private static let sliceRowsMax = 65_536
+
+    init(_ sink: SinkDefinition, _ context: SinkContext, _ folders: FileFolders) throws(OptionError) {
+        self.sink = sink
+        self.folders = folders
+        folder = try context.options.required("path")
+        format = context.format
+        name = Self.escaped(sink.name)
+    }
+
+    deinit { executor.stop() }
+
+    // MARK: Names
+
+    /// Keeps letters, digits, `_` and `-`. Other bytes become `%` and two digits.
+    private static func escaped(_ name: String) -> String {
+        var text = ""
+        for byte in name.utf8 {
+            switch byte {
+            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
+                UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "_"), UInt8(ascii: "-"):
+                text.unicodeScalars.append(Unicode.Scalar(byte))
+            default:
+                let digits = String(byte, radix: 16, uppercase: true)
+                text += "%" + (digits.utf8.count == 1 ? "0" : "") + digits
+            }
+        }
+        return text
+    }
+
+    private func path(of record: SinkRecord) -> String {
+        let number = "\(record.to.epoch)"
+        let zeros = String(repeating: "0", count: max(0, 12 - number.utf8.count))
+        return "\(folder)/\(name)-\(zeros)\(number)\(format.description.output?.ending ?? "")"
+    }
+
+    /// Different writers use different names. So a writer that was wrongly thought dead does no harm.
+    private func hiddenPath(of record: SinkRecord) -> String {
+        "\(hiddenStart)\(record.to.epoch).\(record.writer).part"
+    }
+
+    private var hiddenStart: String { "\(folder)/.\(name).\(sink.id)." }
+    /// This file marks the folder that the sink writes to, on any machine.
+    private var markPath: String { hiddenStart + "sink" }
+
+    // MARK: Steps
+
+    func open(_ last: SinkRecord?) throws(ConnectorError) -> Bool {
+        try folders.check(folder)
+        var status = stat()
+        guard stat(folder, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
+            throw ConnectorError("the folder \"\(folder)\" does not exist; create it", isMissing: true)
+        }
+        if let last {
+            try publish(last)
+        } else {
+            let descriptor = Glibc.open(markPath, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o644)
+            guard descriptor >= 0 else { throw failure("create", markPath) }
+            close(descriptor)
+            try syncFolder()
+        }
+        mayHaveLeftovers = true
+        return true
+    }
+
+    func prepare(_ batch: SinkBatch) throws(ConnectorError) -> String? {
+        try checkFolder()
+        if mayHaveLeftovers { removeLeftovers(upTo: batch.record.writer) }
+        let path = path(of: batch.record)
+        guard access(path, F_OK) != 0 else {
+            throw ConnectorError("\"\(path)\" exists already, so another sink writes to this folder, too")
+        }
+        let hidden = hiddenPath(of: batch.record)
+        let descriptor = Glibc.open(hidden, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o644)
+        guard descriptor >= 0 else { throw failure("create", hidden) }
+        defer { close(descriptor) }
+        do throws(ConnectorError) {
+            let text = SinkText(batch, of: sink, format, rowsMax: Self.sliceRowsMax)
+            var bytes = text.header
+            for slice in 0..<text.sliceCount {
+                _ = text.rows(ofSlice: slice).append(to: &bytes)
+                try write(bytes, to: descriptor, hidden)
+                bytes.removeAll(keepingCapacity: true)
+            }
+            guard fsync(descriptor) == 0 else { throw failure("sync", hidden) }
+            try syncFolder()
+            return nil
+        } catch {
+            // Otherwise, the unfinished file would keep a full disk full.
+            unlink(hidden)
+            throw error
+        }
+    }
+
+    func publish(_ batch: SinkBatch) throws(ConnectorError) { try publish(batch.record) }
+
+    /// Gives the file its name, unless it has it already.
+    private func publish(_ record: SinkRecord) throws(ConnectorError) {
+        let hidden = hiddenPath(of: record)
+        if rename(hidden, path(of: record)) != 0, errno != ENOENT { throw failure("rename", hidden) }
+        // In another folder, a missing file does not mean that it has its name.
+        try checkFolder()
+        try syncFolder()
+    }
+
+    /// A folder that was unmounted or replaced lacks the mark.
+    private func checkFolder() throws(ConnectorError) {
+        guard access(markPath, F_OK) != 0 else { return }
+        throw ConnectorError(
+            "\"\(folder)\" is not the folder that the sink wrote to before, because \(markPath) is missing. "
+                + "Mount that folder on this machine, or create that file to continue in this folder")
+    }
+
+    // MARK: Files
+
+    private func write(_ bytes: [UInt8], to descriptor: Int32, _ path: String) throws(ConnectorError) {
+        var done = 0
+        while done < bytes.count {
+            let count = bytes.withUnsafeBytes { buffer in
+                let rest = UnsafeRawBufferPointer(rebasing: buffer[done...])
+                return Glibc.write(descriptor, rest.baseAddress, rest.count)
+            }
+            if count < 0 {
+                if errno == EINTR { continue }
+                throw failure("write", path)
+            }
+            done += count
+        }
+    }
+
+    private func syncFolder() throws(ConnectorError) {
+        let descriptor = Glibc.open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw failure("open", folder) }
+        defer { close(descriptor) }
+        guard fsync(descriptor) == 0 else { throw failure("sync", folder) }
+    }
+
+    /// Removes files that earlier writers prepared but the log did not record. Those of later writers stay, because
+    /// this one may have been replaced while it stood still.
+    private func removeLeftovers(upTo writer: Int64) {
+        for path in FilePattern.files(matching: hiddenStart + "*.part") {
+            let number = path.split(separator: ".").dropLast().last.flatMap { Int64($0) }
+            if let number, number <= writer { unlink(path) }
+        }
+        mayHaveLeftovers = false
+    }
+
+    private func failure(_ step: String, _ path: String) -> ConnectorError {
+        ConnectorError("cannot \(step) \"\(path)\": \(String(cString: strerror(errno)))")
+    }
+}

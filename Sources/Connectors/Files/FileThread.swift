@@ -1,0 +1,86 @@
+package import Actors
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// The thread that reads files. It also holds the open virtual topics.
+package actor FileThread {
+    private nonisolated let executor: WorkerExecutor
+    private let folders: FileFolders
+    private var topics: [String: FileIndex] = [:]
+    /// The connectors' files, by topic.
+    private var sets: [String: FileSet] = [:]
+
+    package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
+
+    package init(folders: FileFolders = .all) {
+        self.folders = folders
+        executor = WorkerExecutor(index: -1)
+    }
+
+    deinit { executor.stop() }
+
+    func open(_ name: String, _ opening: TopicOpening, of files: TableFiles) throws(ConnectorError) {
+        topics[name] = try FileIndex(opening, of: files)
+    }
+
+    func close(_ name: String) { topics[name] = nil }
+
+    /// Closes the readers of a lane that has ended.
+    func close(lane: LaneID) {
+        for topic in topics.values { topic.close(lane) }
+    }
+
+    /// Checks that these files can be opened. The error names the first one that cannot.
+    package func check(_ paths: [String]) throws(ConnectorError) {
+        for path in paths { _ = try FileStream(path: path, in: folders) }
+    }
+
+    /// How the files of a virtual topic are read. This is found once, before the first record.
+    func layouts(_ paths: [String], of files: TableFiles, isFollowed: Bool) throws(ConnectorError) -> [InputLayout] {
+        try paths.map { path throws(ConnectorError) in
+            try files.layout(of: path, isFollowed: isFollowed) ?? files.format.assumedLayout(for: files.schema)
+        }
+    }
+
+    func scan(_ name: String) -> FileIndex.State { topics[name]?.scan() ?? FileIndex.State() }
+
+    /// Counts records until what was read before has been found again, or a file turns out to differ.
+    func verify(_ name: String, _ expected: [FileMark]) async -> FileIndex.State {
+        topics[name]?.expect(expected)
+        while true {
+            let state = scan(name)
+            let isBehind = zip(state.marks, expected).contains { $0.records < $1.records }
+            guard isBehind, state.failure == nil, !state.isComplete else { return state }
+            // Other topics and tables read on this thread, too.
+            await Task.yield()
+        }
+    }
+
+    /// Searching for files may wait for the disk, so it happens here.
+    package func files(matching path: String) throws(ConnectorError) -> [String] { try folders.files(matching: path) }
+
+    func read(
+        _ name: String, partition: Int, lane: LaneID, from offset: Int64, bytesMax: Int
+    ) throws(ConnectorError) -> [RecordBatch] {
+        guard let topic = topics[name] else { throw ConnectorError("\(name)/\(partition) is not open", isFinal: true) }
+        return try topic.read(FileIndex.Reader(lane: lane, partition: partition), from: offset, bytesMax: bytesMax)
+    }
+
+    // MARK: connectors
+
+    /// Opens a connector's files at their recorded position.
+    func openSet(
+        _ files: TableFiles, _ options: FileOptions, partitionCount: Int, recorded: [UInt8]?
+    ) throws(ConnectorError) {
+        sets[files.schema.topic] = try FileSet(
+            files, options, partitionCount: partitionCount, recorded: recorded)
+    }
+
+    func nextOfSet(_ topic: String) throws(ConnectorError) -> FileSet.Step {
+        guard let set = sets[topic] else { preconditionFailure("the files of \(topic) are not open") }
+        return try set.next()
+    }
+
+    func closeSet(_ topic: String) { sets[topic] = nil }
+}

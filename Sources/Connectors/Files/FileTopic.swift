@@ -1,0 +1,145 @@
+internal import Actors
+internal import Dataflow
+internal import FoundationEssentials
+internal import Log
+internal import Reading
+
+/// A virtual topic of files that only grow. Each file is a partition.
+struct FileTopic: OutsideTopic {
+    let files: TableFiles
+    let options: FileOptions
+    let paths: [String]
+    let thread: FileThread
+
+    var settings: TopicSettings? { TopicSettings(kind: "files", options) }
+    var isBounded: Bool { !options.isFollowed }
+
+    func findPartitions() async throws(ConnectorError) -> [String] {
+        let paths = try await thread.files(matching: options.path)
+        guard (1...ConnectorOption.partitionsMax).contains(paths.count) else {
+            throw ConnectorError(
+                "\"\(options.path)\" names \(paths.count) files, not 1 to \(ConnectorOption.partitionsMax)")
+        }
+        try await thread.check(paths)
+        return paths
+    }
+
+    func watcher(name: String, created: Int64) -> any TopicWatcher { FileWatcher(self, name: name, created: created) }
+
+    func reader(name: String) -> any TopicReader { Reader(name: name, thread: thread) }
+
+    private struct Reader: TopicReader {
+        let name: String
+        let thread: FileThread
+
+        func read(
+            partition: Int, from offset: Int64, bytesMax: Int, lane: LaneID
+        ) async throws(ConnectorError) -> [RecordBatch] {
+            do throws(ConnectorError) {
+                return try await thread.read(name, partition: partition, lane: lane, from: offset, bytesMax: bytesMax)
+            } catch {
+                throw ConnectorError(error.message, isFinal: true)
+            }
+        }
+    }
+}
+
+/// Counts the records of a topic's files. After a restart, each file must begin with what was read before.
+///
+/// Its memo has a line `bytes records hash layout` for every file. Tables with the first reading rules have no layout.
+private actor FileWatcher: TopicWatcher {
+    private let topic: FileTopic
+    private let name: String
+    private let created: Int64
+    /// The text of each file's layout, with a blank before it. Empty without layouts.
+    private var layoutTexts: [String] = []
+    private var notes: [String] = []
+    /// What must be found again before anything counts. nil once that was done.
+    private var expected: [FileMark]?
+    /// What the next memo says. nil if the last one has said it.
+    private var unrecorded: [FileMark]?
+    private var marks: [FileMark] = []
+
+    /// How often a followed file is checked while nothing else happens.
+    private static let poll: Duration = .milliseconds(100)
+
+    init(_ topic: FileTopic, name: String, created: Int64) {
+        (self.topic, self.name, self.created) = (topic, name, created)
+    }
+
+    nonisolated var keepsMemo: Bool { true }
+
+    func prepare(memo: [UInt8]?, wasRead: Bool) async throws(TopicStop) -> TopicOpening? {
+        var layouts: [InputLayout]?
+        (marks, layouts) = try decode(memo)
+        expected = marks
+        if layouts == nil, topic.files.firstLayout == nil {
+            do throws(ConnectorError) {
+                layouts = try await topic.thread.layouts(
+                    topic.paths, of: topic.files, isFollowed: topic.options.isFollowed)
+            } catch {
+                throw TopicStop(error.message, isLost: memo != nil)
+            }
+            unrecorded = marks
+        }
+        layoutTexts = try (layouts ?? []).map(Self.text)
+        notes = zip(topic.paths, layouts ?? []).flatMap { path, layout in layout.notes.map { "\(path): \($0)" } }
+        return TopicOpening(table: topic.files.schema, partitions: topic.paths, created: created, layouts: layouts)
+    }
+
+    func look(covered: [Int64]) async -> TopicLook {
+        let expected = expected
+        self.expected = nil
+        let state = if let expected { await topic.thread.verify(name, expected) } else { await topic.thread.scan(name) }
+        var look = TopicLook(ends: state.ends)
+        (look.isComplete, look.notes) = (state.isComplete, notes)
+        if let failure = state.failure {
+            look.stop = TopicStop(failure, isLost: expected != nil)
+            return look
+        }
+        look.nextLook = !state.isComplete ? .microseconds(1) : topic.options.isFollowed ? Self.poll : nil
+        // Progress is recorded when the counting has paused.
+        if state.isComplete, state.marks != marks { (marks, unrecorded) = (state.marks, state.marks) }
+        return look
+    }
+
+    func memo() -> [UInt8]? {
+        guard let marks = unrecorded else { return nil }
+        unrecorded = nil
+        let lines = marks.enumerated().map { number, mark in
+            "\(mark.bytes) \(mark.records) \(mark.hash)" + (layoutTexts.isEmpty ? "" : layoutTexts[number])
+        }
+        return Array(lines.joined(separator: "\n").utf8)
+    }
+
+    private static func text(_ layout: InputLayout) throws(TopicStop) -> String {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        do {
+            return " " + String(decoding: try encoder.encode(layout), as: UTF8.self)
+        } catch {
+            throw TopicStop("the layout of a file cannot be recorded: \(error)", isLost: false)
+        }
+    }
+
+    /// What was read of each file, and how. The layouts are nil if they must still be found.
+    private func decode(_ memo: [UInt8]?) throws(TopicStop) -> ([FileMark], [InputLayout]?) {
+        var marks = topic.paths.map { _ in FileMark() }
+        var layouts: [InputLayout] = []
+        for (number, line) in zip(marks.indices, (memo ?? []).split(separator: 0x0A)) {
+            let fields = String(decoding: line, as: UTF8.self).split(separator: " ", maxSplits: 3)
+            guard fields.count >= 3, let bytes = Int64(fields[0]), let records = Int64(fields[1]),
+                let hash = UInt64(fields[2])
+            else { continue }
+            marks[number] = FileMark(bytes: bytes, records: records, hash: hash)
+            guard fields.count == 4 else { continue }
+            do {
+                layouts.append(try JSONDecoder().decode(InputLayout.self, from: Data(fields[3].utf8)))
+            } catch {
+                throw TopicStop(
+                    "the recorded layout of \"\(topic.paths[number])\" cannot be read: \(error)", isLost: true)
+            }
+        }
+        return (marks, layouts.count == marks.count ? layouts : nil)
+    }
+}

@@ -1,0 +1,78 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// The settings for a Kafka cluster that statements may contain.
+struct KafkaAccess: Sendable {
+    private let brokers: String
+    /// By option name.
+    private let properties: [String: String]
+    private let secrets: Secrets
+
+    static let brokers = ConnectorOption(
+        "brokers", .text, "The brokers of the Kafka cluster, separated by commas.",
+        example: "brokers = 'localhost:9092'")
+
+    /// Properties of librdkafka, with `_` for each dot. Others run commands, load libraries, or tell whether a file exists
+    /// (`sasl.kerberos.kinit.cmd`, `plugin.library.paths`, `ssl.ca.location`): no statement sets those.
+    static let properties: [ConnectorOption] = [
+        ConnectorOption(
+            "security_protocol", .oneOf(["plaintext", "ssl", "sasl_plaintext", "sasl_ssl"]),
+            "How to connect to the brokers.", standard: "plaintext"),
+        ConnectorOption(
+            "sasl_mechanism", .oneOf(["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]), "How to log in."),
+        ConnectorOption("sasl_username", .text, "The user to log in as."),
+        ConnectorOption("sasl_password", .secret, "Where the password is."),
+        ConnectorOption(
+            "ssl_ca_pem", .secret,
+            "Where the authorities are that sign the brokers' certificates. By default, the system's are used."),
+        ConnectorOption("ssl_certificate_pem", .secret, "Where this client's certificate is."),
+        ConnectorOption("ssl_key_pem", .secret, "Where this client's private key is."),
+        ConnectorOption("ssl_key_password", .secret, "Where the password of the private key is."),
+        ConnectorOption(
+            "ssl_endpoint_identification_algorithm", .oneOf(["https", "none"]),
+            "Whether the brokers' certificates must contain their host names.", standard: "https"),
+        ConnectorOption("client_id", .text, "The name that this client gives the brokers.", standard: "dataprism"),
+        ConnectorOption("client_rack", .text, "Where this client is, so that it reads from brokers nearby."),
+    ]
+
+    /// Properties only for writing.
+    static let writing: [ConnectorOption] = [
+        ConnectorOption(
+            "compression_type", .oneOf(["none", "gzip", "snappy", "lz4", "zstd"]), "How records are compressed.",
+            standard: "none"),
+        ConnectorOption(
+            "message_max_bytes", .integer(1_000...1_000_000_000),
+            "The largest record, in bytes. The topic must allow it too: `max.message.bytes`.", standard: "1000000"),
+    ]
+
+    private static let all = properties + writing
+
+    init(_ options: OptionValues, _ secrets: Secrets) throws(OptionError) {
+        brokers = try options.required("brokers")
+        var properties: [String: String] = [:]
+        for option in Self.all where options.text(option.name) != option.standard {
+            properties[option.name] = options.text(option.name)
+        }
+        self.properties = properties
+        self.secrets = secrets
+    }
+
+    /// With the secrets as they are now.
+    func settings() throws(LogError) -> KafkaSettings {
+        var values: [String: String] = [:]
+        for option in Self.all {
+            guard var value = properties[option.name] else { continue }
+            let name = option.name.replacing("_", with: ".")
+            if case .secret = option.type {
+                do throws(ConnectorError) {
+                    value = try secrets.value(value)
+                } catch {
+                    throw LogError(.nameInvalid, "option \"\(option.name)\": \(error.message)")
+                }
+            }
+            values[name] = value
+        }
+        return KafkaSettings(brokers: brokers, values: values)
+    }
+}

@@ -1,0 +1,117 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// Copies records from a Kafka topic or reads them in place, and writes changes to one.
+struct KafkaConnector: ConnectorKind {
+    private let secrets: Secrets
+
+    init(secrets: Secrets) { self.secrets = secrets }
+
+    static let tables = ConnectorDescription.Source(
+        help:
+            "Copies each record of the Kafka topic `topic` once, also from partitions that are added later. A record without a value removes the row with its key.",
+        options: [
+            KafkaAccess.brokers,
+            ConnectorOption(
+                "start", .text,
+                "Where a new table begins to read: `earliest`, `latest`, or a time.",
+                standard: "earliest"),
+            ConnectorOption(
+                "on_gap", .oneOf(["stop", "continue"]),
+                "What to do if records were deleted before they were read. `continue` reports the gap as a dead letter.",
+                standard: "stop"),
+        ] + KafkaPart.allCases.map(\.option) + KafkaAccess.properties,
+        storages: [.stored, .virtual], columnOptions: KafkaPart.allCases.map(\.name), rules: ReadingRules.messages,
+        complete: complete, check: check)
+
+    let description = ConnectorDescription(
+        name: "kafka", source: Self.tables,
+        sink: .init(
+            help:
+                "Appends changes to an existing Kafka topic. Each row is a record under the row's key. A removed row is a record without a value, or, if rows have no key, one that its format marks as removed.",
+            options: [
+                KafkaAccess.brokers,
+                ConnectorOption("topic", .text, "The Kafka topic.", example: "topic = 'revenue'"),
+                ConnectorOption(
+                    "delivery", .oneOf(["exactly_once", "at_least_once"]),
+                    "`exactly_once` needs readers of committed records. It creates the topic `_dataprism.sinks`.",
+                    standard: "exactly_once"),
+                .interval("100 milliseconds"),
+            ] + KafkaAccess.writing + KafkaAccess.properties))
+
+    @Sendable private static func complete(_ options: inout [String: String], _ table: String) throws(OptionProblem) {
+        if let start = options["start"], start != "earliest", start != "latest", OptionType.time(start) == nil {
+            throw OptionProblem(
+                "option \"start\" is \"\(start)\", but must be earliest, latest or a timestamp", option: "start")
+        }
+        if options["storage"] == "virtual", options["on_gap"] != nil {
+            throw OptionProblem(
+                "option \"on_gap\" is for stored topics", hint: "A virtual topic keeps all its records.",
+                option: "on_gap")
+        }
+    }
+
+    /// Where a new table begins to read.
+    static func start(_ options: OptionValues) throws(OptionError) -> KafkaConsumer.Position {
+        switch options.text("start") {
+        case nil, "earliest": .earliest
+        case "latest": .end
+        default: .time(try options.time("start") ?? 0)
+        }
+    }
+
+    /// The columns that options name must be there, and of a type that takes what they are for.
+    @Sendable private static func check(_ schema: TableSchema) throws(OptionProblem) {
+        var taken: [String] = []
+        for part in KafkaPart.allCases {
+            guard let name = schema.options[part.name] else { continue }
+            guard let column = schema.columns.first(where: { $0.name == name }) else {
+                throw OptionProblem("column \"\(name)\" of option \"\(part.name)\" does not exist", option: part.name)
+            }
+            if let types = part.types, !types.contains(column.type) {
+                throw OptionProblem(
+                    "column \"\(name)\" is of type \(column.type.name), but option \"\(part.name)\" needs \(types.map(\.name).joined(separator: " or "))",
+                    option: part.name)
+            }
+            guard !taken.contains(name) else {
+                throw OptionProblem("two options name the column \"\(name)\"", option: part.name)
+            }
+            taken.append(name)
+        }
+        // Only then are all records of a row in one partition, and so in order.
+        if schema.options["storage"] == "virtual", !schema.primaryKey.isEmpty,
+            schema.primaryKey.map({ schema.columns[$0].name }) != [schema.options[KafkaPart.key.name]]
+        {
+            throw OptionProblem(
+                "the primary key of a virtual table must be the record's key",
+                hint: "Name its column with key_column, or leave out storage = 'virtual'.", option: "storage")
+        }
+    }
+
+    func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource {
+        try KafkaSource(table, context.format, secrets)
+    }
+
+    func virtualTopic(
+        _ table: TableSchema, format: any RecordFormat, partitions: [String]
+    ) throws(OptionError) -> any VirtualTopic {
+        try KafkaTopic(table, format: format, starts: partitions, secrets)
+    }
+
+    func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
+        let options = context.options
+        let output = KafkaTopicOutput(try KafkaAccess(options, secrets), topic: try options.required("topic"))
+        return KafkaSink(sink, format: context.format, output: output)
+    }
+}
+
+extension ConnectorError {
+    /// What Kafka said. It may be better later, but for records that are gone.
+    init(kafka error: LogError) {
+        self.init(
+            error.message.hasPrefix("Kafka: ") ? error.message : "Kafka: " + error.message,
+            isFinal: error.code == .offsetOutOfRange, isMissing: error.code == .topicUnknown)
+    }
+}

@@ -1,0 +1,136 @@
+internal import Actors
+package import Dataflow
+package import Log
+package import Reading
+
+/// What Kafka stores with a record's value. An option names the column for it.
+enum KafkaPart: String, CaseIterable {
+    case key, headers, partition, offset, time
+
+    var option: ConnectorOption { ConnectorOption(name, .text, help) }
+    var name: String { "\(rawValue)_column" }
+
+    private var help: String {
+        switch self {
+        case .key: "The column for the record's key."
+        case .headers: "The `json` or `jsonb` column for the record's headers, as an object."
+        case .partition: "The column for the record's partition in Kafka."
+        case .offset: "The column for the record's offset in Kafka."
+        case .time: "The column for the record's time in Kafka."
+        }
+    }
+
+    /// The types that its column may have; nil for all.
+    var types: [DataType]? {
+        switch self {
+        case .key: nil
+        case .headers: [.json, .jsonb]
+        case .partition: [.integer, .bigint, .numeric, .text]
+        case .offset: [.bigint, .numeric, .text]
+        case .time: [.timestamp, .timestamptz, .text]
+        }
+    }
+}
+
+/// Makes the log's records of those of a Kafka topic. The table's format reads the values, and the other parts become
+/// columns. One task at a time uses it.
+package final class KafkaMessages {
+    private let reader: any RecordReader
+    private let input: FormatInput
+    /// The part for each of the input's given columns.
+    private let parts: [KafkaPart]
+    private let escapesHeaders: Bool
+
+    package init(_ schema: TableSchema, _ format: any RecordFormat) {
+        let named = KafkaPart.allCases.compactMap { part in
+            schema.columns.first { $0.name == schema.options[part.name] }.map { (part: part, column: $0) }
+        }
+        input = FormatInput(
+            messagesOf: schema, given: named.map(\.column), keyColumn: schema.options[KafkaPart.key.name])
+        reader = format.reader(input)
+        parts = named.map(\.part)
+        escapesHeaders = schema.rules >= ReadingRules.messages
+    }
+
+    var hasHeaders: Bool { parts.contains(.headers) }
+
+    /// - Parameter partition: the records' in Kafka.
+    package func records(_ found: KafkaRecords, partition: Int) -> RecordSet {
+        var builder = RecordBuilder(input)
+        var lengths: [RecordSet.Lengths] = []
+        builder.bytes.reserveCapacity(found.records.bytes.count)
+        lengths.reserveCapacity(found.records.count)
+        let (reader, parts) = (reader, parts)
+        found.records.bytes.withUnsafeBytes { all in
+            var position = 0
+            func take(_ length: Int32) -> UnsafeRawBufferPointer? {
+                guard length >= 0 else { return nil }
+                defer { position += Int(length) }
+                return UnsafeRawBufferPointer(rebasing: all[position..<position + Int(length)])
+            }
+            for (number, length) in found.records.lengths.enumerated() {
+                let key = take(length.key)
+                let value = take(length.value)
+                for index in parts.indices {
+                    set(&builder.given[index], to: parts[index], of: number, in: found, key: key, partition: partition)
+                }
+                lengths.append(RecordSet.Lengths(reading: value, key: key, with: reader, into: &builder))
+            }
+        }
+        return RecordSet(bytes: builder.bytes, lengths: lengths)
+    }
+
+    /// A record that becomes a dead letter with this message.
+    static func refusal(_ message: String) -> RecordSet {
+        var bytes: [UInt8] = []
+        RefusedRecord.append(UnsafeRawBufferPointer(start: nil, count: 0), because: message, to: &bytes)
+        var records = RecordSet()
+        records.append(value: bytes)
+        return records
+    }
+
+    private func set(
+        _ column: inout RecordBuilder.Given, to part: KafkaPart, of number: Int, in found: KafkaRecords,
+        key: UnsafeRawBufferPointer?, partition: Int
+    ) {
+        column.value.removeAll(keepingCapacity: true)
+        column.isNull = false
+        switch part {
+        case .key: if let key { column.value.append(contentsOf: key) } else { column.isNull = true }
+        case .headers: append(found.headers.isEmpty ? [] : found.headers[number], to: &column.value)
+        case .partition: column.value.append(contentsOf: "\(partition)".utf8)
+        case .offset: column.value.append(contentsOf: "\(found.offsets[number])".utf8)
+        case .time:
+            // In microseconds since 1970; −1 for none.
+            let time = found.times[number]
+            column.isNull = time < 0
+            if time >= 0 { withUnsafeBytes(of: time) { TextFormat.append(.timestamp, $0, to: &column.value) } }
+        }
+    }
+
+    /// Appends headers as an object. A value that is no text is written as `bytea` is, such as `\x00000001`.
+    private func append(_ headers: [KafkaHeader], to text: inout [UInt8]) {
+        text.append(UInt8(ascii: "{"))
+        for header in headers {
+            if text.count > 1 { text.append(UInt8(ascii: ",")) }
+            Self.appendString(header.name, to: &text)
+            text.append(UInt8(ascii: ":"))
+            guard let value = header.value else {
+                text.append(contentsOf: "null".utf8)
+                continue
+            }
+            let string = String(decoding: value, as: UTF8.self)
+            if escapesHeaders, value.contains(0) || !string.utf8.elementsEqual(value) {
+                value.withUnsafeBytes { RecordBuilder.appendBytea($0, to: &text) }
+            } else {
+                Self.appendString(string, to: &text)
+            }
+        }
+        text.append(UInt8(ascii: "}"))
+    }
+
+    private static func appendString(_ string: String, to text: inout [UInt8]) {
+        var string = string
+        string.withUTF8 { JSONFormat.appendString($0, to: &text) }
+    }
+}

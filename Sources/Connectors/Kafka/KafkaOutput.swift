@@ -1,0 +1,152 @@
+internal import Actors
+package import Log
+
+/// What a sink needs of a Kafka cluster: a topic for its rows, and one for marks that are committed with them.
+package protocol KafkaOutput: Sendable {
+    /// Fails if there is no topic to write to. The topic of marks is made if it is missing.
+    func open(hasMarks: Bool) async throws(LogError)
+
+    /// Ends the transactions of a producer: what it has not committed by now it never will.
+    func end(_ id: String) async throws(LogError)
+
+    /// Where the next mark will lie, or below.
+    func marksEnd() async throws(LogError) -> Int64
+
+    /// The value of the newest committed mark with a key between two offsets; nil if there is none.
+    func mark(of key: String, from start: Int64, to end: Int64) async throws(LogError) -> [UInt8]?
+
+    /// Makes the producer of the next appends. Its transactions have that id; with nil it has none.
+    func begin(_ id: String?) async throws(LogError)
+
+    /// Appends rows and marks, all or nothing; where the marks end.
+    ///
+    /// After an error nobody knows whether it has, and nothing more is appended before ``begin(_:)``.
+    func append(_ rows: RecordSet, marks: RecordSet) async throws(LogError) -> Int64
+}
+
+/// A topic of a Kafka cluster.
+actor KafkaTopicOutput: KafkaOutput {
+    private let access: KafkaAccess
+    private let topic: String
+    private var producer: KafkaProducer?
+
+    /// Of all sinks that write to the cluster. A producer's newest mark stands for its older ones.
+    private static let marks = TopicPartition("_dataprism.sinks", 0)
+    /// How long reading the marks may stand still, because a transaction is open. Brokers end it after ten seconds.
+    private static let patience = Duration.seconds(30)
+    /// How late the end of the marks is told.
+    private static let wait = Duration.milliseconds(5)
+
+    init(_ access: KafkaAccess, topic: String) {
+        self.access = access
+        self.topic = topic
+    }
+
+    func open(hasMarks: Bool) async throws(LogError) {
+        producer = nil
+        try await using(try KafkaConsumer(try access.settings())) { [topic] (consumer) async throws(LogError) in
+            guard try await consumer.partitionCounts(of: topic)[topic] != nil else {
+                throw LogError(.topicUnknown, "there is no topic \"\(topic)\": create it there")
+            }
+            let marks = Self.marks.topic
+            guard hasMarks, try await consumer.partitionCounts(of: marks)[marks] == nil else { return }
+            do throws(LogError) {
+                try await consumer.createTopic(
+                    marks, partitions: 1, replicas: nil, configuration: ["cleanup.policy": "compact"])
+            } catch  where error.code == .topicExists {
+                return
+            } catch {
+                throw LogError(
+                    error.code,
+                    "\(error.message). Create it with cleanup.policy=compact, or the sink with delivery = 'at_least_once'"
+                )
+            }
+        }
+    }
+
+    /// Closes the consumer when the body has ended.
+    private func using<Value: Sendable>(
+        _ consumer: KafkaConsumer, _ body: (KafkaConsumer) async throws(LogError) -> Value
+    ) async throws(LogError) -> Value {
+        do throws(LogError) {
+            let value = try await body(consumer)
+            await consumer.close()
+            return value
+        } catch {
+            await consumer.close()
+            throw error
+        }
+    }
+
+    func end(_ id: String) async throws(LogError) {
+        try await KafkaProducer(try access.settings(), transactionalID: id).fence()
+    }
+
+    func marksEnd() async throws(LogError) -> Int64 {
+        // Others' transactions may be open: their marks lie below those to come.
+        try await using(try KafkaConsumer(try access.settings(), seesOpen: true)) { (consumer) async throws(LogError) in
+            try await consumer.offsets([Self.marks], at: .end)[Self.marks] ?? 0
+        }
+    }
+
+    func mark(of key: String, from start: Int64, to end: Int64) async throws(LogError) -> [UInt8]? {
+        guard start <= end else { throw Self.lost("ends at offset \(end), before \(start)") }
+        let key = Array(key.utf8)
+        return try await using(
+            try KafkaConsumer(try access.settings(), wait: Self.wait)
+        ) { (consumer) async throws(LogError) in
+            let earliest = try await consumer.offsets([Self.marks], at: .earliest)[Self.marks] ?? 0
+            let cursor = try await consumer.cursor(
+                Self.marks.topic, Self.marks.partition, from: max(start, min(earliest, end)))
+            var found: [UInt8]?
+            do throws(LogError) {
+                // There may be the marks of months to read.
+                var (position, deadline) = (cursor.position, ContinuousClock.now + Self.patience)
+                while cursor.position < end {
+                    guard !Task.isCancelled else { throw LogError(.closed, "the sink has stopped") }
+                    if cursor.position > position { (position, deadline) = (cursor.position, .now + Self.patience) }
+                    guard .now < deadline else {
+                        throw LogError(
+                            .busy,
+                            "\(Self.marks.topic) could not be read from offset \(position) on for \(Self.patience): a transaction is open there"
+                        )
+                    }
+                    let next = try await cursor.next(bytesMax: 1 << 20)
+                    for record in next.records.records where record.key == key { found = record.value }
+                }
+            } catch {
+                await consumer.end(cursor)
+                throw error
+            }
+            await consumer.end(cursor)
+            // Compaction leaves the newest mark, and nothing else may delete any.
+            guard found != nil || earliest <= start else {
+                throw Self.lost("begins at offset \(earliest), behind \(start)")
+            }
+            return found
+        }
+    }
+
+    private static func lost(_ what: String) -> LogError {
+        LogError(
+            .storage,
+            "the topic \(marks.topic) \(what): nobody knows any more whether the last rows have arrived. Create the sink anew"
+        )
+    }
+
+    func begin(_ id: String?) async throws(LogError) {
+        let producer = try KafkaProducer(try access.settings(), transactionalID: id)
+        if id != nil { try await producer.fence() }
+        self.producer = producer
+    }
+
+    func append(_ rows: RecordSet, marks: RecordSet) async throws(LogError) -> Int64 {
+        guard let producer else { throw LogError(.closed, "no producer has begun") }
+        let appends = [
+            KafkaAppend(topic: topic, partition: nil, records: rows),
+            KafkaAppend(topic: Self.marks.topic, partition: Self.marks.partition, records: marks),
+        ].filter { $0.records.count > 0 }
+        guard !appends.isEmpty else { return 0 }
+        return try await producer.append(appends).last?.end ?? 0
+    }
+}

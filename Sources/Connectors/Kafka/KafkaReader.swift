@@ -1,0 +1,79 @@
+internal import Actors
+internal import Dataflow
+package import Log
+internal import Reading
+internal import Synchronization
+
+/// Reads a virtual Kafka topic for the workers of a node.
+final class KafkaReader: TopicReader {
+    private let topic: KafkaTopic
+    /// nil before the first read.
+    private let connection = Mutex<KafkaTopicReader?>(nil)
+
+    /// How many bytes of the topic may be read ahead.
+    private static let aheadBytes = 64 << 20
+
+    init(_ topic: KafkaTopic) { self.topic = topic }
+
+    func read(
+        partition: Int, from offset: Int64, bytesMax: Int, lane: LaneID
+    ) async throws(ConnectorError) -> [RecordBatch] {
+        guard topic.starts.indices.contains(partition) else {
+            throw ConnectorError(
+                "nobody knows where partition \(partition) of \(topic.table.topic) begins", isFinal: true)
+        }
+        let (messages, start) = (KafkaMessages(topic.table, topic.format), topic.starts[partition])
+        do throws(LogError) {
+            let (found, end) = try await connected().read(
+                partition, from: start + offset, bytesMax: bytesMax, withHeaders: messages.hasHeaders)
+            return messages.batches(found, partition: partition, from: start, to: end)
+        } catch {
+            let passing: [LogError.Code] = [.busy, .storage, .diskFull, .indefinite, .recordTooLarge, .fenced]
+            throw ConnectorError(error.description, isFinal: !passing.contains(error.code))
+        }
+    }
+
+    private func connected() throws(LogError) -> KafkaTopicReader {
+        try connection.withLock { (connection) throws(LogError) in
+            if let connection { return connection }
+            let made = KafkaTopicReader(
+                try topic.access.settings(), topic: topic.table.topic, aheadBytes: Self.aheadBytes)
+            connection = made
+            return made
+        }
+    }
+
+    func close() async { await connection.withLock { $0.take() }?.close() }
+}
+
+extension KafkaMessages {
+    /// The records as batches of a virtual topic. Its offsets count from `start`, and Kafka's partition was read up to
+    /// `end`.
+    ///
+    /// The records of a batch share an append time: their own, rounded up to a second. So it does not depend on how
+    /// many records were read at once.
+    package func batches(_ found: KafkaRecords, partition: Int, from start: Int64, to end: Int64) -> [RecordBatch] {
+        func time(_ index: Int) -> Int64 { max(0, (found.times[index] + 999_999) / 1_000_000 * 1_000_000) }
+        let records = records(found, partition: partition)
+        var batches: [RecordBatch] = []
+        var (first, firstByte, byte) = (0, 0, 0)
+        for index in 0...records.count {
+            let isOver =
+                index == records.count || found.offsets[index] != found.offsets[first] + Int64(index - first)
+                || time(index) != time(first)
+            if isOver, index > first {
+                let part = RecordSet(
+                    bytes: Array(records.bytes[firstByte..<byte]), lengths: Array(records.lengths[first..<index]))
+                batches.append(
+                    RecordBatch(firstOffset: found.offsets[first] - start, appendTime: time(first), records: part))
+                (first, firstByte) = (index, byte)
+            }
+            guard index < records.count else { break }
+            byte += Int(max(0, records.lengths[index].key)) + Int(max(0, records.lengths[index].value))
+        }
+        if end - start > batches.last?.end ?? -1 {
+            batches.append(RecordBatch(firstOffset: end - start, appendTime: 0, records: RecordSet()))
+        }
+        return batches
+    }
+}

@@ -1,0 +1,188 @@
+package import Actors
+internal import Dataflow
+internal import Log
+package import Reading
+
+/// Appends each batch of a sink to a Kafka topic, exactly once or at least once.
+///
+/// Exactly once: a transaction has rows and the mark that says how much of their batch has arrived. The log knows which producer writes a batch
+/// before that producer writes any of it, and each failure costs the producer its life. So one producer at most can still commit something
+/// when the sink is opened. Its transactions are ended, the marks are read to their end, and what is missing goes out.
+package actor KafkaSink: SinkTarget {
+    private let sink: SinkDefinition
+    private let format: any RecordFormat
+    private let output: any KafkaOutput
+    private let isExact: Bool
+    /// Of the producer that appends; nil until one has begun.
+    private var producer: String?
+    /// Whether the last producer may have marks. One of an earlier process may.
+    private var hasMarks = true
+    /// Earlier producers whose marks are still there.
+    private var former: [String] = []
+    /// Where the next mark will lie at the earliest.
+    private var marksEnd: Int64 = 0
+    private var progress = Progress(epoch: .min, slices: 0, arrived: 0)
+
+    /// How much of the batch that ends with an epoch has arrived.
+    private struct Progress {
+        var epoch: Int64
+        /// Into how many its rows are cut.
+        var slices: Int
+        var arrived: Int
+    }
+
+    private let sliceRowsMax: Int
+    private let sliceBytesMax: Int
+    private let transactionBytesMax: Int
+    /// A transaction ends with the slice that brings its rows to this many bytes. Brokers give up a transaction that
+    /// takes too long, so the next one is smaller after a failure.
+    private var transactionBytes: Int
+
+    /// - Parameters:
+    ///   - sliceRowsMax: about how many rows are text at once.
+    ///   - sliceBytesMax: about how many bytes these rows may have.
+    ///   - transactionBytesMax: about how many bytes of rows a transaction may have.
+    package init(
+        _ sink: SinkDefinition, format: any RecordFormat = JSONRecordFormat(), output: any KafkaOutput,
+        sliceRowsMax: Int = 1_024, sliceBytesMax: Int = 256 << 10,
+        transactionBytesMax: Int = 4 << 20
+    ) {
+        self.sink = sink
+        self.format = format
+        self.output = output
+        self.sliceRowsMax = sliceRowsMax
+        self.sliceBytesMax = sliceBytesMax
+        self.transactionBytesMax = transactionBytesMax
+        transactionBytes = transactionBytesMax
+        isExact = sink.options["delivery"] != "at_least_once"
+    }
+
+    package nonisolated var knowsArrival: Bool { isExact }
+
+    private func id(_ producer: String) -> String { "dataprism.sink.\(sink.name).\(producer)" }
+
+    package func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {
+        producer = nil
+        do throws(LogError) {
+            try await output.open(hasMarks: isExact)
+            // At least once: nobody knows whether the last batch has arrived.
+            guard isExact else { return last == nil }
+            guard let last, let note = last.note.flatMap({ KafkaSinkNote($0) }) else {
+                marksEnd = try await output.marksEnd()
+                return last == nil
+            }
+            try await output.end(id(note.producer))
+            marksEnd = try await output.marksEnd()
+            let mark = try await output.mark(of: note.producer, from: note.marksFrom, to: marksEnd)
+            // Others can write to the topic of marks, too.
+            let arrived = mark.flatMap { KafkaSinkMark($0) }.flatMap {
+                $0.epoch == last.to.epoch && (0...note.slices).contains($0.arrived) ? $0.arrived : nil
+            }
+            progress = Progress(epoch: last.to.epoch, slices: note.slices, arrived: arrived ?? note.arrived)
+            // One that never got a record through leaves nothing, however often that happens.
+            if hasMarks || mark != nil, !former.contains(note.producer) { former.append(note.producer) }
+            return progress.arrived == progress.slices
+        } catch {
+            throw ConnectorError(kafka: error)
+        }
+    }
+
+    package func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String? {
+        let epoch = batch.record.to.epoch
+        if progress.epoch != epoch {
+            let slices = max(
+                SinkText.sliceCount(batch.rowCount, rowsMax: sliceRowsMax), batch.byteCount / sliceBytesMax)
+            progress = Progress(epoch: epoch, slices: slices, arrived: 0)
+        }
+        let name: String
+        if let producer {
+            name = producer
+        } else {
+            name = String(UInt64.random(in: 0...UInt64.max), radix: 36)
+            do throws(LogError) {
+                try await output.begin(isExact ? id(name) : nil)
+            } catch {
+                throw ConnectorError(kafka: error)
+            }
+            (producer, hasMarks) = (name, false)
+        }
+        guard isExact else { return nil }
+        return KafkaSinkNote(
+            producer: name, marksFrom: marksEnd, slices: progress.slices, arrived: progress.arrived
+        ).text
+    }
+
+    package func publish(_ batch: SinkBatch) async throws(ConnectorError) {
+        guard let producer else { throw ConnectorError("Kafka: a batch was not prepared") }
+        let text = SinkText(batch, of: sink, format, slices: progress.slices, isMessages: true)
+        let hasKey = !sink.key.isEmpty
+        while progress.arrived < progress.slices {
+            // The first rows may take minutes. Whoever writes the sink next goes on behind the last mark.
+            guard !Task.isCancelled else { throw ConnectorError("Kafka: the sink has stopped") }
+            var (rows, next) = (RecordSet(), progress.arrived)
+            repeat {
+                text.rows(ofSlice: next).forEach { key, line, isRemoved in
+                    rows.append(key: hasKey ? key : nil, value: isRemoved && hasKey ? nil : line)
+                }
+                next += 1
+            } while next < progress.slices && rows.bytes.count < transactionBytes
+            var marks = RecordSet()
+            if isExact {
+                for former in former { marks.append(key: Array(former.utf8), value: nil) }
+                let mark = KafkaSinkMark(epoch: progress.epoch, arrived: next)
+                marks.append(key: Array(producer.utf8), value: Array(mark.text.utf8))
+            }
+            do throws(LogError) {
+                let end = try await output.append(rows, marks: marks)
+                if isExact { (marksEnd, former, hasMarks) = (end, [], true) }
+                transactionBytes = min(transactionBytes + transactionBytesMax / 64, transactionBytesMax)
+            } catch {
+                transactionBytes = max(1, min(transactionBytes, rows.bytes.count) / 2)
+                throw ConnectorError(kafka: error)
+            }
+            progress.arrived = next
+        }
+    }
+}
+
+/// What the log keeps of a batch on its way to Kafka: who writes it, and what had arrived before.
+package struct KafkaSinkNote: Equatable {
+    /// No two producers have the same name.
+    package var producer: String
+    /// Its marks of the batch lie from this offset on.
+    package var marksFrom: Int64
+    package var slices: Int
+    package var arrived: Int
+
+    package var text: String { "\(producer),\(marksFrom),\(slices),\(arrived)" }
+
+    package init(producer: String, marksFrom: Int64, slices: Int, arrived: Int) {
+        (self.producer, self.marksFrom, self.slices, self.arrived) = (producer, marksFrom, slices, arrived)
+    }
+
+    /// nil for a text that is none.
+    package init?(_ text: String) {
+        let fields = text.split(separator: ",")
+        guard fields.count == 4, let marksFrom = Int64(fields[1]), let slices = Int(fields[2]),
+            let arrived = Int(fields[3]), slices > 0, (0...slices).contains(arrived)
+        else { return nil }
+        self.init(producer: String(fields[0]), marksFrom: marksFrom, slices: slices, arrived: arrived)
+    }
+}
+
+/// What a transaction says in the topic of marks: of the batch that ends with an epoch, so many slices have arrived.
+package struct KafkaSinkMark: Equatable {
+    package var epoch: Int64
+    package var arrived: Int
+
+    package var text: String { "\(epoch) \(arrived)" }
+
+    package init(epoch: Int64, arrived: Int) { (self.epoch, self.arrived) = (epoch, arrived) }
+
+    /// nil for bytes that are none.
+    package init?(_ bytes: [UInt8]) {
+        let fields = String(decoding: bytes, as: UTF8.self).split(separator: " ")
+        guard fields.count == 2, let epoch = Int64(fields[0]), let arrived = Int(fields[1]) else { return nil }
+        self.init(epoch: epoch, arrived: arrived)
+    }
+}

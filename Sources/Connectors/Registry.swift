@@ -1,0 +1,30 @@
+package import Actors
+internal import Reading
+
+extension ConnectorRegistry {
+    /// All connectors and formats. A new one needs a line here.
+    ///
+    /// - Parameter folders: where sources may read, sinks may write, and secrets may be.
+    package static func standard(
+        folders: FileFolders = .all, poster: any Poster = HTTPPoster(targets: .standard)
+    ) -> ConnectorRegistry {
+        let secrets = Secrets(folders: folders)
+        return ConnectorRegistry(
+            [
+                HTTPConnector(poster: poster, secrets: secrets),
+                FileConnector(folders: folders),
+                GeneratorConnector(),
+                KafkaConnector(secrets: secrets),
+                BlackholeConnector(),
+            ],
+            formats: [
+                JSONRecordFormat(),
+                CSVRecordFormat(),
+                RawRecordFormat(),
+                DebeziumRecordFormat(),
+            ])
+    }
+
+    /// For checking statements and reading control records. A node needs one of its own, for its open topics.
+    package static let shared = standard()
+}
