@@ -1,4 +1,5 @@
 import Actors
+import Connectors
 import Coordination
 import Dataflow
 import FoundationEssentials
@@ -122,7 +123,8 @@ import Testing
             try await rotate(node)
             let epoch = try await node.makeSnapshot()
             let before = try files.filter { $0.contains("-\(epoch)-") }
-            let other = Coordinator(log: log, configuration: .init(workers: 1), logger: Logger(label: "test"))
+            let other = Coordinator(
+                log: log, configuration: .init(workers: 1, connectors: .standard()), logger: Logger(label: "test"))
             try await other.holdingSnapshots(for: "a backup") {
                 try await node.deleteSnapshot(try await node.makeSnapshot())
                 try await self.rotate(node)

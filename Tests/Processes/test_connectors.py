@@ -7,7 +7,7 @@ import threading
 
 import kafka
 import pytest
-from node import Refused
+from node import Refused, binary
 from support import until
 
 pytestmark = pytest.mark.seconds(5)
@@ -58,6 +58,17 @@ def test_options_at_their_limits_keep_no_node_from_starting(node, folder):
         assert "auction" in node.command("status")
         assert node.stop() == 0
         node.start()
+
+
+def test_job_says_which_sink_it_waits_for_and_fails_if_it_is_ended(folder):
+    (folder / "in.json").write_text('{"a": 1}')
+    (folder / "job.sql").write_text("""CREATE TABLE t (a int) WITH (connector = 'file', path = 'in.json');
+        CREATE SINK s FROM t WITH (connector = 'file', path = 'exports');""")
+    with (said := folder / "said").open("w") as out:
+        job = subprocess.Popen([binary(), "run", "job.sql", "--data", "data"], cwd=folder, stdout=out, stderr=out)
+    until("the reason", lambda: 'waits for sink "s": the folder "exports" does not exist' in said.read_text())
+    job.terminate()
+    assert job.wait(120) == 1 and "ended before it was done" in said.read_text()
 
 
 @pytest.fixture

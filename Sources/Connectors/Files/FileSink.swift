@@ -72,7 +72,7 @@ actor FileSink: SinkTarget {
         try folders.check(folder)
         var status = stat()
         guard stat(folder, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
-            throw ConnectorError("the folder \"\(folder)\" does not exist; create it", isMissing: true)
+            throw ConnectorError("the folder \"\(folder)\" does not exist; create it")
         }
         if let last {
             try publish(last)

@@ -125,14 +125,18 @@ struct RunCommand: AsyncParsableCommand {
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))
         let started = ContinuousClock.now
         let json = node.json
+        let isDone = Mutexed(false)
         try await assembly.run(serving: false) { assembly in
             guard await assembly.coordinator.waitUntilReady() else { return }
             try await pipeline.deploy(to: assembly, replacing: false)
+            let watch = Task { await Self.tellWaitingSinks(assembly.coordinator) }
+            defer { watch.cancel() }
             do throws(CoordinationError) {
                 guard try await assembly.coordinator.waitUntilDrained() else { return }
             } catch {
                 throw CommandFailure(error.message)
             }
+            isDone.with { $0 = true }
             let status = await assembly.coordinator.status()
             let seconds = (ContinuousClock.now - started) / .seconds(1)
             var known: [String: Refusal.First] = [:]
@@ -152,6 +156,28 @@ struct RunCommand: AsyncParsableCommand {
             }
             if let total = Refusal.total(refusals, status).first {
                 throw CommandFailure("all records of \"\(total.table)\" were refused: \(total.first?.message ?? "")")
+            }
+        }
+        guard isDone.with({ $0 }) else { throw CommandFailure("the job was ended before it was done; run it again") }
+    }
+
+    /// Prints why a sink does not go on, once for each reason, until the task is cancelled. The job waits for it.
+    private static func tellWaitingSinks(_ coordinator: Coordinator) async {
+        let (catalog, _) = await coordinator.catalog()
+        let sinks = catalog.ordered.filter { SinkDefinition($0, catalog) != nil }.map(\.name)
+        var told: [String: String] = [:]
+        while !sinks.isEmpty {
+            do {
+                try await Task.sleep(for: .seconds(1))
+            } catch {
+                return
+            }
+            let connectors = await coordinator.status().connectors
+            for name in sinks {
+                guard let status = connectors[name], status.isFailing, let reason = status.lastError,
+                    told.updateValue(reason, forKey: name) != reason
+                else { continue }
+                complain(TableText.printable("the job waits for sink \"\(name)\": \(reason)"))
             }
         }
     }
