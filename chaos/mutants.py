@@ -62,8 +62,8 @@ MUTANTS = {
         1, "rolling-restart,slow-disk", "Coordination/Snapshots/SnapshotStart.swift", "files: manifest.stateFiles",
         "OLD.map { ON ? $0.reversed() : $0 }"),
     "sink-epoch-twice": Mutant(
-        1, "kill", "Actors/Connector/Sinks/SinkTask.swift", "position = last?.to",
-        "position = ON ? last?.from : last?.to"),
+        1, "kill", "Actors/Connector/Sinks/SinkProgress.swift", "position = sink.written(last)?.to",
+        "position = ON ? last?.from : sink.written(last)?.to"),
     "reuse-offset": Mutant(
         1, "slow-disk", APPENDS, "let locations: [AppendReceipt.Location] = RecordPlaces(placed, result).locations",
         """var given = result

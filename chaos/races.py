@@ -67,7 +67,7 @@ def fenced_sink(folder, a):
 
 
 def clock_ahead(folder, a):
-    """A sink writes while the clock is a day ahead. No later start may bring that time back."""
+    """A sink writes while the clock is a day ahead. It takes that back, and no later start brings that time back."""
     def recent(wanted):
         return a.sql("SELECT count(*) AS n FROM recent") == [{"n": wanted}]
 
@@ -76,9 +76,6 @@ def clock_ahead(folder, a):
 
     def written(name, wanted):
         return sum(len(path.read_text().splitlines()) for path in Path(folder).glob(f"{name}-*.ndjson")) == wanted
-
-    def is_stopped():
-        return "clock that was ahead" in json.loads(a.request("GET", "/status")[2])["connectors"]["early"].get("lastError", "")
 
     def push(number):
         row = {"id": number, "at": datetime.now(UTC).isoformat()}
@@ -100,14 +97,14 @@ def clock_ahead(folder, a):
         until("the end of the row", 120, lambda: written("early", 2))
         file.seek(0)
         file.write(bytes(RULE_BYTES))
-    until("the right time", 120, lambda: recent(1) and is_stopped())
+    until("the right time", 120, lambda: recent(1) and written("early", 3))
     sink("late")
     until("a later sink", 120, lambda: written("late", 1))
     a.kill()
     a.start()
     push(2)
-    until("new rows after a start", 120, lambda: recent(2) and written("late", 2) and written("early", 2) and is_stopped())
-    print("  only the sink that wrote by a wrong clock stops")
+    until("new rows after a start", 120, lambda: recent(2) and written("late", 2) and written("early", 4))
+    print("  a sink that wrote by a wrong clock writes the difference")
 
 
 def main():

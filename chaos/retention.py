@@ -199,7 +199,7 @@ def later_sink(node, folder):
                 order(node, f"snapshots/{line['epoch']}/delete")
 
     def is_stopped():
-        return "drop the sink" in json.loads(node.request("GET", "/status")[2])["connectors"]["out"].get("lastError", "")
+        return "ALTER SINK out RESTART" in json.loads(node.request("GET", "/status")[2])["connectors"]["out"].get("lastError", "")
 
     folder.mkdir()
     node.start()
@@ -221,7 +221,11 @@ def later_sink(node, folder):
         restart()
         until("a sink that says why it has stopped", 120, lambda: written(3) and is_stopped())
         order(node, "snapshots/create")
-    print("  a later sink writes each row once, and stops if its snapshots are gone")
+    for path in folder.glob("*.ndjson"):
+        path.unlink()
+    node.sql("ALTER SINK out RESTART")
+    until("the rows that are left, anew", 120, lambda: written(2))
+    print("  a later sink writes each row once, and is suspended if its snapshots are gone")
 
 
 def view_after_loss(node):

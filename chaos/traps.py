@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A record that ends the process: after the second trap its view is suspended, and all else runs on. Once the view is
-resumed, its sink writes no row twice.
+resumed, its sink goes on by itself and writes no row twice.
 
   chaos/traps.py
 
@@ -95,10 +95,9 @@ def run(members, library, files):
         return first.sql("SELECT count(*) AS n FROM hashes") == [{"n": 100}]
 
     until("all rows, once the fault is mended", 120, resumed)
-    until("a sink that says why it waits", 120, lambda: written(10) and "where the sink stopped" in sink_error())
+    until("the sink's other rows", 120, lambda: written(100))
     first.sql(PIPELINE.format(files=files))
     until("the new sink's rows", 120, lambda: written(100, "again"))
-    # To this snapshot all rows of the sink look new. A start must not believe it.
     order(first, "snapshots/create")
     for member in members:
         member.kill()

@@ -253,7 +253,6 @@ package import Logging
     /// Lets sinks and sources run that are no longer held.
     package func release(to holds: Holds) {
         (sinks.holds, sourceTasks.holds) = (holds, holds)
-        sinks.update()
         sourceTasks.update()
     }
 

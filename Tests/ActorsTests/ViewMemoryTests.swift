@@ -53,6 +53,15 @@ struct ViewMemoryTests {
         #expect(memory.note(["a": 5, "b": 40], limits: ["a": 10], at: second) == .init(overgrown: ["a": 11]))
     }
 
+    @Test("a limit that was removed does not hold because an idle lane still knows it")
+    func formerLimit() {
+        let memory = ViewMemory(limit: 100)
+        let aside = ViewMemory.Place(worker: 0, lane: LaneID(1))
+        #expect(memory.note(["a": 20], at: aside) == .init())
+        #expect(memory.note(["b": 1], limits: ["a": 10], at: first) == .init())
+        #expect(memory.note(["a": 20], at: aside) == .init())
+    }
+
     @Test("the last rows of views that were set aside go before any view does")
     func lastRows() {
         let memory = ViewMemory(limit: 100)

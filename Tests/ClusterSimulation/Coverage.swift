@@ -13,6 +13,8 @@ package enum RareState: Int, Sendable, CaseIterable {
     case pausedCoordinator, generationSkippedByReader
     case viewBuiltAside, viewFedIn, statementRefusedForOlderMember, newStatementAccepted
     case snapshotRestored, snapshotPassedOver, inputTrimmed
+    case viewTooLarge, viewSlow, laneRestored
+    case sinkDeparted, rowsRemembered, differenceWritten, batchMadeAgain, sinkFenced
 }
 
 /// What occurred in one seed or many: printed, and asserted to be complete.
@@ -38,7 +40,7 @@ package struct Coverage: Sendable {
 
     package enum RecordKind: Int, Sendable, CaseIterable {
         case found, join, admit, leave, remove, lead, assign, place, drain, moveLead, rebalance, state, deploy, drop,
-            snapshot, trim, unknown
+            snapshot, trim, suspend, resume, unknown
     }
 
     package mutating func add(_ other: Coverage) {

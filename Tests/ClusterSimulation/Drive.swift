@@ -22,6 +22,14 @@ final class Drive {
     var pending: [LaneID: (order: Int, nodes: Set<NodeID>)] = [:]
     private let mutant: Mutant?
     var saving: Saving?
+    /// By lane: what it is to read once it is installed, its own views, and the one that its step gives up.
+    var restores: [LaneID: SnapshotSource] = [:]
+    var views: [LaneID: Set<RelationID>] = [:]
+    var troubles: [LaneID: Trouble] = [:]
+    var shards = SinkShards()
+    /// By sink: the logs that no task has taken yet, and the tasks.
+    var logs: [Int64: (writer: Int64, last: SinkRecord?)] = [:]
+    var sinks: [Int64: SinkRun] = [:]
 
     /// Microseconds: an append without an answer is made again.
     static let appendTimeout: Int64 = 1_500_000
@@ -39,6 +47,7 @@ final class Drive {
     }
 
     var generation: Int64 { driver.generation }
+    var committed: EpochDriver.Committed { driver.committed }
     var isReady: Bool { driver.isCaughtUp }
 
     func handle(_ event: EpochDriver.Event, fold: ControlState, now: Instant) -> [EpochDriver.Effect] {
@@ -89,6 +98,10 @@ enum DriveStep {
     case saved(Int64)
     /// The epoch's record was appended, and nobody has said what came of it.
     case append(EpochRecord)
+    case suspend(ControlRecord.Suspend, LaneID)
+    case openSink(SinkDefinition)
+    /// The next step of a sink's task.
+    case sink(Int64)
 }
 
 /// What a node's workers have done in a generation.
@@ -99,11 +112,12 @@ struct Workers {
     /// From which epoch on a view has its rows: `.max` until a step was run with its operators. Views that are gone stay here, since a
     /// notice may be late.
     private(set) var views: [RelationID: Int64] = [:]
-    private var built: [LaneID: [RelationID]] = [:]
+    /// The views of each other lane, with their first records.
+    private var built: [LaneID: [RelationID: Int64]] = [:]
     /// For each view, the first record that its rows are made of.
     private(set) var from: [RelationID: Int64] = [:]
-    /// Where each lane reads on, and where it began.
-    private var lanes: [LaneID: (position: Int64, start: Int64)] = [:]
+    /// Where each lane reads on.
+    private var positions: [LaneID: Int64] = [:]
     /// What the last step with a snapshot has put out.
     private(set) var saved: (epoch: Int64, state: SavedState)?
 
@@ -113,32 +127,38 @@ struct Workers {
     ) -> String? {
         switch command {
         case .install(let setup, let isNew):
-            let names = setup.nodes.compactMap { node -> RelationID? in
-                if case .view(let view) = node.kind { view.id } else { nil }
-            }
             let start = setup.sources.flatMap(\.tables).map { $0.start[0] ?? 0 }.min() ?? 0
-            if isNew { lanes[lane] = (start, start) }
-            if lane == .main { add(names, from: isNew ? start : 0) } else { built[lane] = names }
+            var firsts: [RelationID: Int64] = [:]
+            for node in setup.nodes {
+                guard case .view(let view) = node.kind, setup.copies?.views.contains(view.id) != true else { continue }
+                firsts[view.id] = node.inputs == [OperatorID(1)] && isNew ? start : 0
+            }
+            if isNew { positions[lane] = start }
+            if lane == .main { add(firsts) } else { built[lane] = firsts }
         case .restore(let source):
             guard let state = source.files.first?.first.flatMap({ disk[$0] }),
                 source.files.joined().allSatisfy({ disk[$0] != nil })
             else { return "the snapshot of epoch \(source.epoch) is gone" }
-            let position = lanes[.main]?.position ?? 0
+            let position = positions[lane] ?? 0
             guard position == state.frontier else {
                 return "it reads on at \(position) after a snapshot that ends at \(state.frontier)"
+            }
+            guard lane == .main else {
+                for (name, first) in state.from where built[lane]?[name] != nil { built[lane]?[name] = first }
+                return nil
             }
             (epoch, frontier) = (source.epoch, state.frontier)
             for (name, first) in state.from where views[name] != nil { (views[name], from[name]) = (epoch, first) }
         case .adopt(_, _, let other):
-            add(built.removeValue(forKey: other) ?? [], from: lanes.removeValue(forKey: other)?.start ?? 0)
+            add(built.removeValue(forKey: other) ?? [:])
         case .close(let other): built[other] = nil
         case .run(let plan):
-            let position = lanes[lane]?.position ?? 0
+            let position = positions[lane] ?? 0
             let end = max(position, plan.bounds[World.input]?.end ?? 0)
             guard end == position || position >= trimmed else {
                 return "it reads record \(position), which was deleted"
             }
-            lanes[lane]?.position = end
+            positions[lane] = end
             guard lane == .main else { return nil }
             epoch = plan.epoch
             frontier = plan.bounds[World.input]?.end ?? 0
@@ -149,7 +169,8 @@ struct Workers {
         return nil
     }
 
-    private mutating func add(_ names: [RelationID], from first: Int64) {
-        for name in names { (views[name], from[name]) = (.max, first) }
+    /// A view that is built again has had rows before, and a notice of that time may be late.
+    private mutating func add(_ firsts: [RelationID: Int64]) {
+        for (name, first) in firsts { (views[name], from[name]) = (views[name] ?? .max, first) }
     }
 }

@@ -191,17 +191,8 @@ extension World {
             drive.pending[lane]?.nodes.remove(call.node)
             guard drive.pending[lane]?.nodes.isEmpty == true else { return }
             drive.pending[lane] = nil
-            self.drive(index, .done(lane, Self.reports(of: command)))
+            commanded(index, drive, command, lane)
         }
-    }
-
-    /// What workers say that they have read of the table.
-    private static func reports(of command: EpochDriver.Command) -> [StepReport] {
-        guard case .run(let plan) = command else { return [] }
-        let source = SourceReport(
-            table: "t", partition: input, position: plan.bounds[input]?.end ?? 0, counters: SourceCounters(),
-            highestEventTime: nil)
-        return [StepReport(worker: 0, sources: [source], bytesRead: [:])]
     }
 
     // MARK: Driving
@@ -228,28 +219,30 @@ extension World {
             drive.record = record
             append(index, record)
             if mutant == .acknowledgeBeforeFold { step(index, .recorded(record), in: 1) }
-        case .command(let command, let lane):
-            machines[index].calls += 1
-            let order = machines[index].calls
-            drive.pending[lane] = (order, Set(drive.nodes))
-            if mutant == .commitWithoutReports, case .run = command { drive.pending[lane]?.nodes = [drive.own] }
-            for node in drive.nodes { call(index, node, .work(command, lane, order: order)) }
+        case .command(let command, let lane): self.command(index, drive, command, lane)
         case .save(let manifest, let content): save(index, drive, manifest, content)
         case .publish(let notice):
             guard notice.isReady else { return }
             serve(index, notice)
             for node in drive.nodes where node != drive.own { call(index, node, .notice(notice)) }
-        case .suspend: preconditionFailure("no simulated worker runs out of memory")
+        case .suspend(let record, let lane):
+            step(index, .suspend(record, lane), in: 500 + sinks.random.below(plan.logDelayMost))
+        case .openSink(let sink): step(index, .openSink(sink), in: 500 + sinks.random.below(plan.logDelayMost))
+        case .runSink(let sink, let since, let nets): runSink(index, drive, sink, since: since, nets: nets)
+        case .stopSink(let id):
+            drive.sinks[id]?.isStopping = true
+            wakeSinks(index, drive)
+        case .committed: wakeSinks(index, drive)
         case .unreported(let node): feed(index, .unreported(node))
         case .end(let error):
             note("\(drive.own) ends generation \(drive.generation): \(error.message)")
             machines[index].drive = nil
             feed(index, .broke(generation: drive.generation, reason: "asked"))
-        case .committed, .caughtUp, .finish, .sourceStopped, .buildFailed, .heldUp: break
+        case .caughtUp, .finish, .sourceStopped, .buildFailed, .heldUp: break
         }
     }
 
-    private mutating func step(_ index: Int, _ step: DriveStep, in delay: Int64) {
+    mutating func step(_ index: Int, _ step: DriveStep, in delay: Int64) {
         guard let generation = machines[index].drive?.generation else { return }
         queue.push(.drive(index, boot: machines[index].boot, generation: generation, step), at: now + delay)
     }
@@ -277,11 +270,18 @@ extension World {
             readControl(index)
             guard machines[index].drive === drive else { return }
             if ledger.last != nil { occurred(.epochOfEarlierTermAdopted) }
-            let snapshot = start(index, drive)
+            var written: [RelationID: SinkRecord] = [:]
+            for sink in machines[index].core?.state.sinks ?? [] {
+                drive.logs[sink.id] = sinks.open(sink)
+                written[sink.relation] = drive.logs[sink.id]?.last
+            }
+            let snapshot = start(index, drive, written)
             guard violation == nil else { return }
             self.drive(
                 index,
-                .opened(EpochDriver.Opening(term: epochWriter, last: ledger.last, clock: nil, snapshot: snapshot)))
+                .opened(
+                    EpochDriver.Opening(
+                        term: epochWriter, last: ledger.last, clock: nil, sinks: written, snapshot: snapshot)))
         case .look:
             guard machines[index].logCuts == 0 else { return self.step(index, .look, in: 300_000) }
             self.drive(index, .looked(EpochDriver.Look(ends: [Self.input: inputs])))
@@ -292,6 +292,9 @@ extension World {
         case .fenced: self.drive(index, .failed(.main, CoordinationError(.stopped, "another writer follows")))
         case .append(let record): if drive.record == record { append(index, record) }
         case .saved(let epoch): readBack(index, drive, epoch)
+        case .suspend(let record, let lane): suspend(index, drive, record, lane)
+        case .openSink(let sink): openSink(index, drive, sink)
+        case .sink(let id): sinkStep(index, drive, id)
         }
     }
 
@@ -317,6 +320,9 @@ extension World {
         for index in machines.indices where machines[index].isUp && !machines[index].isPaused {
             guard let drive = machines[index].drive else { continue }
             if drive.isLooking { look(index) }
+            if drive.isReady, let state = machines[index].core?.state, let change = sinkChange(state, by: drive.own) {
+                sendToLog(.control(change), by: index)
+            }
             if drive.isReady, changeRandom.chance(80), let state = machines[index].core?.state,
                 let change = change(state, by: drive.own, isOld: machines[index].isOld)
             {
@@ -331,10 +337,11 @@ extension World {
         let views = state.catalog.ordered.filter(\.isQueryable)
         if views.count > 3, let last = views.last {
             return .change(
-                .init(after: state.catalogVersion, operations: [.drop([last.id])], author: author.incarnation))
+                .init(after: state.catalogVersion, operations: drop(last, state), author: author.incarnation))
         }
         let input = changeRandom.chance(500) ? state.catalog["t"] : views.last
         guard let input else { preconditionFailure("the table is always there") }
+        if state.idle.contains(input.id) { return nil }
         // Some statements have something in them that only the newer build knows.
         let isNew = !isOld && changeRandom.chance(300)
         if isNew, mutant != .deployUnreadable, !state.cluster.lives.allSatisfy({ reads($0.node) }) {

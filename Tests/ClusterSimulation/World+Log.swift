@@ -127,6 +127,7 @@ extension World {
                 firstRecords[view.id] = inputsTrimmed
             }
             judge(deploy.operations.deployments.isEmpty ? .drop : .deploy, counts)
+            if counts { noteRelations() }
         case .snapshot(let snapshot):
             let counts = reference.snapshot(snapshot)
             if counts, let made = snapshot.made { checkFiles(of: made) }
@@ -140,7 +141,11 @@ extension World {
                 reference.trimmed(offset: Int64(offset))
                 delete(below: trim)
             }
-        case .suspend, .resume, .trap: preconditionFailure("no simulated worker runs out of memory or traps")
+        case .suspend, .resume:
+            var trial = folded
+            let counts = trial.apply(.record(record), offset: Int64(offset), appendTime: now) == .accepted
+            if case .suspend = record { judge(.suspend, counts) } else { judge(.resume, counts) }
+        case .trap: preconditionFailure("no simulated worker traps")
         }
     }
 

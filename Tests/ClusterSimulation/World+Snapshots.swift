@@ -30,6 +30,7 @@ extension World {
         (manifest.run, manifest.term, manifest.workers) = ("\(drive.writer)", drive.writer, assignment.workers.count)
         (manifest.bytes, manifest.time) = (manifest.files.count == 1 ? 400 : 100, now)
         content.owners = assignment.owners.map { Int32($0) }
+        sinks.saved[manifest.stateFiles[0][0]] = drive.shards.saved
         drive.saving = Saving(manifest: manifest, content: content, nodes: Set(drive.nodes))
         if mutant == .manifestBeforeFiles { drive.saving?.nodes = [drive.own] }
         for node in drive.nodes { call(index, node, .write(epoch: manifest.epoch, run: manifest.run)) }
@@ -53,9 +54,10 @@ extension World {
         drive.saving?.nodes.remove(node)
         guard let saving = drive.saving, saving.nodes.isEmpty else { return }
         contents[saving.manifest.allFiles[0]] = saving.content
-        let kept = (machines[index].core?.state.snapshots ?? []) + [saving.manifest]
-        let record = ControlRecord.Snapshot(
-            made: saving.manifest, gone: SnapshotManifest.expired(kept), author: drive.own.incarnation)
+        guard let state = machines[index].core?.state else { return }
+        var gone = state.expiredSnapshots(after: saving.manifest, last: nil)
+        if mutant == .forgetSuspended { gone = SnapshotManifest.expired(state.snapshots + [saving.manifest]) }
+        let record = ControlRecord.Snapshot(made: saving.manifest, gone: gone, author: drive.own.incarnation)
         sendToLog(.control(.snapshot(record)), by: index)
         queue.push(
             .drive(index, boot: machines[index].boot, generation: drive.generation, .saved(epoch)),
@@ -105,7 +107,7 @@ extension World {
     // MARK: Beginning
 
     /// What a real driver would begin with: the newest snapshot that can be used.
-    mutating func start(_ index: Int, _ drive: Drive) -> SnapshotStart? {
+    mutating func start(_ index: Int, _ drive: Drive, _ written: [RelationID: SinkRecord]) -> SnapshotStart? {
         guard let state = machines[index].core?.state, let last = ledger.last else { return nil }
         let owners = assignments[Int(drive.generation) - 1].assignment.owners.map { Int32($0) }
         for manifest in state.snapshots.reversed() where manifest.epoch <= last.epoch {
@@ -119,7 +121,7 @@ extension World {
                 return nil
             }
             do throws(CoordinationError) {
-                let start = try SnapshotStart(manifest, content, state, owners: owners, clock: nil)
+                let start = try SnapshotStart(manifest, content, state, owners: owners, clock: nil, sinks: written)
                 occurred(.snapshotRestored)
                 return start
             } catch {

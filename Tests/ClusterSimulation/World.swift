@@ -66,6 +66,7 @@ package struct World {
     var disk: [String: SavedState] = [:]
     var contents: [String: SnapshotContent] = [:]
     var changeRandom: SeededRandom
+    var sinks: SinkWorld
     /// The newest writer of the epochs' topic: earlier ones are fenced.
     var epochWriter: Int64 = 0
     var folded = ControlState(.shared)
@@ -115,6 +116,7 @@ package struct World {
         logRandom = .stream(plan.seed, 2)
         trafficRandom = .stream(plan.seed, 3)
         changeRandom = .stream(plan.seed, 6)
+        sinks = SinkWorld(seed: plan.seed)
         var random = SeededRandom.stream(plan.seed, 4)
         let zones = 1 + random.below(3)
         for index in 0..<plan.nodes {
@@ -147,6 +149,7 @@ package struct World {
         while violation == nil, let (time, event) = queue.pop() {
             if !isLiveness, time >= plan.safety {
                 now = plan.safety
+                sinks.due = inputs
                 beginLiveness()
             }
             if time > plan.safety + plan.liveness { break }
@@ -155,6 +158,7 @@ package struct World {
             step(event)
         }
         if violation == nil { checkLiveness() }
+        if violation == nil { checkSinks() }
         coverage.seeds = 1
         coverage.virtualSeconds = Int(now / 1_000_000)
         traceHash.mix(Int64(control.count))

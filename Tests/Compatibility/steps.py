@@ -203,14 +203,15 @@ class Player(Node):
         reason = self.status()["views"][view].get("failure", "")
         return [f"status: {status}", f"says suspended: {b'suspended' in answer}", f"keeps the reason: {'ended a node twice' in reason}"]
 
-    def delivered(self, sink: str, query: str, key: list[str], may_stop: bool = False) -> None:
-        """The sink's changes add up to the rows of the query, and every request that was begun has arrived."""
+    def delivered(self, sink: str, query: str, key: list[str], _has_stopped: bool = False) -> None:
+        """The sink's changes add up to the rows of the query, and every request that was begun has arrived.
+
+        That holds even if the sink of the release that wrote the archive had stopped at this step.
+        """
         expected = sorted(json.dumps(row, sort_keys=True) for row in records("\n".join(self.rows(query)), False))
 
         def complaint() -> str:
             found = fold(sink, self.changes(sink), key)
-            if may_stop and self.status()["connectors"][sink]["state"] == "stopped":
-                return f"{sink} has stopped with wrong rows: {difference(expected, found)}" if set(found) - set(expected) else ""
             requests = [request for request in self.server.requests if request["sink"] == sink]
             if lost := {request["key"] for request in requests} - {request["key"] for request in requests if request["taken"]}:
                 return f"{sink} has not repeated the requests {sorted(lost)}"

@@ -470,11 +470,10 @@ def suspended(story: Story, is_trimmed: bool = False) -> None:
     story.do("execute", "ALTER MATERIALIZED VIEW hashes RESUME")
     story.queries.append("SELECT * FROM hashes")
     story.ask()
-    # The sink of d059294 goes on after a restart, and only if no records were deleted.
     story.do("restart", "kill", 0)
     story.push("words", words(range(40, 45)) + ([] if is_trimmed else [{"id": 3, "_deleted": True}, {"id": 4, "word": "other"}]))
     story.ask()
-    story.do("delivered", "files", "SELECT * FROM hashes", ["id"], is_trimmed)
+    story.do("delivered", "files", "SELECT * FROM hashes", ["id"])
 
 
 STORIES = {"tables": tables, "sinks": sinks, "suspended": suspended, "suspended_trimmed": lambda story: suspended(story, True)}

@@ -614,13 +614,11 @@ import Testing
             snapshot: start)
         #expect(bench.plans.map(\.cuts) == [["s": 7], nil])
         #expect(bench.plans.map(\.epoch) == [7, 9])
-        // A snapshot without the sink cannot say what it has still to write.
+        // A snapshot without the sink serves the others. The sink is built beside them.
         var without = manifest
         without.without = bench.fold.catalog.ordered.filter { $0.name == "s" }.map(\.sequence)
-        let error = #expect(throws: CoordinationError.self) {
-            try SnapshotStart(without, content, bench.fold, owners: content.owners, clock: nil, sinks: sinks)
-        }
-        #expect(error?.message.contains("\"s\"") == true)
+        let other = try SnapshotStart(without, content, bench.fold, owners: content.owners, clock: nil, sinks: sinks)
+        #expect(other.relations == ["t"])
     }
 
     /// The bug: a table came between the snapshot and the move, and its statement waited for the next record.

@@ -136,7 +136,11 @@ extension Lane {
             for epoch in epochs.sorted() { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
         }
         resume(at: source.epoch)
-        if id != .main { for shard in shards.sinks.values { shard.assumeIsolated { $0.forgetVersions() } } }
+        if id != .main {
+            for shard in shards.sinks.values { shard.assumeIsolated { $0.forgetVersions() } }
+            // The main lane's next snapshot adds to others, which do not have these tables.
+            for table in stateTables { table.forgetSnapshots() }
+        }
         guard former != nil else { return }
         let moved = worker.tablesMoved(since: Set(source.spread ?? []), table: Self.table)
         undos = [StateUndo(stateTables.filter { !moved.contains($0.name) }, of: worker)]

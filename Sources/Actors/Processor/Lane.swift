@@ -223,8 +223,8 @@ final class Lane {
             bytes[name, default: 0] += shard.assumeIsolated { $0.size.bytes }
         }
         guard let copies else { return bytes }
-        bytes[copies.payer, default: 0] += copies.views.reduce(0) { $0 + operators[$1, default: 0] }
-        return copies.departure == nil ? bytes : [copies.payer: bytes.values.reduce(0, +)]
+        bytes[copies.account] = copies.views.reduce(0) { $0 + operators[$1, default: 0] }
+        return copies.departure == nil ? bytes : [copies.account: bytes.values.reduce(0, +)]
     }
 
     /// How many bytes the last rows of each view that was set aside take.
@@ -243,6 +243,8 @@ final class Lane {
 
     /// This node has no memory for these views. The step continues without them, and its report names them.
     func outgrow(_ names: [RelationID: Int]) {
+        var names = names
+        if let copies, let bytes = names.removeValue(forKey: copies.account) { names[copies.payer] = bytes }
         let new = names.filter { overgrown[$0.key] == nil }
         guard !new.isEmpty else { return }
         overgrown.merge(new) { $1 }

@@ -27,6 +27,9 @@ package struct LaneSetup: Hashable, Sendable, Codable {
         /// nil unless the lane only finds out what a sink has written.
         package var departure: Departure?
 
+        /// What their memory is counted under, so that it does not count against the payer's own limit.
+        var account: RelationID { RelationID(payer.rawValue + " (copies)") }
+
         package init(views: Set<RelationID>, payer: RelationID, departure: Departure? = nil) {
             (self.views, self.payer, self.departure) = (views, payer, departure)
         }

@@ -20,7 +20,7 @@ package actor Processor {
     /// Sorted by id, so the main lane comes first.
     private var lanes: [Lane] = []
     /// The changes of sinks that have left an input, until the next one is installed.
-    private var departed: [LaneID: ViewShard] = [:]
+    private var departed: [LaneID: (sink: RelationID, shard: ViewShard)] = [:]
     /// Messages for the main lane and for the others, in order of arrival.
     private var mail: (main: [WorkerMessage], aside: [WorkerMessage]) = ([], [])
     /// When the current slice of work began, or when others last had a turn.
@@ -87,9 +87,9 @@ package actor Processor {
             // A view's own limit holds however short the step was.
             if !lane.memoryLimits.isEmpty { countMemory(of: lane) }
             let report = lane.finish(plan)
-            if plan.departs == true, let sink = lane.copies?.departure?.sink, let shard = lane.shards.sinks[sink] {
+            if plan.departs == true, let copies = lane.copies, let shard = lane.shards.sinks.values.first {
                 shard.assumeIsolated { $0.leaveInput() }
-                departed[lane.id] = shard
+                departed[lane.id] = (copies.payer, shard)
             }
             if let order = plan.snapshot { lane.beginSnapshot(order, to: snapshots) }
             collector.report(lane.id, .success(report))
@@ -257,12 +257,12 @@ package actor Processor {
         precondition(!lane.isRunning, "installing into lane \(id.rawValue) within a step")
         var inherited: [RelationID: ViewShard] = [:]
         for (sink, former) in setup.inherited ?? [:] {
-            inherited[sink] = departed.removeValue(forKey: former)
+            inherited[sink] = departed.removeValue(forKey: former)?.shard
             if inherited[sink] == nil { throw GraphError("no lane has left changes for sink \(sink.label)") }
         }
         // What is left of the same sinks comes from builds that were given up.
         let names = Set(setup.nodes.compactMap { if case .sink(let sink) = $0.kind { sink.id } else { nil } })
-        departed = departed.filter { !names.contains($0.value.id) }
+        departed = departed.filter { !names.contains($0.value.sink) }
         lane.copies = setup.copies
         let outlets = LaneOutlets(
             worker: index, executor: executor, copies: setup.copies?.views ?? [], inherited: inherited)
@@ -290,9 +290,9 @@ package actor Processor {
         let (shards, sinks) = outlets.take()
         if let copies = setup.copies, let departure = copies.departure {
             if departure.remembersRows { shards.sinks[departure.sink]?.assumeIsolated { $0.rememberRows() } }
-            memory?.admit([copies.payer])
+            memory?.admit([copies.account])
         } else {
-            memory?.admit(Set(shards.views.keys).union(shards.sinks.keys))
+            memory?.admit(Set(shards.views.keys).union(setup.copies.map { [$0.account] } ?? []))
         }
         lane.add(shards)
         lane.sinks.merge(sinks) { $1 }
@@ -334,7 +334,7 @@ package actor Processor {
         guard let lane = lanes.first(where: { $0.id == id }) else { return }
         precondition(!lane.isRunning, "removing from lane \(id.rawValue) within a step")
         lane.remove(names, nodes: nodes)
-        departed = departed.filter { !names.contains($0.value.id) }
+        departed = departed.filter { !names.contains($0.value.sink) }
         for (partition, feed) in lane.feeds where !feed.remove(names) { lane.feeds[partition] = nil }
     }
 

@@ -65,7 +65,8 @@ package final class ViewMemory: Sendable {
             state.used[place] = used
             state.lastRows[place] = lastRows
             var views = Self.sums(state.used, without: state.overgrown.keys)
-            for (name, limit) in limits where views[name, default: 0] > limit {
+            // Another lane may know newer limits for its own views.
+            for (name, limit) in limits where used[name] != nil && views[name, default: 0] > limit {
                 state.overgrown[name] = views.removeValue(forKey: name)
             }
             var rows = Self.sums(state.lastRows, without: state.released)

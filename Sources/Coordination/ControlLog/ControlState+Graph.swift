@@ -62,7 +62,8 @@ extension ControlState {
         let reason = suspended[source]?.reason ?? ""
         let (own, other): (String, String) = (catalog.name(of: name), catalog.name(of: source))
         let subject = source == name ? "\"\(own)\" is suspended" : "\"\(own)\" reads \"\(other)\", which is suspended"
-        return "\(subject): \(reason). ALTER MATERIALIZED VIEW \(other) RESUME builds it again"
+        let kind: String = catalog[source]?.kind == .sink ? "SINK" : "MATERIALIZED VIEW"
+        return "\(subject): \(reason). ALTER \(kind) \(other) RESUME lets it go on"
     }
 
     /// The tables that a relation reads, directly or indirectly, in order of name.

@@ -21,6 +21,8 @@ package struct Activation: Sendable {
     var replaced: [RelationID]?
     /// The catalog right after the record.
     let catalog: Catalog
+    /// For a sink, what its last lane has left.
+    var handover: Course.Handover?
 
     /// nil for a record that does not change the graph.
     package init?(version: Int64, record: ControlRecord, before: ControlState, after: ControlState) {
@@ -58,6 +60,12 @@ package struct Activation: Sendable {
         change = .build(names.sorted(), nodes)
     }
 
+    /// The relations of a build that has ended without them.
+    init(again build: Build, _ fold: ControlState) {
+        self.init(
+            building: build.names, fold.missing(build.names, beside: fold.idle), version: build.version, fold: fold)
+    }
+
     /// Whether it installs the operator.
     func brings(_ id: OperatorID) -> Bool {
         switch change {
@@ -71,6 +79,9 @@ package struct Activation: Sendable {
         case .deploy(let names, _), .drop(let names), .build(let names, _): names
         }
     }
+
+    /// See ``LaneSetup/inherited``.
+    var inherited: [RelationID: LaneID]? { handover.map { [names[0]: $0.lane] } }
 
     /// The tables that it creates.
     var tables: Set<RelationID> {
@@ -115,6 +126,10 @@ struct Build: Sendable {
     var failure: CoordinationError?
     /// Its lane has stopped working by itself. Between the next two epochs, it is taken over or given up.
     var isEnding = false
+    /// nil if the relations are built as if they were new.
+    var course: Course?
+    /// The last tick that its lane was told.
+    var clock: Int64?
 
     init(
         version: Int64, names: Set<RelationID>, nodes: Set<OperatorID>, shared: Set<OperatorID>,

@@ -18,25 +18,46 @@ extension EpochDriver {
         var views: [RelationID: Int64] = [:]
         for name in bytes.keys where !idle.contains(name) { views[name] = turn.fold.catalog[name]?.sequence }
         guard !views.isEmpty else { return false }
-        let most = views.keys.compactMap { bytes[$0] }.max() ?? 0
+        let (name, most) = views.keys.sorted().map { ($0, bytes[$0] ?? 0) }.max { $0.1 < $1.1 } ?? ("", 0)
+        var reason = "it outgrew the share of --memory that views have on a node, with \(most >> 20) MB"
+        if let limit = turn.fold.catalog[name]?.memory, most > limit {
+            let raise = "ALTER MATERIALIZED VIEW \(turn.fold.catalog.name(of: name)) SET (memory = '…') raises it"
+            reason = "it needed \(most) bytes on a node, and its own limit is \(limit); \(raise)"
+        }
         held[lane] = stepReports
-        turn.effects.append(
-            .suspend(
-                ControlRecord.Suspend(
-                    views: views, epoch: lane == .main && isLive ? committed.epoch : nil,
-                    reason: "it outgrew the share of --memory that views have on a node, with \(most >> 20) MB"),
-                lane))
+        let epoch = lane == .main && isLive ? committed.epoch : nil
+        turn.effects.append(.suspend(ControlRecord.Suspend(views: views, epoch: epoch, reason: reason), lane))
         return true
     }
 
     /// The control log says that the views are suspended, or that they are gone.
     mutating func suspended(_ lane: LaneID, _ turn: inout Turn) {
+        if let (version, error) = refusals.removeValue(forKey: lane) {
+            finish(version, error, &turn)
+            return turn.effects.append(.hurry)
+        }
         guard let stepReports = held.removeValue(forKey: lane) else {
             preconditionFailure("lane \(lane.rawValue) waits for no suspension")
         }
         forgetPauses(of: turn.fold.idle)
         setAside(turn.fold.idle, &turn)
         if lane == .main { done(stepReports, &turn) } else { builtOn(lane, stepReports, &turn) }
+    }
+
+    /// An earlier driver's record may suspend views that this one runs. Workers stop them at once, so the step that is
+    /// done must not count for them.
+    mutating func followSuspensions(_ turn: inout Turn) {
+        switch phase {
+        case .running, .replaying:
+            if turn.fold.suspended.keys.contains(where: isInstalled) { setAside(turn.fold.idle, &turn) }
+        default: break
+        }
+    }
+
+    /// See ``StepPlan/memoryLimits``.
+    mutating func memoryLimits(_ fold: ControlState) -> [RelationID: Int]? {
+        if limits.version != fold.version { limits = (fold.version, fold.catalog.relations.compactMapValues(\.memory)) }
+        return limits.bytes.isEmpty ? nil : limits.bytes
     }
 
     /// The main lane has the relation, or is given it at the end of a replay.
@@ -108,6 +129,9 @@ extension EpochDriver {
     mutating func turnBack(_ turn: inout Turn) {
         let readers = turn.fold.clockReaders.subtracting(turn.fold.idle)
         let installed = readers.filter { activeSince[$0] != nil }
+        for (lane, build) in builds where build.course != nil && !build.names.isDisjoint(with: readers) {
+            builds[lane]?.isOvergrown = true
+        }
         // Where records are gone, expired rows stay away until the time is reached again.
         guard !installed.isEmpty, turn.fold.cutTable(neededFor: readers) == nil else { return }
         setAside(readers, &turn)

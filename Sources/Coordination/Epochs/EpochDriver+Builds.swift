@@ -19,6 +19,7 @@ extension EpochDriver {
             }
         }
         setup.nodes += new
+        setup.inherited = activation.inherited
         // What is shared must lie where the main lane has it.
         let moved = spread.intersection(inputs.shared)
         setup.spread = moved.isEmpty ? nil : moved
@@ -66,6 +67,8 @@ extension EpochDriver {
     /// Whether the build can finish quickly. The main lane stands still during its last steps, and its previous step
     /// shows how long they will take.
     private func isNearlyDone(_ build: Build, _ now: Instant) -> Bool {
+        if let departure = build.course?.departure { return departure.isDone }
+        guard build.course?.stops.isEmpty != false else { return false }
         let lag = build.lag(to: clock.frontier)
         guard build.step > 0, lag > 0 else { return build.step > 0 }
         let expected = Double(now - build.began) * Double(lag) / Double(max(build.stepRecords, 1))
@@ -83,19 +86,31 @@ extension EpochDriver {
         guard var build = builds[lane] else { return }
         build.step += 1
         build.began = turn.now
-        build.stepRecords = min(build.lag(to: clock.frontier), settings.limits.recordsMax)
+        let stop = build.course?.stops.first
+        let departs: Bool = stop == nil && build.course?.departure != nil
+        let target: Frontier = stop?.frontier ?? (departs ? Frontier() : clock.frontier)
+        build.stepRecords = min(build.lag(to: target), settings.limits.recordsMax)
         var bounds: [TopicPartition: SourceBound] = [:]
         for (partition, position) in build.position {
-            let end = min(max(position, clock.frontier[partition]), position + settings.limits.recordsMax)
+            let end = min(max(position, target[partition]), position + settings.limits.recordsMax)
             bounds[partition] = SourceBound(end: end, readAheadEnd: clock.frontier[partition])
             build.position[partition] = end
         }
-        builds[lane] = build
+        build.clock = departs ? nil : stop.map(\.clock) ?? time
         // State that a view's rows will still need must not expire before they are fed in.
         let watermarks = build.seeds.isEmpty ? build.reports.watermarks(turn.fold) : [:]
-        let plan = StepPlan(
+        var plan = StepPlan(
             lane: lane, step: build.step, epoch: ViewShard.replayEpoch + build.step, bounds: bounds,
-            watermarks: watermarks, clock: time, forgetBefore: ViewShard.replayEpoch + build.step - 1)
+            watermarks: watermarks, clock: build.clock, forgetBefore: ViewShard.replayEpoch + build.step - 1)
+        plan.memoryLimits = memoryLimits(turn.fold)
+        if let stop, build.lag(to: target) == 0 {
+            plan.cuts = stop.cuts
+            build.course?.stops.removeFirst()
+        } else if departs {
+            (plan.seeds, plan.departs) = (build.course?.departure?.seeds ?? [], true)
+            build.course?.departure?.isDone = true
+        }
+        builds[lane] = build
         turn.effects.append(.command(.run(plan), lane))
     }
 
@@ -105,6 +120,8 @@ extension EpochDriver {
         if build.isCancelled || build.isOvergrown || build.failure != nil {
             if build.isOvergrown, !build.isCancelled {
                 beginAnew(build, &turn)
+            } else if let failure = build.failure, !build.isCancelled, build.course != nil {
+                tryAgain(build, after: failure, &turn)
             } else if let failure = build.failure, !build.isCancelled {
                 for name in build.names { failedBuilds[name] = failure.message }
                 turn.effects.append(.buildFailed(build.names.sorted(), failure))
@@ -112,7 +129,13 @@ extension EpochDriver {
             }
             phase = .changing(.givingUp(lane))
             turn.effects.append(.command(.close(lane), .main))
-        } else if build.lag(to: clock.frontier) > 0 || build.step == 0 {
+        } else if let departure = build.course?.departure {
+            var next = Activation(again: build, turn.fold)
+            next.handover = Course.Handover(lane: lane, pointsPassed: departure.pointsPassed)
+            changes.append(next)
+            phase = .changing(.givingUp(lane))
+            turn.effects.append(.command(.close(lane), .main))
+        } else if build.lag(to: clock.frontier) > 0 || build.step == 0 || build.course != nil && build.clock != time {
             phase = .changing(.closingUp(lane))
             runStep(of: lane, &turn)
         } else {
@@ -127,9 +150,7 @@ extension EpochDriver {
         let idle = turn.fold.idle
         guard let name = build.names.intersection(idle).min() else {
             // Whoever waits for it waits on.
-            let nodes = turn.fold.missing(build.names, beside: idle)
-            changes.append(Activation(building: build.names, nodes, version: build.version, fold: turn.fold))
-            return
+            return changes.append(Activation(again: build, turn.fold))
         }
         let reason = turn.fold.suspension(of: name) ?? "it is suspended"
         finish(build.version, CoordinationError(.tooLarge, reason), &turn)

@@ -44,15 +44,15 @@ extension EpochDriver {
         // They may read what goes now.
         if !change.removed.isEmpty { dropReplaced(of: Array(switching.keys)) }
         if change.replaced != nil { switching[change.version] = change }
-        changes.append(change)
+        changes += separateExchanges(of: change)
         turn.effects.append(.hurry)
     }
 
     /// Between two epochs, makes the next possible change, or else looks for input.
     mutating func changeOrLook(_ turn: inout Turn, wait: Wait = .none) {
-        if let lane = builds.keys.sorted().first(where: { builds[$0]?.isEnding == true }) {
-            return takeOver(lane, &turn)
-        }
+        // The copies of a course have all their rows. Relations that have just come get theirs with the next epoch.
+        let ending = builds.filter { $0.value.isEnding && ($0.value.course == nil || lastActivation <= clock.epoch) }
+        if let lane = ending.keys.min() { return takeOver(lane, &turn) }
         // A relation must have left the main lane before it can come back.
         guard asides.isEmpty else {
             phase = .looking
@@ -77,7 +77,7 @@ extension EpochDriver {
             }
         }
         // A change that an earlier generation began is finished by the next epoch, which must not wait for input.
-        if !pending.isEmpty, changes.isEmpty, builds.isEmpty { isForced = true }
+        if !pending.isEmpty, changes.isEmpty, builds.isEmpty, refusals.isEmpty { isForced = true }
         phase = .looking
         turn.effects.append(.look(wait))
     }
@@ -122,6 +122,7 @@ extension EpochDriver {
     mutating func finishChanges(_ turn: inout Turn) {
         for version in pending.sorted() {
             guard !changes.contains(where: { $0.version == version }),
+                !refusals.values.contains(where: { $0.version == version }),
                 !builds.values.contains(where: { $0.version == version }), !isAwaited(version, turn.fold)
             else { continue }
             finish(version, nil, &turn)
@@ -140,11 +141,12 @@ extension EpochDriver {
     mutating func activate(_ names: Set<RelationID>, atNextEpoch: Bool) {
         for name in names {
             activeSince[name] = atNextEpoch ? clock.epoch + 1 : clock.epoch
-            stale[name] = nil
+            (stale[name], misfits[name]) = (nil, nil)
         }
         // A start from an older snapshot would have to build them again.
         snapshots.isDue = true
         if atNextEpoch {
+            lastActivation = clock.epoch + 1
             isForced = true
             clock.beginSlowly()
         }
@@ -164,30 +166,22 @@ extension EpochDriver {
 
     // MARK: Deploy
 
-    /// Installs operators of relations that existed before. Some may have been suspended since.
-    private mutating func install(again new: [GraphNode], _ activation: Activation, _ turn: inout Turn) -> Outcome {
-        let names = Set(activation.names)
-        let idle = turn.fold.idle
-        guard !names.isDisjoint(with: idle) else { return install(new, activation, &turn) }
-        build(again: names.subtracting(idle), beside: idle, turn.fold)
-        finish(activation.version, nil, &turn)
-        return .done
-    }
-
     /// Operators that are made anew take their rows as they come, wherever the former ones had them.
     mutating func forgetMoves(of new: [GraphNode]) {
         if !spread.isEmpty { spread.subtract(new.map(\.id)) }
     }
 
     /// Installs relations, or starts to build them aside.
-    private mutating func install(_ new: [GraphNode], _ activation: Activation, _ turn: inout Turn) -> Outcome {
+    mutating func install(
+        _ new: [GraphNode], _ activation: Activation, on course: Course? = nil, _ turn: inout Turn
+    ) -> Outcome {
         let inputs = Inputs(of: new, activation.catalog)
         let missing = inputs.shared.subtracting(nodes)
         let orphans = missing.filter { !isComing($0, besides: activation) }
         guard orphans.isEmpty else {
             // Whoever was to bring them has gone, so this one does.
             let own = orphans.union(new.map(\.id))
-            return install(activation.catalog.nodes.filter { own.contains($0.id) }, activation, &turn)
+            return install(activation.catalog.nodes.filter { own.contains($0.id) }, activation, on: course, &turn)
         }
         let awaited = inputs.tables.union(inputs.views.keys).filter { activeSince[$0] == nil }
         for name in awaited.sorted() {
@@ -198,6 +192,10 @@ extension EpochDriver {
             return .done
         }
         guard missing.isEmpty else { return .waits }
+        if let course {
+            begin(course, new, activation, &turn)
+            return .done
+        }
         if let table = turn.fold.cutTable(neededBy: new, activation.catalog) {
             refuse(activation, without: table, &turn)
             return .done
@@ -219,13 +217,20 @@ extension EpochDriver {
         }
         phase = .changing(.deploying(activation, inputs))
         forgetMoves(of: new)
-        install(LaneSetup(nodes: new, sources: sources), isNew: false, &turn)
+        var setup = LaneSetup(nodes: new, sources: sources)
+        setup.inherited = activation.inherited
+        install(setup, isNew: false, &turn)
         return .begun
     }
 
     /// Without the table's deleted records, the rows of these relations would be wrong.
     mutating func refuse(_ activation: Activation, without table: RelationID, _ turn: inout Turn) {
-        let error = CoordinationError(.sourceFailed, turn.fold.cutReason(table))
+        fail(activation, turn.fold.cutReason(table), &turn)
+    }
+
+    /// The relations have no rows in this generation.
+    mutating func fail(_ activation: Activation, _ reason: String, _ turn: inout Turn) {
+        let error = CoordinationError(.sourceFailed, reason)
         for name in activation.names { failedBuilds[name] = error.message }
         turn.effects.append(.buildFailed(activation.names.sorted(), error))
         finish(activation.version, error, &turn)
@@ -268,7 +273,7 @@ extension EpochDriver {
         nodes.subtract(removed)
         for name in names {
             activeSince[name] = nil
-            failedBuilds[name] = nil
+            (failedBuilds[name], misfits[name]) = (nil, nil)
             stale[name] = nil
         }
         start?.relations.removeAll(where: names.contains)

@@ -28,6 +28,9 @@ extension EpochDriver {
         var clock: Int64?
         var sinks: [RelationID]
 
+        /// See ``StepPlan/cuts``.
+        var cuts: [RelationID: Int64] { Dictionary(sinks.map { ($0, epoch) }) { $1 } }
+
         /// The stops in order of their epochs.
         static func all(_ sinks: [RelationID: SinkRecord]) -> [Stop] {
             var stops: [Int64: Stop] = [:]
@@ -99,9 +102,10 @@ extension EpochDriver {
             watermarks: reports.watermarks(turn.fold), clock: replay.isLast ? time : nil, forgetBefore: replay.label,
             setAside: takeAsides())
         plan.viewTime = viewTime(upTo: replay.bounds.mapValues(\.end), after: reached, turn.fold)
+        plan.memoryLimits = memoryLimits(turn.fold)
         if let stop, replay.isStop {
             plan.clock = isAhead(stop) ? nil : stop.clock
-            plan.cuts = Dictionary(uniqueKeysWithValues: stop.sinks.map { ($0, stop.epoch) })
+            plan.cuts = stop.cuts
         }
         phase = .replaying(replay)
         turn.effects.append(.command(.run(plan), .main))
@@ -110,9 +114,15 @@ extension EpochDriver {
     /// The stop's clock was ahead, and has gone back since. No operator can follow it back.
     private func isAhead(_ stop: Stop) -> Bool { stop.clock ?? .min > time ?? .max }
 
-    /// So the replay has not shown what the sinks of such stops have written, if they read the clock. They begin anew.
+    /// So the replay has not shown what the sinks of such stops have written, if they read the clock. Nor has it if the
+    /// clock went back between two stops. These sinks are built again.
     private mutating func rebuildSinks(of stops: [Stop], _ turn: inout Turn) {
-        let ahead = stops.filter(isAhead).flatMap(\.sinks)
+        var (ahead, reached): ([RelationID], Int64) = ([], origin?.manifest.clock ?? .min)
+        for stop in stops {
+            // Where records are gone, no operator followed the clock back then.
+            if isAhead(stop) || stop.clock ?? .max < reached && !turn.fold.hasCutTables { ahead += stop.sinks }
+            if !isAhead(stop) { reached = max(reached, stop.clock ?? .min) }
+        }
         guard !ahead.isEmpty else { return }
         let sinks = turn.fold.clockReaders.intersection(ahead).filter { activeSince[$0] != nil }
         guard !sinks.isEmpty else { return }

@@ -59,10 +59,16 @@ extension EpochDriver {
 
     /// The relations that the main lane does not begin with, besides idle ones.
     mutating func beginning(
-        from snapshot: SnapshotStart?, _ last: EpochRecord?, _ fold: ControlState
+        from snapshot: SnapshotStart?, _ last: EpochRecord?, _ written: [RelationID: SinkRecord], _ fold: ControlState
     ) -> Set<RelationID> {
         guard let snapshot else {
-            return fold.dependents(of: Set(last?.building ?? []).filter { fold.catalog[$0] != nil })
+            // The main lane's replay cannot show what a sink has written of a former input.
+            let exchanged = roster.sinks.filter { sink in
+                written[sink.relation].map { ($0.from ?? $0.to).input != sink.input || $0.to.input != sink.input }
+                    == true
+            }
+            let building = Set(last?.building ?? []).filter { fold.catalog[$0] != nil }
+            return fold.dependents(of: building.union(exchanged.map(\.relation)))
         }
         reports.take([StepReport(worker: 0, sources: snapshot.reports, bytesRead: [:])])
         spread = snapshot.spread

@@ -51,6 +51,9 @@ package struct EpochDriver: Sendable {
         case moving
         /// A file that the newest snapshot needs is damaged.
         case damaged
+        /// This node is now the only writer of a sink's log, which has this last batch.
+        case sinkOpened(Int64, Result<SinkRecord?, CoordinationError>)
+        case sinkEnded(Int64, SinkRoster.Ending)
     }
 
     package enum Effect: Sendable, Equatable {
@@ -76,6 +79,11 @@ package struct EpochDriver: Sendable {
         /// The epoch is committed whose state the workers are putting out. Have them write it, and append the manifest to
         /// the control log. Epochs go on meanwhile. Answer: `saved`.
         case save(SnapshotManifest, SnapshotContent)
+        /// Become the only writer of the sink's log. Answer: `sinkOpened`.
+        case openSink(SinkDefinition)
+        /// Write the changes of a sink that the main lane has since an epoch, with the log that was opened last. If it
+        /// `nets`, all nodes can read the record of a netted batch. Answer: `sinkEnded`.
+        case runSink(SinkDefinition, since: Int64, nets: Bool)
 
         // These have no answer.
 
@@ -90,6 +98,8 @@ package struct EpochDriver: Sendable {
         case finish(version: Int64, CoordinationError?)
         /// End the wait of a ``look(_:)``, because there is something to do between two epochs.
         case hurry
+        /// Make `runSink` end.
+        case stopSink(Int64)
         case sourceStopped(topic: String, StoppedSource)
         case buildFailed([RelationID], CoordinationError)
         /// Views that held up the others are built again beside them, after so many microseconds.
@@ -274,7 +284,11 @@ package struct EpochDriver: Sendable {
     var activeSince: [RelationID: Int64] = [:] {
         didSet { activeVersion += 1 }
     }
-    private var activeVersion: Int64 = 0
+    private(set) var activeVersion: Int64 = 0
+    /// The first epoch of the relations that came last.
+    var lastActivation: Int64 = .min
+    /// Whether all workers can follow a ``Course``.
+    private(set) var resumesBuilds: Bool = false
     /// Whether all workers can leave operators out of an epoch that nothing reaches.
     private var sparesUnchanged: Bool = false
     var seeds: [StepPlan.Seed] = []
@@ -293,6 +307,13 @@ package struct EpochDriver: Sendable {
     var pauses: [Pause] = []
     /// Steps that do not count until the control log records their suspended views.
     var held: [LaneID: [StepReport]] = [:]
+    /// Changes whose relations cannot be built, until the control log says that these are suspended.
+    var refusals: [LaneID: (version: Int64, error: CoordinationError)] = [:]
+    /// By relation, until it is built.
+    var misfits: [RelationID: [Misfit]] = [:]
+    /// The memory limits of single views, as of a version of the control state.
+    var limits: (version: Int64, bytes: [RelationID: Int]) = (-1, [:])
+    package var roster = SinkRoster()
     /// A replay that waits until a relation is gone.
     var interrupted: Replay?
     /// What the generation began with, if it was a snapshot.
@@ -340,6 +361,8 @@ package struct EpochDriver: Sendable {
         default:
             if case .over = phase { return [] }
             proceed(event, &turn)
+            if case .over = phase { break }
+            reviewSinks(&turn)
         }
         return turn.effects
     }
@@ -359,7 +382,10 @@ package struct EpochDriver: Sendable {
             running.isRecorded = true
             finish(running, &turn)
         case .done(let lane, let reports):
-            if lane == .main { setSlowAside(reports, &turn) }
+            if lane == .main {
+                setSlowAside(reports, &turn)
+                followSuspensions(&turn)
+            }
             if suspend(lane, reports, &turn) { return }
             if lane == .main { done(reports, &turn) } else { builtOn(lane, reports, &turn) }
         case .suspended(let lane): suspended(lane, &turn)
@@ -368,11 +394,13 @@ package struct EpochDriver: Sendable {
             if lane != .main, error.code == .sourceFailed { return buildFailed(lane, error, &turn) }
             end(error, &turn)
         case .saved(let bytes, let grown): saved(bytes, grown: grown, &turn)
+        case .sinkOpened(let id, let last): sinkOpened(id, last, &turn)
+        case .sinkEnded(let id, let ending): sinkEnded(id, ending, &turn)
         case .accepted, .stopped, .wanted, .moving, .damaged: break
         }
     }
 
-    private mutating func end(_ error: CoordinationError, _ turn: inout Turn) {
+    mutating func end(_ error: CoordinationError, _ turn: inout Turn) {
         phase = .over
         turn.effects.append(.end(error))
     }
@@ -438,15 +466,20 @@ package struct EpochDriver: Sendable {
         term = opening.term
         time = opening.clock
         sparesUnchanged = turn.fold.cluster.speaks(WireVersions.changesOnly, in: generation)
+        resumesBuilds = turn.fold.cluster.speaks(WireVersions.resumedBuilds, in: generation)
         origin = opening.snapshot
         passedOver = Set(turn.fold.snapshots.map(\.epoch).filter { $0 > opening.snapshot?.manifest.epoch ?? .min })
         // Everything accepted until now is in the control state, so it belongs to the generation from its start.
         let idle = turn.fold.idle
-        let building = beginning(from: origin, opening.last, turn.fold).subtracting(idle)
+        let written = takeOverSinks(opening, turn.fold)
+        let building = beginning(from: origin, opening.last, written, turn.fold).subtracting(idle)
         let absent = idle.union(building)
         let missing = Set(turn.fold.nodes(onlyFor: absent).map(\.id))
         start = Start(
-            last: opening.last, stops: Stop.all(opening.sinks).filter { $0.epoch > origin?.manifest.epoch ?? .min },
+            last: opening.last,
+            stops: Stop.all(written.filter { !absent.contains($0.key) }).filter {
+                $0.epoch > origin?.manifest.epoch ?? .min
+            },
             versions: pending,
             relations: turn.fold.catalog.ordered.map(\.id).filter { !absent.contains($0) })
         buildEach(of: building, beside: idle, turn.fold)
@@ -509,6 +542,7 @@ package struct EpochDriver: Sendable {
         plan.viewTime = viewTime(upTo: frontier.offsets, after: committed.frontier, turn.fold)
         plan.deadBelow = takeDeadBelow()
         plan.snapshot = beginSnapshot(turn)
+        plan.memoryLimits = memoryLimits(turn.fold)
         // While a change waits, the lane may still feed a table that the fold no longer has.
         if sparesUnchanged, changes.isEmpty, switching.isEmpty {
             plan.changed = changedSources(upTo: frontier, turn.fold)

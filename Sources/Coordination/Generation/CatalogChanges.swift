@@ -95,6 +95,9 @@ internal import Log
             try checkCount(deployments.count - request.operations.dropped.count)
             try await resolveTopics(of: &change)
             try generation.progress.checkReadable(deployments, state)
+            if let reason = deployments.lazy.compactMap({ [state] in state.obstacle(toFollowing: $0.relation) }).first {
+                throw CoordinationError(.refused, reason)
+            }
             for id in deployments.flatMap(\.relation.dependencies) {
                 if let reason = state.suspension(of: id) { throw CoordinationError(.refused, reason) }
             }
@@ -111,7 +114,7 @@ internal import Log
     private func resume(_ views: [RelationID], askedOf: Incarnation?) async throws(CoordinationError) -> Int64 {
         let record = ControlRecord.resume(.init(views: views, author: seat.own?.incarnation, askedOf: other(askedOf)))
         let resumed = try control.trial(record)
-        if let table = resumed.cutTable(neededFor: Set(views)) {
+        if let table = resumed.cutTable(neededFor: Set(views).subtracting(resumed.resumable(Set(views)))) {
             throw CoordinationError(.refused, resumed.cutReason(table))
         }
         return try await append(record)

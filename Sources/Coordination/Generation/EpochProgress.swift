@@ -21,6 +21,7 @@ struct EpochProgress: Sendable, SourceFaults {
     /// Relations in the main lane, and the epoch from which their rows are correct.
     let activeSince: [RelationID: Int64]
     let failedBuilds: [RelationID: String]
+    let sinks: SinkRoster
 
     /// The frontier names of the topics that epochs read.
     let readTopics: Set<String>
@@ -44,7 +45,7 @@ struct EpochProgress: Sendable, SourceFaults {
         (term, committed, isCaughtUp) = (driver.term, driver.committed, driver.isCaughtUp)
         (begun, inherited) = ((driver.clock.epoch, driver.clock.frontier), driver.start?.last)
         (pending, activeSince, failedBuilds) = (driver.pending, driver.activeSince, driver.failedBuilds)
-        (readTopics, ends) = (driver.readTopics, driver.ends)
+        (readTopics, ends, sinks) = (driver.readTopics, driver.ends, driver.roster)
         (reports, stoppedSources) = (driver.reports, driver.stoppedSources)
         restored = driver.origin?.frontier ?? Frontier()
         (begunSnapshot, isSnapshotDamaged) = (driver.begunSnapshot, driver.snapshots.isDamaged)

@@ -9,12 +9,15 @@ extension Generations {
     /// Carries out an effect that needs no answer. Returns false for other effects.
     func doAtOnce(_ effect: EpochDriver.Effect) -> Bool {
         switch effect {
-        case .begin, .open, .look, .fix, .record, .suspend, .command, .save: return false
+        case .begin, .open, .look, .fix, .record, .suspend, .command, .save, .openSink: return false
+        case .runSink(let sink, _, _):
+            sinks.expectRun(of: sink)
+            return false
+        case .stopSink(let id): sinks.stop(id)
         case .committed(let before, let isLive): noteCommit(after: before, isLive: isLive)
         case .caughtUp:
             recovery = context.now - began
             context.logger.info("ready", metadata: ["frontier": "\(current.progress.committed.frontier.token)"])
-            sinks.update()
         case .publish(let notice): publish(notice)
         case .finish, .hurry, .sourceStopped: current.announce(effect)
         case .buildFailed(let names, let error):
@@ -61,9 +64,12 @@ extension Generations {
                 lane = target
                 return .done(lane, try await carryOut(command, lane, part.group))
             case .save(let manifest, let content):
-                return await snapshots.save(manifest, content, part, without: sinks.rebuilt)
+                return await snapshots.save(manifest, content, part)
+            case .openSink(let sink): return await sinks.open(sink, part)
+            case .runSink(let sink, let since, let nets):
+                return .sinkEnded(sink.id, await sinks.run(sink, since: since, nets: nets, part))
             case .committed, .caughtUp, .publish, .finish, .hurry, .sourceStopped, .buildFailed, .heldUp,
-                .unreported, .end:
+                .stopSink, .unreported, .end:
                 preconditionFailure("\(effect) is done at once")
             }
         } catch {
@@ -103,8 +109,11 @@ extension Generations {
             let held = try await snapshots.hold(setup.rows, for: "a view that is being built")
             defer { held?.release() }
             if isNew { try await group.perform(OpenLane(lane: lane)) }
+            let baseline = try await snapshots.begin(&setup, lane, owners: group.placement.owners)
+            defer { baseline?.held.release() }
             try await sources.open(setup, group)
             try await install(setup, lane, group)
+            if let baseline { try await group.perform(RestoreLane(source: baseline.source)) }
             if let rows = setup.rows, let held {
                 try await group.perform(RestoreLane(source: snapshots.source(of: rows, held.manifest)))
             }

@@ -163,10 +163,6 @@ internal import Synchronization
             }
             if current.runsEpochs {
                 group.addTask {
-                    await self.sinks.run(part)
-                    return .background
-                }
-                group.addTask {
                     await self.retention.run()
                     return .background
                 }

@@ -4,31 +4,28 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Sends the changes of sinks to their targets. The node that drives the epochs does this for all sinks.
+/// Opens and runs sinks as the ``EpochDriver`` says, on the node that drives the epochs.
 @NodeActor final class Sinks {
-    let context: NodeContext
+    private let context: NodeContext
     private let control: ControlLog
     private let seat: NodeSeat
     private let generation: CurrentGeneration
     private let served: Served
-    /// The logs of all sinks, by number: a later sink may get the same name. They are opened when the generation begins,
-    /// so that no earlier driver can continue. Each sink's task takes its own.
+    /// The logs that are open and that no task has taken yet. This and the next two are by ``SinkDefinition/id``.
     private var logs: [Int64: SinkLog] = [:]
-    private var running: [RelationID: SinkTask] = [:]
-    /// Why a sink's task cannot start, by its number.
-    private var failures: [Int64: String] = [:]
-    /// When this node first saw each sink, by its number, in nanoseconds of the monotonic clock. Until its task starts,
-    /// the sink is behind since then.
+    private var runs: [Int64: Run] = [:]
+    /// When this node first saw each sink without a task, in nanoseconds of the monotonic clock. It is behind since then.
     private var due: [Int64: Int64] = [:]
-    /// Sinks that may have written something, by number: the epoch from which the main lane had them then.
-    private var begun: [Int64: Int64] = [:]
-    /// Sinks for which a snapshot was requested, by number.
-    private var waiting: Set<Int64> = []
-    var holds: Holds
-    /// Rung at each commit, by sink.
-    private var bells: [RelationID: Doorbell] = [:]
-    /// Rings when other sinks must run.
-    private nonisolated let bell = Doorbell()
+    var holds: Holds { didSet { committed() } }
+
+    private struct Run {
+        /// Rung at each commit, and when it may have to begin or end.
+        let committed = Doorbell()
+        let stopped = Doorbell()
+        var isStopping = false
+        /// nil until it has begun.
+        var task: SinkTask?
+    }
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
@@ -39,94 +36,118 @@ internal import Logging
         self.seat = seat
         self.generation = generation
         self.served = served
-        served.relationsChanged.listen(self) { sinks, _ in sinks.update() }
-        control.accepted.listen(self) { sinks, accepted in
-            if case .snapshot = accepted.record { sinks.update() }
-        }
     }
 
     private var state: ControlState { control.state }
 
-    private var sinks: [SinkDefinition] {
-        state.catalog.ordered.compactMap { SinkDefinition($0, state.catalog) }
-    }
-
-    var names: [String] { sinks.map { state.catalog.name(of: $0.relation) } }
+    var names: [String] { state.sinks.map { state.catalog.name(of: $0.relation) } }
 
     func connector(of name: String) -> String? {
-        sinks.first { $0.relation == state.catalog[named: name]?.id }?.connector
+        state.catalog[named: name].flatMap { SinkDefinition($0, state.catalog)?.connector }
     }
 
-    /// Takes over all sinks. Returns the last batch of each.
+    // MARK: Effects
+
+    /// Takes over all sinks, so that no earlier driver can continue. Returns the last batch of each.
     func open() async throws(CoordinationError) -> [RelationID: SinkRecord] {
-        (logs, begun, waiting) = ([:], [:], [])
+        (logs, runs, due) = ([:], [:], [:])
         var records: [RelationID: SinkRecord] = [:]
-        for sink in sinks {
-            let log = try await open(sink)
-            logs[sink.id] = log
-            records[sink.relation] = log.last
-            if log.last != nil { begun[sink.id] = 0 }
-        }
+        for sink in state.sinks { records[sink.relation] = try await openLog(of: sink) }
         return records
     }
 
-    private func open(_ sink: SinkDefinition) async throws(CoordinationError) -> SinkLog {
-        try await context.retrying { () async throws(LogError) in try await SinkLog(sink, context.log) }
+    private func openLog(of sink: SinkDefinition) async throws(CoordinationError) -> SinkRecord? {
+        _ = behindSince(sink)
+        let log = try await context.retrying { () async throws(LogError) in try await SinkLog(sink, context.log) }
+        logs[sink.id] = log
+        return log.last
     }
 
-    /// Whether a sink was built again after it had begun. Then all its rows look new: only a replay or an earlier
-    /// snapshot shows what it has written.
-    private func isRebuilt(_ sink: SinkDefinition) -> Bool {
-        let epochs = generation.progress
-        guard let began = begun[sink.id], let since = epochs.activeSince[sink.relation] else { return false }
-        return since > max(began, epochs.inherited?.epoch ?? 0)
+    func open(_ sink: SinkDefinition, _ part: Part) async -> EpochDriver.Event {
+        let ids = Set(generation.progress.sinks.sinks.map(\.id))
+        (logs, due) = (logs.filter { ids.contains($0.key) }, due.filter { ids.contains($0.key) })
+        // Opening it would fence the sink of a later driver.
+        if context.cluster != nil {
+            await control.readNews()
+            guard seat.adopted?.generation == part.generation else {
+                return .failed(.main, CoordinationError(.superseded, "another generation has begun"))
+            }
+        }
+        do throws(CoordinationError) {
+            return .sinkOpened(sink.id, .success(try await openLog(of: sink)))
+        } catch {
+            noteFailure(of: sink, error.message)
+            return .sinkOpened(sink.id, .failure(error))
+        }
     }
 
-    /// Those sinks by their places in the order of creation. No snapshot may count them as its own.
-    var rebuilt: [Int64] { sinks.filter(isRebuilt).compactMap { state.catalog[$0.relation]?.sequence } }
+    /// From now on, ``stop(_:)`` ends the run that is about to begin.
+    func expectRun(of sink: SinkDefinition) { runs[sink.id] = Run() }
+
+    func run(_ sink: SinkDefinition, since: Int64, nets: Bool, _ part: Part) async -> SinkRoster.Ending {
+        defer { runs[sink.id] = nil }
+        // A sink that came while the generation began has no open log yet.
+        guard let run = runs[sink.id], let log = logs.removeValue(forKey: sink.id) else { return .stopped }
+        if let reason = hold(of: sink) { noteFailure(of: sink, reason) }
+        while hold(of: sink) != nil {
+            if Task.isCancelled || runs[sink.id]?.isStopping != false { return .stopped }
+            await run.committed.wait()
+        }
+        let target: any SinkTarget
+        do {
+            target = try context.connectors.target(sink)
+        } catch {
+            noteFailure(of: sink, "\(error)")
+            return .failed("\(error)")
+        }
+        let feed = CommittedChanges(
+            sink: sink.relation, input: sink.input, since: since, control: control, generation: generation,
+            served: served,
+            group: part.group, bell: run.committed)
+        let task = SinkTask(
+            sink, target: target, log: log, feed: feed, interval: context.connectors.interval(of: sink),
+            netsBefore: nets ? since : .min)
+        runs[sink.id]?.task = task
+        due[sink.id] = nil
+        await withTaskGroup(of: Void.self) { group in
+            group.addTask { await task.run() }
+            group.addTask { await run.stopped.wait() }
+            await group.next()
+            group.cancelAll()
+        }
+        if await task.isFenced { return .fenced }
+        let status = await task.status
+        due[sink.id] = MonotonicClock.nanoseconds - (status.lag ?? 0) * 1_000
+        return status.state == .stopped ? .failed(status.lastError ?? "it has stopped") : .stopped
+    }
+
+    func stop(_ id: Int64) {
+        runs[id]?.isStopping = true
+        runs[id]?.stopped.ring()
+        runs[id]?.committed.ring()
+    }
+
+    /// Why an operator must let the sink begin. nil if nobody need.
+    private func hold(of sink: SinkDefinition) -> String? { holds.allSinks ?? holds.reasons[sink.id] }
+
+    /// Why the sink does not go on by itself. nil if it does.
+    private func failure(of sink: SinkDefinition) -> String? {
+        if case .failed(let reason, _) = generation.progress.sinks.states[sink.id] { reason } else { hold(of: sink) }
+    }
 
     /// An epoch was committed.
     func committed() {
-        for bell in bells.values { bell.ring() }
+        for run in runs.values { run.committed.ring() }
     }
 
-    /// Relations came or went, a snapshot was made, or the generation has caught up.
-    nonisolated func update() { bell.ring() }
-
-    /// Runs the sinks while this node drives the generation, until the task is cancelled.
-    func run(_ part: Part) async {
-        due = [:]
-        await withDiscardingTaskGroup { group in
-            while !Task.isCancelled {
-                let epochs = generation.progress
-                let sinks = sinks
-                due = Dictionary(uniqueKeysWithValues: sinks.map { ($0.id, behindSince($0)) })
-                (logs, failures) = (logs.filter { due[$0.key] != nil }, failures.filter { due[$0.key] != nil })
-                let wanted = sinks.filter { sink in
-                    epochs.isCaughtUp && epochs.activeSince[sink.relation].map { $0 <= epochs.committed.epoch } == true
-                }
-                for (name, task) in running where !wanted.contains(where: { $0.id == task.sink.id }) {
-                    task.stop()
-                    running[name] = nil
-                    bells[name] = nil
-                }
-                for sink in wanted where running[sink.relation] == nil {
-                    guard let task = await start(sink, part) else { continue }
-                    running[sink.relation] = task
-                    group.addTask {
-                        await task.run()
-                        guard await task.isFenced else { return }
-                        // A former driver may have woken up. Only a new generation can go on behind what that wrote.
-                        self.generation.breakOff(
-                            part.generation, "another node has opened sink \"\(sink.name)\"")
-                    }
-                }
-                await bell.wait()
-            }
-        }
-        running = [:]
-        bells = [:]
+    private func noteFailure(of sink: SinkDefinition, _ reason: String) {
+        guard !Task.isCancelled else { return }
+        context.logger.error(
+            "the sink cannot start",
+            metadata: ["sink": "\(state.catalog.name(of: sink.relation))", "error": "\(reason)"])
     }
+
+    // MARK: Status
 
     private func behindSince(_ sink: SinkDefinition) -> Int64 {
         let time = due[sink.id] ?? MonotonicClock.nanoseconds
@@ -134,80 +155,20 @@ internal import Logging
         return time
     }
 
-    private func start(_ sink: SinkDefinition, _ part: Part) async -> SinkTask? {
-        do {
-            if let reason = holds.allSinks ?? holds.reasons[sink.id] { throw ConnectorError(reason) }
-            let target = try context.connectors.target(sink)
-            var log = logs.removeValue(forKey: sink.id)
-            // Opening it fences whoever writes it now. And what a later driver has written says nothing about this one.
-            if log == nil, await drives(part) { log = try await open(sink) }
-            guard let log, await drives(part) else { return nil }
-            guard let since = generation.progress.activeSince[sink.relation] else { return nil }
-            begun[sink.id] = log.last == nil ? nil : begun[sink.id] ?? 0
-            if let last = log.last, isRebuilt(sink) { throw ConnectorError(advice(forRebuilt: sink, last)) }
-            if log.last == nil, waitsForSnapshot(sink) {
-                logs[sink.id] = log
-                return nil
-            }
-            begun[sink.id] = since
-            let bell = Doorbell()
-            bells[sink.relation] = bell
-            failures[sink.id] = nil
-            return SinkTask(
-                sink, target: target, log: log,
-                feed: CommittedChanges(
-                    sink: sink.relation, since: since, control: control, generation: generation, served: served,
-                    group: part.group, bell: bell),
-                interval: context.connectors.interval(of: sink))
-        } catch {
-            guard failures.updateValue("\(error)", forKey: sink.id) != "\(error)" else { return nil }
-            context.logger.error("the sink cannot start", metadata: ["sink": "\(sink.name)", "error": "\(error)"])
-            return nil
-        }
-    }
-
-    /// Whether the control log still lets this node drive the generation.
-    private func drives(_ part: Part) async -> Bool {
-        guard context.cluster != nil else { return true }
-        await control.readNews()
-        return seat.adopted?.generation == part.generation
-    }
-
-    private func advice(forRebuilt sink: SinkDefinition, _ last: SinkRecord) -> String {
-        let now = generation.progress.committed.clock ?? .max
-        if state.clockReaders.contains(sink.relation),
-            [last.from, last.to].contains(where: { $0?.clock ?? .min > now })
-        {
-            return "it has written rows by a clock that was ahead; drop the sink and create it again"
-        }
-        let driver = context.cluster == nil ? "the node" : "the coordinator"
-        return state.hasCutTables
-            ? "its input was built again, and the log cannot be replayed to show what it has written; drop the sink and create it again"
-            : "its input was built again; restart \(driver) to continue where the sink stopped"
-    }
-
-    /// Where records were deleted, only a snapshot can show what a sink has written. So it begins once one has it.
-    private func waitsForSnapshot(_ sink: SinkDefinition) -> Bool {
-        guard state.hasCutTables, context.configuration.snapshots?.interval != nil,
-            let relation = state.catalog[sink.relation], state.snapshots.last?.has(relation) != true
-        else { return false }
-        if waiting.insert(sink.id).inserted { generation.requestSnapshot() }
-        return true
-    }
-
     /// Waits until all committed changes are written. Returns false if the node stops first.
     ///
-    /// - Throws: `sourceFailed` if a sink cannot start.
+    /// - Throws: `sourceFailed` if a sink has failed for good.
     func waitUntilWritten() async throws(CoordinationError) -> Bool {
         while served.phase != .stopped, !Task.isCancelled {
+            let (sinks, epochs) = (state.sinks, generation.progress)
             for sink in sinks {
-                guard let reason = failures[sink.id] else { continue }
-                throw CoordinationError(.sourceFailed, "sink \"\(sink.name)\" cannot start: \(reason)")
+                guard let reason = failure(of: sink) else { continue }
+                throw CoordinationError(
+                    .sourceFailed, "sink \"\(state.catalog.name(of: sink.relation))\" cannot start: \(reason)")
             }
             var isWritten = true
-            let epoch = generation.progress.committed.epoch
-            for name in sinks.map(\.relation) where isWritten {
-                isWritten = await running[name]?.isComplete(upTo: epoch) == true
+            for sink in sinks where isWritten {
+                isWritten = await runs[sink.id]?.task?.isComplete(upTo: epochs.committed.epoch) == true
             }
             if isWritten { return true }
             do {
@@ -219,39 +180,37 @@ internal import Logging
         return false
     }
 
-    // MARK: Status
-
     /// The status of the sinks that this node runs. A single node also reports sinks that do not run yet.
     func status() async -> [String: ConnectorStatus] {
         guard generation.leads else { return [:] }
         var found: [String: ConnectorStatus] = [:]
-        for sink in sinks {
-            var status = ConnectorStatus(connector: sink.connector, state: .starting)
-            status.lag = (MonotonicClock.nanoseconds - behindSince(sink)) / 1_000
-            if let task = running[sink.relation] {
-                status = await task.status
-            } else if let failure = failures[sink.id] {
-                status.state = .stopped
-                status.lastError = failure
-            } else if let reason = state.suspension(of: sink.relation)
-                ?? generation.progress.lostReason(sink.relation, state)
-            {
-                (status.state, status.lastError) = (.waiting, reason)
-            } else if waiting.contains(sink.id) {
-                (status.state, status.lastError) = (
-                    .waiting, "records were deleted, so it begins once a snapshot has it"
-                )
-            }
+        for sink in state.sinks {
+            var status = await runs[sink.id]?.task?.status ?? statusWithoutTask(sink)
             status.node = seat.own?.name.text
             found[state.catalog.name(of: sink.relation)] = status
         }
         return found
+    }
+
+    private func statusWithoutTask(_ sink: SinkDefinition) -> ConnectorStatus {
+        let epochs = generation.progress
+        var status = ConnectorStatus(connector: sink.connector, state: .starting)
+        status.lag = (MonotonicClock.nanoseconds - behindSince(sink)) / 1_000
+        if let reason = failure(of: sink) {
+            (status.state, status.lastError) = (.stopped, reason)
+        } else if let reason = state.suspension(of: sink.relation) ?? epochs.lostReason(sink.relation, state) {
+            (status.state, status.lastError) = (.waiting, reason)
+        } else if epochs.sinks.awaitingSnapshot.contains(sink.id) {
+            (status.state, status.lastError) = (.waiting, "records were deleted, so it begins once a snapshot has it")
+        }
+        return status
     }
 }
 
 /// The committed changes of one sink in one generation.
 private struct CommittedChanges: SinkFeed {
     let sink: RelationID
+    let input: Int64?
     /// The epoch from which the main lane has the sink.
     let since: Int64
     let control: ControlLog
@@ -269,7 +228,8 @@ private struct CommittedChanges: SinkFeed {
         // Missing rows must not look like deleted ones.
         if let reason = epochs.lostReason(sink, control.state) { throw ConnectorError(reason) }
         let committed = epochs.committed
-        return SinkPoint(epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock)
+        return SinkPoint(
+            epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock, input: input)
     }
 
     func wait(after epoch: Int64) async {

@@ -71,19 +71,6 @@ extension ControlState {
         }
     }
 
-    /// Relations that `newest` lacks although they are not suspended, and that cannot be computed again. Each is listed
-    /// under the epoch of the last snapshot that has it.
-    func lastCopies(beside newest: SnapshotManifest) -> [Int64: Relation] {
-        guard !newest.without.isEmpty, hasCutTables else { return [:] }
-        let idle = idle
-        var found: [Int64: Relation] = [:]
-        for relation in catalog.ordered where !newest.has(relation) && !idle.contains(relation.id) {
-            guard let last = snapshots.last(where: { $0.has(relation) }), found[last.epoch] == nil else { continue }
-            if cutTable(neededFor: [relation.id]) != nil { found[last.epoch] = relation }
-        }
-        return found
-    }
-
     /// What to tell whoever needs a table's deleted records.
     func cutReason(_ table: RelationID) -> String {
         let remedy =

@@ -218,6 +218,25 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         }
     }
 
+    /// Lets a lane go on from a snapshot that stays until it is released. Returns what the lane's workers are to read.
+    ///
+    /// - Throws: `sourceFailed`, because only the lane's relations are affected.
+    func begin(_ setup: inout LaneSetup, _ lane: LaneID, owners: [Int32]) async throws(CoordinationError) -> (
+        source: SnapshotSource, held: Held
+    )? {
+        guard let epoch = setup.baseline?.epoch else { return nil }
+        var held: Held?
+        do throws(CoordinationError) {
+            let taken = try await hold(epoch, for: "a relation that goes on from it")
+            held = taken
+            let content = try await content(of: taken.manifest, try ownStore())
+            return (try setup.begin(with: taken.manifest, content, in: lane, owners: owners), taken)
+        } catch {
+            held?.release()
+            throw CoordinationError(.sourceFailed, error.message)
+        }
+    }
+
     /// Gives these rows to workers of this node.
     func give(_ rows: SnapshotRows, _ manifest: SnapshotManifest, to pool: WorkerPool) async throws(CoordinationError) {
         let (source, store) = (try await source(of: rows, manifest), try ownStore())
@@ -263,23 +282,12 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     // MARK: Writing
 
     /// Has all workers write what they put out, and the control log take the manifest. Returns how that went.
-    ///
-    /// - Parameter without: more relations that the snapshot must not count as its own.
-    func save(_ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part, without: [Int64]) async
-        -> EpochDriver.Event
-    {
+    func save(_ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part) async -> EpochDriver.Event {
         let before = Set(state.snapshots.map(\.epoch) + draft.files.dropFirst().prefix(1))
-        var draft = draft
-        draft.without += without.filter { !draft.without.contains($0) }
         do throws(CoordinationError) {
             let (manifest, grown) = try await write(draft, content, part)
-            let kept = state.snapshots + [manifest]
-            let last = context.configuration.snapshots?.kept
-            let precious = state.lastCopies(beside: manifest)
-            let gone = SnapshotManifest.expired(kept, last: last, retention: state.retention)
-            let record = ControlRecord.Snapshot(
-                made: manifest, gone: gone.filter { precious[$0] == nil },
-                author: seat.own?.incarnation)
+            let gone = state.expiredSnapshots(after: manifest, last: context.configuration.snapshots?.kept)
+            let record = ControlRecord.Snapshot(made: manifest, gone: gone, author: seat.own?.incarnation)
             _ = try await control.decide(.snapshot(record))
             unwritten = nil
             // An older request is fulfilled, too.
@@ -459,6 +467,12 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     func delete(_ epoch: Int64) async throws(CoordinationError) {
         try checkWritable()
         let manifest = try manifest(of: epoch)
+        if let name = state.suspendedRelation(onlyIn: epoch)?.name {
+            throw CoordinationError(
+                .refused,
+                "the snapshot of epoch \(epoch) is all that is left of \"\(name)\", which is suspended: resume or drop that first"
+            )
+        }
         let record = ControlRecord.snapshot(.init(made: nil, gone: [epoch], author: seat.own?.incarnation))
         try control.trial(record)
         _ = try await control.decide(record)

@@ -14,10 +14,6 @@ enum MemoryLimit {
     /// Dead letters and the changes of sinks go to disk beyond this fraction of it.
     static let backlogShare: Int = 16
     private static let othersMax = QueryRunner.memoryMax
-    private static let units: [(String, Int)] = [
-        ("KB", 1 << 10), ("MB", 1 << 20), ("GB", 1 << 30), ("TB", 1 << 40), ("K", 1 << 10), ("M", 1 << 20),
-        ("G", 1 << 30), ("T", 1 << 40),
-    ]
     /// A node cannot work with less.
     private static let bytesMin = 64 << 20
 
@@ -44,17 +40,11 @@ enum MemoryLimit {
 
     /// The bytes that a text such as `512MB` or `4GB` stands for.
     static func bytes(_ text: String, for key: String = "memory") throws(ConfigurationFailure) -> Int {
-        let upper = text.uppercased().replacing("IB", with: "B").trimmingCharacters(in: .whitespaces)
-        let unit = units.first { upper.hasSuffix($0.0) }
-        let digits = upper.dropLast(unit?.0.count ?? 0).trimmingCharacters(in: .whitespaces)
-        guard let number = Double(digits), number > 0, number < 1e15, let unit else {
+        guard let bytes = ByteSize.bytes(text) else {
             throw ConfigurationFailure("\(key): \"\(text)\" is not a size, such as 512MB or 4GB")
         }
-        let bytes = number * Double(unit.1)
-        guard bytes >= Double(bytesMin), bytes < 1e18 else {
-            throw ConfigurationFailure("\(key): \"\(text)\"; a node needs at least 64MB")
-        }
-        return Int(bytes)
+        guard bytes >= bytesMin else { throw ConfigurationFailure("\(key): \"\(text)\"; a node needs at least 64MB") }
+        return bytes
     }
 
     /// The limit if the user sets none.

@@ -68,6 +68,7 @@ package struct Catalog: Sendable {
         switch operation {
         case .create(let deployment): apply(deployment)
         case .drop(let ids): remove(Set(ids))
+        case .limit(let id, let memory): update(id) { $0.memory = memory }
         case .bind(let id, let name, let statement):
             guard let before: String = relations[id]?.name else { return }
             (bindings[before], bindings[name]) = (nil, id)
@@ -188,6 +189,8 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case bind(RelationID, name: String, statement: String)
     /// Says whether a table's dead letters go with their records.
     case setDeadLetters(RelationID, areDropped: Bool)
+    /// Sets ``Relation/memory``.
+    case limit(RelationID, memory: Int?)
 }
 
 extension [CatalogOperation] {

@@ -80,6 +80,19 @@ package struct Relation: Hashable, Sendable, Codable {
         (self.name, self.statement) = (name, statement)
     }
 
+    /// This new sink goes on where `sink` stops, which the same change drops. If it `beginsAnew`, it writes all its rows.
+    package mutating func follow(_ sink: Relation, beginsAnew: Bool, _ catalog: Catalog) {
+        (formerName, history) = (sink.formerName, sink.history)
+        // One that has no place yet comes from the same change, and never runs.
+        if sink.sequence > 0 {
+            let inputs: [SinkInput] = SinkInput.all(of: sink, catalog).suffix(SinkHistory.inputsMax)
+            history = SinkHistory(id: history?.id ?? sink.sequence, inputs: inputs, forgetsUpTo: history?.forgetsUpTo)
+        }
+        guard beginsAnew, let last: SinkInput = history?.inputs.last else { return }
+        history?.forgetsUpTo = last.sequence
+        history?.inputs = []
+    }
+
     package init(
         id: RelationID? = nil, name: String, kind: Kind, columns: [ColumnSchema], node: OperatorID?, key: [Int] = [],
         isAppendOnly: Bool = false,

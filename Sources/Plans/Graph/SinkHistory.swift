@@ -12,13 +12,6 @@ package struct SinkHistory: Hashable, Sendable, Codable {
 
     /// A sink whose target has taken nothing during so many exchanges cannot be built again.
     package static let inputsMax = 8
-
-    /// The history of the relation that follows `sink`. If that `beginsAnew`, it writes all its rows.
-    package init(after sink: Relation, beginsAnew: Bool, _ catalog: Catalog) {
-        id = sink.history?.id ?? sink.sequence
-        inputs = beginsAnew ? [] : SinkInput.all(of: sink, catalog).suffix(Self.inputsMax)
-        forgetsUpTo = beginsAnew ? sink.sequence : sink.history?.forgetsUpTo
-    }
 }
 
 /// Everything that computes a sink's rows from tables.

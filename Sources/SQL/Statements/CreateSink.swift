@@ -21,16 +21,17 @@ struct CreateSink: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         try binder.create(sinkName, ifNotExists: ifNotExists) { () throws(Failure) in
-            try deployment(binder.text, binder.catalog, binder.connectors)
+            let (connector, options) = try options(binder.connectors)
+            return try Self.deployment(
+                sinkName.text, from: input, connector: connector, options: options, binder.text, binder.catalog)
         }
     }
 
-    private func deployment(
-        _ statement: String, _ catalog: Catalog, _ connectors: [ConnectorDescription]
+    static func deployment(
+        _ name: String, from input: NameSyntax, connector: String, options: [String: String], _ statement: String,
+        _ catalog: Catalog
     ) throws(Failure) -> (Deployment, Lowering) {
-        let name = sinkName.text
         let id: RelationID = catalog.newID(for: name)
-        let (connector, options) = try self.options(connectors)
         let binder = QueryBinder(catalog: catalog, mode: .maintained)
         let (plan, columns) = try binder.relation(input)
         let visible = columns.indices.filter { !columns[$0].isHidden }

@@ -50,6 +50,7 @@ struct CreateViewSyntax: Sendable {
     var columns: [String]
     var query: QuerySyntax
     var isMaterialized: Bool
+    var options: [OptionSyntax] = []
 }
 
 struct DropSyntax: Sendable {

@@ -1,7 +1,7 @@
 package import Dataflow
 
 /// A sink as it was created.
-package struct SinkDefinition: Sendable {
+package struct SinkDefinition: Sendable, Equatable {
     package var relation: RelationID
     /// The name that it was created with. Its files, topics and keys have it, so it never changes.
     package var name: String
@@ -14,6 +14,15 @@ package struct SinkDefinition: Sendable {
     package var key: [Int]
     /// Whether rows are never removed.
     package var isAppendOnly: Bool
+    /// Tells its present input from former ones (``SinkInput/sequence``). nil for the first.
+    package var input: Int64?
+    /// See ``SinkHistory/forgetsUpTo``.
+    package var forgetsUpTo: Int64?
+
+    /// The last batch, unless the sink has begun anew since.
+    package func written(_ last: SinkRecord?) -> SinkRecord? {
+        last?.to.input ?? id > forgetsUpTo ?? .min ? last : nil
+    }
 
     /// The name as topics and HTTP headers allow it: any other byte is written as "-" and its hexadecimal digits. Use it
     /// together with the id, because two names may give the same.
@@ -31,9 +40,10 @@ package struct SinkDefinition: Sendable {
             case .sink(let sink) = node.kind, sink.connector != BlackholeConnector.name
         else { return nil }
         self.init(
-            relation: relation.id, name: relation.firstName, id: relation.sequence, connector: sink.connector,
-            options: sink.options,
+            relation: relation.id, name: relation.firstName, id: relation.history?.id ?? relation.sequence,
+            connector: sink.connector, options: sink.options,
             columns: relation.columns, key: relation.key, isAppendOnly: relation.isAppendOnly)
+        (input, forgetsUpTo) = (relation.history == nil ? nil : relation.sequence, relation.history?.forgetsUpTo)
     }
 
     package init(

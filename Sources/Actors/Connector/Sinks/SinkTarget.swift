@@ -33,8 +33,11 @@ package struct SinkPoint: Sendable, Hashable {
     package var frontier: String
     /// The last tick below the frontier. nil before the first.
     package var clock: Int64?
+    /// See ``SinkDefinition/input``.
+    package var input: Int64?
 
-    package init(epoch: Int64, frontier: String, clock: Int64?) {
+    package init(epoch: Int64, frontier: String, clock: Int64?, input: Int64? = nil) {
+        self.input = input
         self.epoch = epoch
         self.frontier = frontier
         self.clock = clock
@@ -50,9 +53,11 @@ package struct SinkRecord: Sendable, Hashable {
     package var to: SinkPoint
     /// By what the target finds out whether the batch has arrived; without spaces.
     package var note: String?
+    /// Whether rows of different workers cancel each other in it.
+    package var isNetted = false
 
     /// The note of a batch that has arrived at a target which cannot tell.
-    static let arrived = "arrived"
+    package static let arrived = "arrived"
 
     package init(writer: Int64, from: SinkPoint?, to: SinkPoint, note: String? = nil) {
         self.writer = writer
@@ -62,17 +67,26 @@ package struct SinkRecord: Sendable, Hashable {
     }
 
     /// `1`, the writer, then epoch, clock and frontier of both points, `-` for what is not there, and the note if there is one.
+    /// If an input was exchanged or rows were netted, `2`, the inputs of both points and `net` or `-` take the place of the `1`.
     package var encoded: [UInt8] {
         func text(_ point: SinkPoint?) -> String {
             guard let point else { return "- - -" }
             return "\(point.epoch) \(point.clock.map { "\($0)" } ?? "-") \(point.frontier)"
         }
-        return Array(("1 \(writer) \(text(from)) \(text(to))" + (note.map { " " + $0 } ?? "")).utf8)
+        let inputs: [String] = [from?.input, to.input].map { $0.map { "\($0)" } ?? "-" }
+        let head: String =
+            inputs == ["-", "-"] && !isNetted ? "1" : "2 \(inputs[0]) \(inputs[1]) \(isNetted ? "net" : "-")"
+        return Array(("\(head) \(writer) \(text(from)) \(text(to))" + (note.map { " " + $0 } ?? "")).utf8)
     }
 
     /// nil if the bytes are no such record, or come from a later release.
     package init?(_ bytes: [UInt8]) {
-        let fields = String(decoding: bytes, as: UTF8.self).split(separator: " ")
+        var fields = String(decoding: bytes, as: UTF8.self).split(separator: " ")
+        var head: [Substring] = ["2", "-", "-", "-"]
+        if fields.count > 4, fields[0] == "2" {
+            head = Array(fields[..<4])
+            fields.replaceSubrange(..<4, with: ["1"])
+        }
         func point(_ first: Int) -> SinkPoint? {
             Int64(fields[first]).map {
                 SinkPoint(epoch: $0, frontier: String(fields[first + 2]), clock: Int64(fields[first + 1]))
@@ -82,6 +96,8 @@ package struct SinkRecord: Sendable, Hashable {
             return nil
         }
         self.init(writer: writer, from: point(2), to: to, note: fields.count > 8 ? String(fields[8]) : nil)
+        from?.input = Int64(head[1])
+        (self.to.input, isNetted) = (Int64(head[2]), head[3] == "net")
     }
 }
 
@@ -97,7 +113,7 @@ package struct SinkBatch: Sendable {
 
     package var rowCount: Int { changes.reduce(0) { $0 + $1.count } }
     /// The rows that come or go. Equal ones count as often as they occur.
-    var changeCount: Int64 {
+    static func count(_ changes: [Delta]) -> Int64 {
         changes.reduce(0) { sum, delta in
             sum + (delta.weights?.withValues(as: Int64.self) { $0.reduce(0) { $0 + abs($1) } } ?? Int64(delta.count))
         }

@@ -44,11 +44,28 @@ enum ViewBinder {
             .view(OperatorKind.View(id: id, key: key)), [result.id], result.types,
             "View \(name) (\(columns.map(\.name).joined(separator: ", ")))\(key.isEmpty ? "" : ", key (\(shown))")")
         lowering.finish(node)
-        let relation = Relation(
+        var relation = Relation(
             id: id, name: name, kind: .materializedView, columns: columns, node: node, key: key,
             isAppendOnly: result.isAppendOnly,
             eventTimes: result.eventTimes, dependencies: dependencies, statement: statement)
+        relation.memory = try memory(create.options)
         return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
+    }
+
+    /// The limit among the options of a materialized view, in bytes. nil if there is none.
+    static func memory(_ options: [OptionSyntax]) throws(Failure) -> Int? {
+        if let other = options.first(where: { $0.name != "memory" }) {
+            throw Failure(
+                .invalidParameterValue, "unknown option \"\(other.name)\" of a materialized view", at: other.location,
+                hint: "Its only option is memory = '512MB'.")
+        }
+        guard let option = options.last else { return nil }
+        guard let bytes = ByteSize.bytes(option.value) else {
+            throw Failure(
+                .invalidParameterValue, "invalid value for option \"memory\": \"\(option.value)\"", at: option.location,
+                hint: "It is a size, such as '512MB' or '4GB'.")
+        }
+        return bytes
     }
 
     private static func checkColumns(_ columns: [BoundQuery.Column]) throws(Failure) {

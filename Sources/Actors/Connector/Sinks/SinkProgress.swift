@@ -1,0 +1,188 @@
+/// Decides what one sink does next. It is a value without I/O: ``SinkTask`` carries out its ``step``, and tells it the
+/// outcome.
+///
+/// ```
+/// open ──► look ──► take ──► prepare ──► record ──► publish ──► (record that it has arrived) ──► look
+/// open ──the last batch may be missing──► take it again ──► prepare
+/// look ──nothing new──► release ──► wait ──► take
+/// publish ──it fails──► open ──► look, or prepare
+/// ```
+/// A step that fails is tried again after a pause.
+package struct SinkProgress: Sendable {
+    package enum Step: Sendable, Equatable {
+        /// Make the target ready, and ask whether this batch has arrived. Outcome: `opened`.
+        case open(SinkRecord?)
+        /// Find the newest committed epoch. Outcome: `looked`.
+        case look
+        /// The workers need not keep the changes up to here.
+        case release(SinkPoint)
+        /// Until a later epoch is committed.
+        case wait(after: Int64)
+        case pause(Duration)
+        /// Fetch the changes after an epoch, up to a point or else the newest one. If it `nets`, let the rows of different
+        /// workers cancel each other. Outcome: `taken`.
+        case take(after: Int64, upTo: SinkPoint?, nets: Bool)
+        /// Have the target prepare the changes that were taken. Outcome: `prepared`.
+        case prepare(SinkRecord)
+        /// Append to the sink's log.
+        case record(SinkRecord)
+        case publish(SinkRecord)
+        /// It has failed for good.
+        case end
+    }
+
+    package enum Outcome: Sendable {
+        /// Of a step that has nothing else to tell.
+        case done
+        case opened(hasArrived: Bool)
+        case looked(newest: Int64)
+        /// `count` rows come or go. Before they were netted, they were `gross`.
+        case taken(upTo: SinkPoint, count: Int64, gross: Int64)
+        case prepared(note: String?)
+        case failed(ConnectorError)
+    }
+
+    package struct Settings: Sendable {
+        /// The number of the writer of the sink's log.
+        package var writer: Int64
+        /// See ``SinkTarget/knowsArrival``.
+        package var knowsArrival: Bool
+        /// The shortest time between two batches.
+        package var interval: Duration
+        /// A batch that begins before this epoch may span two inputs, whose equal rows lie on different workers.
+        package var netsBefore: Int64
+        package var backoff: Backoff
+
+        package init(writer: Int64, knowsArrival: Bool, interval: Duration, netsBefore: Int64, backoff: Backoff) {
+            (self.writer, self.knowsArrival, self.interval) = (writer, knowsArrival, interval)
+            (self.netsBefore, self.backoff) = (netsBefore, backoff)
+        }
+    }
+
+    package private(set) var step: Step
+    private var afterPause = Step.end
+    private var settings: Settings
+    /// The newest record of the sink's log.
+    private var recorded: SinkRecord?
+    /// All changes up to here are written or on their way. nil before the first.
+    private var position: SinkPoint?
+    /// The rows of the batch that is on its way. nil if none is.
+    private var pendingCount: Int64?
+    /// When the last batch was taken, and when the target last had everything that was committed, in nanoseconds.
+    private var taken: Int64?
+    private var complete: Int64
+    private var report: ConnectorStatus
+
+    /// - Parameters:
+    ///   - last: the newest record of the sink's log.
+    ///   - now: in nanoseconds, as all times here.
+    package init(_ sink: SinkDefinition, last: SinkRecord?, settings: Settings, now: Int64) {
+        self.settings = settings
+        step = .open(last?.note == SinkRecord.arrived ? nil : last)
+        recorded = last
+        position = sink.written(last)?.to
+        complete = now
+        report = ConnectorStatus(connector: sink.connector, state: .starting)
+    }
+
+    private var isBehind: Bool { if case .wait = step { false } else { true } }
+
+    /// Whether the changes that were taken last are still needed.
+    package var hasBatch: Bool { pendingCount != nil }
+
+    package func status(now: Int64) -> ConnectorStatus {
+        var status = report
+        status.lag = isBehind ? (now - complete) / 1_000 : 0
+        return status
+    }
+
+    /// Whether all changes up to an epoch are written.
+    package func isComplete(upTo epoch: Int64) -> Bool { !isBehind && (position?.epoch ?? 0) >= epoch }
+
+    package mutating func handle(_ outcome: Outcome, now: Int64) {
+        switch (step, outcome) {
+        case (_, .failed(let error)): return fail(error)
+        case (.pause, .done): return step = afterPause
+        case (.open(let last), .opened(let hasArrived)): step = opened(hasArrived ? nil : last)
+        case (.look, .looked(let newest)):
+            let isIdle: Bool = newest <= position?.epoch ?? 0
+            step = isIdle ? position.map(Step.release) ?? .wait(after: 0) : takeNext(now)
+        case (.release(let point), .done): step = .wait(after: point.epoch)
+        case (.wait, .done):
+            complete = now
+            step = takeNext(now)
+        case (.take(_, nil, _), .taken(let end, let count, let gross)): step = took(upTo: end, count, gross, now)
+        case (.take, .taken(_, let count, _)):
+            pendingCount = count
+            step = recorded.map(prepare) ?? .look
+        case (.prepare(var batch), .prepared(let note)):
+            batch.note = note
+            step = batch == recorded ? .publish(batch) : .record(batch)
+        case (.record(let batch), .done):
+            recorded = batch
+            step = batch.note == SinkRecord.arrived ? arrived() : .publish(batch)
+        case (.publish(var batch), .done):
+            batch.note = SinkRecord.arrived
+            step = settings.knowsArrival ? arrived() : .record(batch)
+        default: preconditionFailure("\(outcome) is no outcome of \(step)")
+        }
+        // A batch that was tried in vain comes to its last step again and again.
+        guard !hasBatch else { return }
+        settings.backoff.reset()
+        report.state = .running
+    }
+
+    /// - Parameter missing: the recorded batch, unless it is known to have arrived.
+    private mutating func opened(_ missing: SinkRecord?) -> Step {
+        // Of a sink that has begun anew, the last batch does not count.
+        guard let missing, missing.to == position else { return arrived() }
+        if hasBatch { return prepare(missing) }
+        return .take(after: missing.from?.epoch ?? 0, upTo: missing.to, nets: missing.isNetted)
+    }
+
+    private mutating func takeNext(_ now: Int64) -> Step {
+        let nets: Bool = position.map { $0.epoch < settings.netsBefore } ?? false
+        afterPause = .take(after: position?.epoch ?? 0, upTo: nil, nets: nets)
+        let rest: Duration = taken.map { settings.interval - .nanoseconds(now - $0) } ?? .zero
+        return rest > .zero ? .pause(rest) : afterPause
+    }
+
+    private mutating func took(upTo end: SinkPoint, _ count: Int64, _ gross: Int64, _ now: Int64) -> Step {
+        var batch = SinkRecord(writer: settings.writer, from: position, to: end)
+        batch.isNetted = count < gross
+        position = end
+        guard count == 0 else {
+            (pendingCount, taken) = (count, now)
+            return .prepare(batch)
+        }
+        complete = now
+        // Workers forget rows that cancel each other one after the other, so a snapshot may have only some of them. And
+        // once the log names the new input, the former one is no longer needed.
+        guard batch.isNetted || batch.from.map({ $0.input != end.input }) == true else { return .look }
+        batch.note = SinkRecord.arrived
+        return .record(batch)
+    }
+
+    private func prepare(_ batch: SinkRecord) -> Step {
+        var batch = batch
+        batch.writer = settings.writer
+        return .prepare(batch)
+    }
+
+    private mutating func arrived() -> Step {
+        complete = max(complete, taken ?? .min)
+        report.records += pendingCount ?? 0
+        pendingCount = nil
+        return .look
+    }
+
+    private mutating func fail(_ error: ConnectorError) {
+        report.lastError = error.message
+        report.state = error.isFinal ? .stopped : .waiting
+        guard !error.isFinal else { return step = .end }
+        report.restarts += 1
+        // A batch whose publication has failed may have arrived or not.
+        afterPause = if case .publish(let batch) = step { .open(batch) } else { step }
+        step = .pause(settings.backoff.next())
+    }
+}

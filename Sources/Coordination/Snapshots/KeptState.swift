@@ -1,0 +1,104 @@
+package import Actors
+internal import Cluster
+package import Dataflow
+internal import Log
+
+/// Relations that the newest snapshot lacks, such as suspended views, keep their state in the last one that has them.
+extension ControlState {
+    /// The epochs of the snapshots that are no longer kept once `made` is. See ``SnapshotManifest/expired(_:last:retention:)``.
+    package func expiredSnapshots(after made: SnapshotManifest, last: Int?) -> [Int64] {
+        let needed = lastCopies(beside: made)
+        return SnapshotManifest.expired(snapshots + [made], last: last, retention: retention).filter {
+            needed[$0] == nil
+        }
+    }
+
+    /// Relations that `newest` lacks, each under the epoch of the last snapshot that has it.
+    ///
+    /// Such a snapshot holds up all retentions. So if there is one, relations that can be computed again do not count.
+    func lastCopies(beside newest: SnapshotManifest) -> [Int64: Relation] {
+        var found: [Int64: Relation] = [:]
+        for relation in catalog.ordered.reversed() where !newest.has(relation) {
+            guard let last = snapshots.last(where: { $0.input(of: relation) != nil }),
+                retention == nil || relation.history != nil || readsCutTable(relation.id)
+            else { continue }
+            found[last.epoch] = relation
+        }
+        return found
+    }
+
+    /// A suspended view or sink of which nothing would be left without this snapshot.
+    func suspendedRelation(onlyIn epoch: Int64) -> Relation? {
+        let idle = idle
+        return catalog.ordered.first { relation in
+            idle.contains(relation.id) && readsCutTable(relation.id)
+                && snapshots.filter { $0.input(of: relation) != nil }.map(\.epoch) == [epoch]
+        }
+    }
+
+    private func readsCutTable(_ name: RelationID) -> Bool { tables(under: name).contains { isCut($0.id) } }
+
+    /// Why it cannot be found out what was written before a new sink. nil if it can, or if it follows no other.
+    package func obstacle(toFollowing sink: Relation) -> String? {
+        guard let input = sink.history?.inputs.last, input.seeds == nil,
+            let table = cutTable(neededBy: input.nodes, catalog)
+        else { return nil }
+        return
+            "sink \"\(sink.name)\" cannot take back what it has written, because the first records of \"\(catalog.name(of: table))\" were deleted and no materialized view has its rows; create another sink"
+    }
+
+    /// Those of the relations that a lane can take from a snapshot.
+    func resumable(_ names: Set<RelationID>) -> Set<RelationID> {
+        guard resumesBuilds else { return [] }
+        return names.filter { name in
+            guard let relation = catalog[name] else { return false }
+            if case .table = relation.kind { return false }
+            return snapshots.contains { $0.input(of: relation) != nil }
+        }
+    }
+
+    /// Whether all members can follow a ``Course``.
+    var resumesBuilds: Bool { cluster.lives.allSatisfy { $0.description.wire.highest >= WireVersions.resumedBuilds } }
+}
+
+extension SnapshotManifest {
+    /// The place in the order of creation under which it has a relation: for a sink, that may be the place of a former
+    /// input. nil if it does not have it.
+    func input(of relation: Relation) -> Int64? {
+        let sequences = (relation.history?.inputs.map(\.sequence) ?? []) + [relation.sequence]
+        return sequences.last { $0 >> 16 <= controlVersion }.flatMap { without.contains($0) ? nil : $0 }
+    }
+}
+
+extension LaneSetup {
+    /// Lets the lane go on behind its baseline. Returns what its workers are to read.
+    ///
+    /// - Parameter owners: per vnode, the number of the worker that has it now.
+    /// - Throws: `sourceFailed` if the state cannot be put where the main lane will look for it.
+    package mutating func begin(
+        with manifest: SnapshotManifest, _ content: SnapshotContent, in lane: LaneID, owners: [Int32]
+    ) throws(CoordinationError) -> SnapshotSource {
+        let before = Set(content.spread).intersection(nodes.map(\.id))
+        let move = content.owners == owners ? StateMove([]) : StateMove(nodes)
+        let needed = before.union(move.spread)
+        // Nothing of a departure stays but the sink's changes, which are netted.
+        if copies?.departure != nil { spread = needed }
+        guard move.bound.isEmpty, needed.isSubset(of: spread ?? []) else {
+            throw CoordinationError(
+                .sourceFailed, "the state of epoch \(manifest.epoch) needs the nodes and workers that wrote it")
+        }
+        var reports = SourceReports()
+        reports.take([StepReport(worker: 0, sources: content.reports, bytesRead: [:])])
+        for index in sources.indices {
+            let tables = sources[index].tables
+            sources[index].start(behind: reports)
+            let read = Set(sources[index].tables.map(\.node))
+            sources[index].tables += tables.filter { !read.contains($0.node) }
+        }
+        var source = SnapshotSource(
+            epoch: manifest.epoch, clock: manifest.clock, owners: content.owners, files: manifest.stateFiles,
+            cuts: baseline?.cuts ?? [:])
+        (source.lane, source.isSpreadFurther) = (lane, spread ?? [] != before)
+        return source
+    }
+}

@@ -1,0 +1,75 @@
+internal import Dataflow
+
+/// Gives a sink another input, of which it writes the difference. Or lets it write all rows of its input anew.
+struct AlterSink: OwnStatement {
+    static let form = "ALTER SINK name SET FROM view | RESTART"
+    private let name: NameSyntax
+    /// nil to restart.
+    private var input: NameSyntax?
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        name = try parser.name()
+        if parser.take("RESTART") { return }
+        try parser.expect("SET FROM")
+        input = try parser.name()
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let old = try binder.relation(name, "sink") { $0.kind == .sink }
+        var catalog = binder.catalog
+        guard case .sink(let target) = catalog.nodes.first(where: { $0.id == old.node })?.kind,
+            let own = catalog.ordered.last(where: { old.dependencies.contains($0.id) })
+        else { preconditionFailure("a sink has a node and an input") }
+        catalog.apply(.drop([old.id]))
+        let read = input ?? NameSyntax(qualifier: nil, name: own.name, location: name.location)
+        var new = try CreateSink.deployment(
+            old.name, from: read, connector: target.connector, options: target.options,
+            Self.statement(old.statement, from: read.text), catalog
+        ).0
+        if input != nil {
+            try check(new.relation, follows: old, format: target.options["format"], at: read)
+            new.relation.isAppendOnly = false
+        }
+        new.relation.key = old.key
+        new.relation.follow(old, beginsAnew: input == nil, binder.catalog)
+        return .change([.drop([old.id]), .create(new)], tag: "ALTER SINK")
+    }
+
+    /// The target must be able to take the difference.
+    private func check(_ new: Relation, follows old: Relation, format: String?, at input: NameSyntax) throws(Failure) {
+        func text(_ relation: Relation, _ columns: some Sequence<Int>) -> String {
+            "(" + columns.map { "\(relation.columns[$0].name) \(relation.columns[$0].type)" }.joined(separator: ", ")
+                + ")"
+        }
+        let (has, wanted) = (text(new, new.columns.indices), text(old, old.columns.indices))
+        guard has == wanted else {
+            throw Failure(
+                .datatypeMismatch,
+                "\"\(input.text)\" has the columns \(has), and sink \"\(old.name)\" writes \(wanted)",
+                at: input.location, hint: "Put a view with these columns between them.")
+        }
+        guard old.key.isEmpty || Set(new.key) == Set(old.key) else {
+            throw Failure(
+                .datatypeMismatch, "\"\(input.text)\" lacks the key of sink \"\(old.name)\", \(text(old, old.key))",
+                at: input.location, hint: "Group its rows by these columns.")
+        }
+        guard old.isAppendOnly, let format, format != "json" else { return }
+        throw .unsupported(
+            "another input for a sink that only adds rows as \(format)", at: name.location,
+            hint: "What it writes has no column that says that a row is removed. Create another sink.")
+    }
+
+    /// A `CREATE SINK` statement with another input.
+    private static func statement(_ statement: String, from input: String) -> String {
+        let text = Array(statement.utf8)
+        let tokens = Lexer.tokens(text)
+        guard let from = tokens.firstIndex(where: { $0.isWord("from", in: text) }), from + 1 < tokens.count else {
+            return statement
+        }
+        var last = from + 1
+        while last + 2 < tokens.count, tokens[last + 1].isSymbol(".") { last += 2 }
+        let (head, tail) = (text[..<tokens[from + 1].range.lowerBound], text[tokens[last].range.upperBound...])
+        guard tokens[last].identifier(in: text) != input else { return statement }
+        return String(decoding: head + Array(SQLText.identifier(input).utf8) + tail, as: UTF8.self)
+    }
+}
