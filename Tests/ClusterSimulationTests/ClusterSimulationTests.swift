@@ -10,9 +10,18 @@ import Testing
         let count: UInt64 = getenv("SIMULATION_SEEDS").flatMap { UInt64(String(cString: $0)) } ?? 2_000
         let (coverage, failures) = SimulationRun.all(1_000..<(1_000 + count))
         print(coverage.text)
-        for seed in failures.prefix(2) { print(Simulation.report(seed: seed)) }
+        if !failures.isEmpty { print("these seeds fail: \(failures.prefix(50))") }
+        for seed in failures.prefix(4) { print(Simulation.report(seed: seed)) }
         #expect(failures.isEmpty)
         if count >= 2_000 { #expect(coverage.missing.isEmpty, "never occurred: \(coverage.missing)") }
+    }
+
+    /// Each is caught by the invariant that is meant for it.
+    @Test(arguments: [(Mutant.batchTwice, "O1"), (.gapAtExchange, "O1"), (.neverNet, "O1"), (.forgetSuspended, "O2")])
+    func mutantOfSinksIsCaught(_ mutant: Mutant, by invariant: String) throws {
+        let (seed, violation) = try #require(Simulation.firstCatch(of: mutant, seeds: 1_000..<1_400))
+        print("\(mutant.rawValue): seed \(seed), \(violation)")
+        #expect(violation.invariant == invariant)
     }
 
     @Test(arguments: Mutant.allCases)
