@@ -207,6 +207,17 @@ def test_log_commands_carry_snapshots_that_are_elsewhere(folder):
     assert total(node.start()) == (2, 3)
 
 
+def test_log_commands_need_no_key_for_snapshots_that_no_start_needs(folder):
+    bucket = Bucket()
+    node = start(folder, **bucket.variables, DATAPRISM_SNAPSHOTS="s3://b/state")
+    sell(node, 1)
+    snapshot(node)
+    node.environment = {name: value for name, value in node.environment.items() if not name.startswith("AWS_")} | {"HOME": str(folder)}
+    assert tool(node, "log", "backup", folder / "copy", "--log", f"embedded:{node.data}/log")["snapshotFiles"] == 0
+    trim(node, 1)
+    assert "needs AWS_ACCESS_KEY_ID" in refusal(node, "log", "verify", "--log", f"embedded:{node.data}/log")
+
+
 @pytest.mark.parametrize("how", ["log backup", "backup restore", "cp", "cp of an earlier release", "clone of the disk"])
 def test_copy_and_original_leave_each_others_snapshots_alone(how, folder):
     state, target = folder / "state", folder / "copy" / "data" / "log"

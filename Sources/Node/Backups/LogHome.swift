@@ -64,20 +64,18 @@ struct LogHome: Codable, Equatable {
         if let given, given != NodeSettings.noSnapshots {
             addresses += [home?.ending ?? "", home?.inherited].compactMap { $0.map { "\(given)/\(identity)\($0)" } }
         } else if let home, location.directory.map({ EmbeddedLog.original(in: $0) == home.original }) != false {
-            // One that was given long ago, or by mistake, need not be within reach.
-            addresses += home.places.prefix(1) + home.places.dropFirst().filter(isWithinReach)
+            // A start may need none of them. If it does, the check of the start fails.
+            return try addresses.map { try SnapshotStore.at($0, scratch) }
+                + home.places.compactMap { place in
+                    do {
+                        return try SnapshotStore.at(place, scratch)
+                    } catch {
+                        complain("warning: the snapshots in \(place) cannot be read: \(error)")
+                        return nil
+                    }
+                }
         }
         return try addresses.map { try SnapshotStore.at($0, scratch) }
-    }
-
-    private static func isWithinReach(_ address: String) -> Bool {
-        guard address.contains("://") else { return true }
-        do {
-            _ = try SnapshotStore.at(address, ScratchFolder())
-            return true
-        } catch {
-            return false
-        }
     }
 
     /// Lets the sinks and sources of these names run.

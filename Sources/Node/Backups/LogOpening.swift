@@ -47,6 +47,8 @@ struct LogOpening {
             try await settle(isUsual: settings.cluster != nil || known?.isAt(settings) != false)
         } catch let error as LogError {
             throw ConfigurationFailure("the log in \(settings.log.place): \(error.message)")
+        } catch let error as CoordinationError {
+            throw CommandFailure(error.message)
         }
     }
 
@@ -80,37 +82,52 @@ struct LogOpening {
 
     /// - Parameter isUsual: false if the data directory has not seen this log in this place.
     private mutating func settle(isUsual: Bool) async throws {
+        // Of a log in Kafka, only the place is noted. The node must start even if the brokers cannot take that now.
+        guard let directory = settings.log.directory else {
+            guard let place else { return }
+            do {
+                home = try await LogHome.read(log) ?? home
+            } catch {
+                return warn(ofPlaceNotNoted: error)
+            }
+            return await notePlace(place, home)
+        }
         var stored = try await LogHome.read(log)
         home = stored ?? home
         let scratch = ScratchFolder(in: settings.data)
-        if let directory = settings.log.directory {
-            let original = EmbeddedLog.original(in: directory)
-            let mark = CopyMark(in: directory).flatMap { $0.token == home.mark ? nil : $0 }
-            var kind = mark?.kind
-            if kind == nil, isAlone, try await isBehindItsSnapshots(scratch) { kind = .restored }
-            if kind == nil, let stored, stored.original != original { kind = .moved }
-            // Earlier releases did not note which log is the original.
-            if kind == nil, stored == nil, !isUsual, isAlone, given != nil, try await !check().snapshots.isEmpty {
-                kind = .moved
-            }
-            (home.original, home.mark) = (original, mark?.token ?? home.mark)
-            if let kind {
-                try await beginAsCopy(kind)
-                try await home.write(to: log)
-                stored = home
-            }
+        let original = EmbeddedLog.original(in: directory)
+        let mark = CopyMark(in: directory).flatMap { $0.token == home.mark ? nil : $0 }
+        var kind = mark?.kind
+        if kind == nil, isAlone, try await isBehindItsSnapshots(scratch) { kind = .restored }
+        if kind == nil, let stored, stored.original != original { kind = .moved }
+        // Earlier releases did not note which log is the original.
+        if kind == nil, stored == nil, !isUsual, isAlone, given != nil, try await !check().snapshots.isEmpty {
+            kind = .moved
         }
-        if let place {
-            if isAlone, settings.log.directory != nil { await takeOverSnapshots(to: place, scratch) }
-            if isAlone { home.places = [place] + home.places.filter { $0 != place }.prefix(Self.placesMax - 1) }
-            if !home.places.contains(place) { home.places = home.places.prefix(Self.placesMax - 1) + [place] }
-        }
-        guard home != stored, stored != nil || place != nil else { return }
-        do {
+        (home.original, home.mark) = (original, mark?.token ?? home.mark)
+        if let kind {
+            try await beginAsCopy(kind)
             try await home.write(to: log)
-        } catch let error as LogError where error.code == .diskFull || error.code == .busy {
-            logger.warning("backups need --snapshots until the next start", metadata: ["reason": "\(error.message)"])
+            stored = home
         }
+        guard let place else { return }
+        if isAlone { await takeOverSnapshots(to: place, scratch) }
+        await notePlace(place, stored)
+    }
+
+    /// Notes where the snapshots are, for backups. A node that joins others may have been given a wrong place.
+    private mutating func notePlace(_ place: String, _ stored: LogHome?) async {
+        if isAlone { home.places = [place] + home.places.filter { $0 != place }.prefix(Self.placesMax - 1) }
+        if !home.places.contains(place) { home.places = home.places.prefix(Self.placesMax - 1) + [place] }
+        do {
+            if home != stored { try await home.write(to: log) }
+        } catch {
+            warn(ofPlaceNotNoted: error)
+        }
+    }
+
+    private func warn(ofPlaceNotNoted error: any Error) {
+        logger.warning("backups may need --snapshots until the next start", metadata: ["reason": "\(error)"])
     }
 
     /// A clone of a whole disk looks like its original. But the original's later snapshots show that it has gone on.
