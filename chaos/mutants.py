@@ -112,7 +112,7 @@ def build():
 
 def faults(nodes: int, nemesis: str, seed: int = 1) -> list[str]:
     """The options of chaos/run that catch a mutant. `make test` has these runs, too."""
-    return [f"--seed={seed}", f"--nodes={nodes}", f"--nemesis={nemesis}", "--faults=4", "--hold=2"]
+    return [f"--seed={seed}", f"--nodes={nodes}", f"--nemesis={nemesis}", "--faults=4", "--hold=2", "--parts=none"]
 
 
 def run(name, options):

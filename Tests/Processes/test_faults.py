@@ -35,13 +35,18 @@ def test_mutants_can_be_planted():
 
 @pytest.mark.seconds(20)
 def test_node_killed_during_ingest():
-    chaos("--nodes=1", "--duration=10", "--rate=400", "--nemesis=kill,point-kill")
+    chaos("--nodes=1", "--duration=10", "--rate=400", "--nemesis=kill,point-kill", "--parts=none")
 
 
 @pytest.mark.seconds(70)
 def test_cluster():
     """Each fault comes once, however fast the machine is."""
-    chaos("--hold=1", "--rate=15", "--mutants", f"--nemesis={CLUSTER_FAULTS}")
+    chaos("--hold=1", "--rate=15", "--mutants", "--parts=none", f"--nemesis={CLUSTER_FAULTS}")
+
+
+@pytest.mark.seconds(45)
+def test_retention_posts_backups_and_budgets():
+    chaos("--nodes=1", "--hold=1", "--rate=15", "--mutants", "--nemesis=kill,full-disk,dead-target,lost-log")
 
 
 @pytest.mark.long
@@ -52,4 +57,4 @@ def test_cluster_for_a_minute():
 
 @pytest.mark.seconds(30)
 def test_cluster_on_kafka():
-    chaos("--log=kafka", "--nemesis=kill-coordinator,join")
+    chaos("--log=kafka", "--nemesis=kill-coordinator,join", "--parts=none")

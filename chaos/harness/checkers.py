@@ -19,6 +19,19 @@ def difference(found, expected):
     return "; ".join(parts) or None
 
 
+def all_reads(events):
+    """Those of clients, and those of nodes on restored backups."""
+    return select(events, "read") + select(events, "restore")
+
+
+def during_faults(events, *names):
+    """A function that tells whether one of these faults, or any, was under way between two events."""
+    ends = [event["i"] for event in events if event["f"] == "fault" and event["type"] != "invoke"] + [len(events)]
+    spans = [(fault["i"], end) for fault, end in zip(select(events, "fault", "invoke"), ends, strict=False)
+             if not names or fault["nemesis"] in names]
+    return lambda first, last: any(begin <= last and first <= end for begin, end in spans)
+
+
 def values(read, *kinds):
     found = Counter()
     for kind, key, value in read["rows"]:
@@ -29,7 +42,7 @@ def values(read, *kinds):
 
 def transfers(events):
     """In every read, the balances add up to nothing, and agree with the join of both sides."""
-    for read in select(events, "read"):
+    for read in all_reads(events):
         if total := values(read, "balance").total():
             yield read, f"the balances add up to {total}"
         found = values(read, "balance", "received", "paid")
@@ -41,7 +54,7 @@ def transfers(events):
 def prefixes(events):
     """Every read counts exactly the acknowledged records below its frontier, each once."""
     known = model.Prefixes(events)
-    for read in select(events, "read"):
+    for read in all_reads(events):
         found, expected = values(read, "balance", "times", "total"), known.at(read["frontier"])
         for key in found.keys() | expected.keys():
             if found[key] != expected[key]:
@@ -106,7 +119,12 @@ def durable(events):
         place = {"_partition": int(partition.split(".")[1]), "_offset": offset}
         expected[append["topic"]][row.get("id", number)] = row | place
     for table in select(events, "table"):
-        if reason := difference(table["rows"], expected[table["name"]].values()):
+        wanted = expected[table["name"]].values()
+        if "retention" in model.parts(events) and table["name"] == "ticks":
+            # The rule `retention` judges where a partition begins. The upsert table keeps all its rows.
+            first = {row["_partition"]: row["_offset"] for row in sorted(table["rows"], key=lambda row: -row["_offset"])}
+            wanted = [row for row in wanted if row["_offset"] >= first.get(row["_partition"], float("inf"))]
+        if reason := difference(table["rows"], wanted):
             yield table, reason
 
 
@@ -138,6 +156,71 @@ def sinks(events):
     return sink_faults(select(events, "sink"), model.batch_answers(events))
 
 
+def posts(events):
+    """A repeated request of a sink has the same rows. Taken once for each key, the requests have every change once."""
+    bodies, stored, keys = {}, set(), model.posted(model.parts(events))
+    rows, last = defaultdict(dict), {}
+    for post in (event for event in events if event["f"] == "post"):
+        name, request = post["name"], (post["name"], post["key"])
+        if bodies.setdefault(request, post["rows"]) != post["rows"]:
+            yield post, f"this key came with other rows before: {difference(post['rows'], bodies[request]) or 'in another order'}"
+        if post["type"] == "ok" and request not in stored:
+            stored.add(request)
+            last[name] = post
+            for row in post["rows"]:
+                key = tuple(row[column] for column in keys[name]) if keys[name] else len(rows[name])
+                if row.get("_deleted"):
+                    rows[name].pop(key, None)
+                else:
+                    rows[name][key] = row
+    answers = model.batch_answers(events)
+    for name in keys:
+        if reason := difference(rows[name].values(), answers[name]):
+            yield last.get(name), f"the requests of {name} have {reason}"
+
+
+def retention(events):
+    """A table has all records from some offset on. None goes before its time, unless a clock has jumped."""
+    sent = {append["key"]: append for append in select(events, "append", "invoke")[::-1]}
+    records, is_jumping = defaultdict(list), during_faults(events, "clock-jump")
+    for append, partition, offset, row in model.records(events):
+        records[partition].append((offset, row["n"], sent[append["key"]]))
+    for kept in select(events, "kept"):
+        left = [n for offset, n, _ in records[kept["partition"]] if kept["first"] <= offset < kept["end"]]
+        if (kept["count"], kept["total"]) != (len(left), sum(left)):
+            yield kept, f"from there on, {len(left)} records add up to {sum(left)}"
+        for offset, _, sending in records[kept["partition"]]:
+            if offset < kept["first"] and (age := kept["t"] - sending["t"]) < model.RETENTION_SECONDS and not is_jumping(sending["i"], kept["i"]):
+                yield kept, f"offset {offset} was deleted after {age:.1f} s"
+
+
+def backups(events):
+    """Only a fault keeps a backup from being made. Each restores, and has all that was acknowledged before it began."""
+    is_disturbed = during_faults(events, *model.HINDER_BACKUPS)
+    for backup in select(events, "backup", "fail"):
+        if backup["code"] < 0 or not is_disturbed(backup["began"], backup["i"]):
+            yield backup, "it failed, and no fault explains that"
+    for restore in select(events, "restore", "fail"):
+        yield restore, "a backup does not restore"
+    for restore in select(events, "restore"):
+        if not model.covers(restore["frontier"], restore["floor"]):
+            yield restore, f"it does not cover {restore['floor']}"
+
+
+def budgets(events):
+    """Only the view that has outgrown its budget is suspended."""
+    for event in select(events, "suspended"):
+        if event["names"] != [model.GREEDY]:
+            yield event, "another view is suspended"
+
+
+def rescues(events):
+    """On a full disk, DROP works. A request for a snapshot is answered."""
+    for event in select(events, "rescue", "fail"):
+        if "status" not in event or event["what"] == "drop" and event["status"] == 507:
+            yield event, f"{event['what']} does not work on a full disk"
+
+
 def decisions(events):
     """All nodes fold the control log to the same state. No record of a removed life counts."""
     hashes = {}
@@ -158,13 +241,13 @@ def refusals(events):
     for event in events:
         if event["f"] == "fault" and event["type"] == "invoke":
             allowed = {500} if event["nemesis"] == "point-error" else set()
-        if "status" in event and event["status"] not in {429, 503, 504, 507} | allowed:
+        if event["f"] != "rescue" and "status" in event and event["status"] not in {429, 503, 504, 507} | allowed:
             yield event, f"a valid request got the status {event['status']}"
 
 
-AT_ANY_TIME = [transfers, places, order, monotonic, own_writes, decisions, refusals]
+AT_ANY_TIME = [transfers, places, order, monotonic, own_writes, decisions, refusals, backups, budgets, rescues]
 # These need the outcome of every append.
-AT_THE_END = [prefixes, durable, batch, sinks]
+AT_THE_END = [prefixes, durable, batch, sinks, posts, retention]
 
 
 def is_complete(events):

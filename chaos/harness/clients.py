@@ -47,10 +47,10 @@ class Clients:
         self.finishing, self.ending, self.lock = threading.Event(), threading.Event(), threading.Lock()
         # `token` covers all acknowledged appends. `shown` is what each node's reader saw last.
         self.token, self.shown, self.appends = "f1", {}, Counter()
-        self.pool, self.writers, self.readers = ThreadPoolExecutor(64), [], []
+        self.pool, self.writers, self.readers, self.chores = ThreadPoolExecutor(64), [], [], []
 
     def start(self):
-        for statement in model.pipeline(self.system.sinks):
+        for statement in model.pipeline(self.system.sinks, self.system.receiver and self.system.receiver.url, self.system.parts):
             self.system.require(statement, lambda: self.system.members[0].sql(statement))
         self.writers = [self.pool.submit(self.write, number) for number in range(WRITERS)]
         self.readers = [self.pool.submit(self.watch, member) for member in self.system.all]
@@ -113,7 +113,7 @@ class Clients:
 
     def progress(self):
         """Waits until each writer has appended more, and each node has shown it. A slow machine only takes longer."""
-        for task in self.writers + self.readers:
+        for task in self.writers + self.readers + self.chores:
             if task.done():
                 task.result()
         system, before = self.system, [self.appends[writer] for writer in range(WRITERS)]
@@ -130,7 +130,7 @@ class Clients:
         members = self.system.members
         for name in model.TABLES:
             self.history.add("table", name=name, rows=self.rows(members[0], f"SELECT *, _partition, _offset FROM {name}"))
-        for member, name in itertools.product(members, model.VIEWS):
+        for member, name in itertools.product(members, model.views(self.system.parts)):
             self.history.add("view", node=member.name, name=name, rows=self.rows(member, f"SELECT * FROM {name}"))
 
     def rows(self, member, query):

@@ -21,6 +21,14 @@ VIEWS = {
     # No key says which worker has a row.
     "keyless": "SELECT count(*) AS entries, max(amount) AS highest FROM entries GROUP BY transfer % 50",
 }
+# What a run has besides tables, views and file sinks.
+PARTS = ("retention", "posts", "backups", "budget", "rescue")
+RETENTION_SECONDS = 6
+# These faults take the disk away, damage it, or may leave a stopped process with the log's lock.
+HINDER_BACKUPS = ("power-cut", "lying-disk", "full-disk", "flip-snapshot", "truncate-snapshot", "pause", "point-pause")
+# With the part `budget`, this view is suspended again and again. Its rows are wide, and it has state besides them.
+GREEDY = "padded"
+GREEDY_VIEWS = {GREEDY: f"SELECT counter, n, count(*) AS times, counter || '{'x' * 200}' AS pad FROM ticks GROUP BY counter, n"}
 # Each sink's input, and its key.
 SINKS = {"ticks": None, "balances": "account", "counters": "counter"}
 # One statement over several views. Each row is a kind, a key and a value.
@@ -31,12 +39,25 @@ UNION ALL SELECT 'times', counter, times FROM counters
 UNION ALL SELECT 'total', counter, total::bigint FROM counters"""
 
 
-def pipeline(folder):
+def views(parts):
+    return VIEWS | (GREEDY_VIEWS if "budget" in parts else {})
+
+
+def pipeline(folder, url, parts):
+    retention = f", retention = '{RETENTION_SECONDS} seconds'" * ("retention" in parts)
     return [
-        *(f"CREATE TABLE IF NOT EXISTS {name} ({columns}) WITH (partitions = 3)" for name, columns in TABLES.items()),
-        *(f"CREATE MATERIALIZED VIEW IF NOT EXISTS {name} AS {query}" for name, query in VIEWS.items()),
+        *(f"CREATE TABLE IF NOT EXISTS {name} ({columns}) WITH (partitions = 3{retention})" for name, columns in TABLES.items()),
+        *(f"CREATE MATERIALIZED VIEW IF NOT EXISTS {name} AS {query}" for name, query in views(parts).items()),
         *(f"CREATE SINK IF NOT EXISTS {name}_out FROM {name} "
-          f"WITH (connector = 'file', path = '{folder}', interval = '500 milliseconds')" for name in SINKS)]
+          f"WITH (connector = 'file', path = '{folder}', interval = '500 milliseconds')" for name in SINKS),
+        *(f"CREATE SINK IF NOT EXISTS {name}_post FROM {name} "
+          f"WITH (connector = 'http', url = '{url}/{name}', interval = '500 milliseconds', batch_rows = 20)" for name in posted(parts))]
+
+
+def posted(parts):
+    """The inputs of HTTP sinks, and their keys."""
+    keys = {name: [key] if key else [] for name, key in SINKS.items()} | ({GREEDY: ["counter", "n"]} if "budget" in parts else {})
+    return keys if "posts" in parts else {}
 
 
 def frontier(token):
@@ -66,6 +87,10 @@ def records(events):
                 yield append, f"{append['topic']}.{partition}", offset, row
 
 
+def parts(events):
+    return events[0].get("parts", [])
+
+
 def batch_answers(events):
     """The rows of all tables and views, as SQLite computes them."""
     database = sqlite3.connect(":memory:")
@@ -74,7 +99,7 @@ def batch_answers(events):
         database.execute(f"CREATE TABLE {name} ({columns})")
     for append, _, _, row in records(events):
         database.execute(f"INSERT OR REPLACE INTO {append['topic']} VALUES (:{', :'.join(row)})", row)
-    queries = {name: f"SELECT * FROM {name}" for name in TABLES} | VIEWS
+    queries = {name: f"SELECT * FROM {name}" for name in TABLES} | views(parts(events))
     return {name: [dict(row) for row in database.execute(query)] for name, query in queries.items()}
 
 

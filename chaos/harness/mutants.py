@@ -2,15 +2,16 @@
 
 import json
 
-from . import checkers
+from . import checkers, model
 from .history import select
 
 MUTANTS = []
 
 
-def caught_by(rule):
+def caught_by(rule, part=None):
+    """`part` is what the run must have."""
     def register(mutant):
-        MUTANTS.append((mutant, rule))
+        MUTANTS.append((mutant, rule, part))
         return mutant
 
     return register
@@ -97,7 +98,8 @@ def lease_ignored(events):
 
 @caught_by(checkers.durable)
 def acknowledged_before_the_sync(events):
-    named(events, "table", "ticks")[0]["rows"].pop()
+    # With a retention, all ticks may be gone.
+    named(events, "table", "entries" if "retention" in model.parts(events) else "ticks")[0]["rows"].pop()
 
 
 @caught_by(checkers.batch)
@@ -119,6 +121,70 @@ def sink_file_lost(events):
 @caught_by(checkers.sinks)
 def sink_epoch_torn(events):
     named(events, "sink", "balances")[0]["rows"][0]["balance"] += 7
+
+
+@caught_by(checkers.posts, "posts")
+def request_repeated_with_a_new_key(events):
+    add(events, named(events, "post", "ticks")[0], key="another")
+
+
+@caught_by(checkers.posts, "posts")
+def key_repeated_with_other_rows(events):
+    add(events, named(events, "post", "ticks")[0], rows=[])
+
+
+@caught_by(checkers.posts, "posts")
+def refused_request_given_up(events):
+    key = named(events, "post", "ticks")[0]["key"]
+    for post in select(events, "post"):
+        post["type"] = "fail" if post["key"] == key else "ok"
+
+
+@caught_by(checkers.retention, "retention")
+def hole_in_the_records_that_are_left(events):
+    select(events, "kept")[-1]["count"] -= 1
+
+
+@caught_by(checkers.retention, "retention")
+def records_deleted_at_once(events):
+    _, partition, offset, _ = [record for record in model.records(events) if record[0]["topic"] == "ticks"][-1]
+    events[:] = [event for event in events if event["f"] != "fault"]
+    add(events, {"f": "kept", "t": 0}, partition=partition, first=offset + 1, end=offset + 1, count=0, total=0)
+
+
+@caught_by(checkers.prefixes, "backups")
+def backup_with_the_state_of_another_moment(events):
+    next(row for row in select(events, "restore")[-1]["rows"] if row[0] == "times")[2] -= 1
+
+
+@caught_by(checkers.backups, "backups")
+def backup_lacks_acknowledged_records(events):
+    select(events, "restore")[-1]["frontier"] = "f1"
+
+
+@caught_by(checkers.backups, "backups")
+def no_node_starts_on_a_backup(events):
+    select(events, "restore")[-1]["type"] = "fail"
+
+
+@caught_by(checkers.backups, "backups")
+def backup_fails_without_a_fault(events):
+    select(events, "backup")[-1].update(type="fail", code=1)
+
+
+@caught_by(checkers.batch, "budget")
+def resumed_view_lacks_its_old_rows(events):
+    named(events, "view", model.GREEDY)[0]["rows"].pop()
+
+
+@caught_by(checkers.budgets, "budget")
+def innocent_view_suspended(events):
+    select(events, "suspended")[0]["names"].append("seen")
+
+
+@caught_by(checkers.rescues, "rescue")
+def no_way_out_of_a_full_disk(events):
+    add(events, {"f": "rescue", "type": "fail", "what": "drop", "status": 507})
 
 
 @caught_by(checkers.decisions)
@@ -150,10 +216,14 @@ def no_read_answered(events):
         read["type"] = "fail"
 
 
+def possible(events):
+    return [entry for entry in MUTANTS if entry[2] in (None, *model.parts(events))]
+
+
 def survivors(events):
     """The names of the mutants that their checkers let pass."""
     text = json.dumps(events)
-    for mutant, rule in MUTANTS:
+    for mutant, rule, _ in possible(events):
         changed = json.loads(text)
         mutant(changed)
         if not any(rule(changed) or ()):

@@ -7,10 +7,15 @@ import contextlib
 import json
 import os
 import random
+import shutil
 import signal
 import time
 
+from node import Refused
+
 from . import model
+from .clients import trouble
+from .history import Violation, select
 
 NEMESES = {}
 # Exit codes of a node that gives up with a message.
@@ -30,8 +35,9 @@ def nemesis(*needs):
 class Fault:
     """One step of the schedule. Its victim is chosen by role: 0 is the present coordinator."""
 
-    def __init__(self, step, system, clients):
+    def __init__(self, step, system, clients, chores):
         self.step, self.system, self.clients, self.random = step, system, clients, random.Random(step["seed"])
+        self.chores = chores
         self.victim = [system.coordinator, *system.others(system.coordinator)][step["role"]]
         self.others = system.others(self.victim)
         for member in system.all:
@@ -108,7 +114,7 @@ def kill(fault):
 
 @nemesis("cluster")
 def kill_coordinator(fault):
-    return kill(Fault(fault.step | {"role": 0}, fault.system, fault.clients))
+    return kill(Fault(fault.step | {"role": 0}, fault.system, fault.clients, fault.chores))
 
 
 @nemesis()
@@ -152,7 +158,9 @@ def pause_broker(fault):
 
 @nemesis()
 def clock_jump(fault):
-    return fault.lasting([fault.victim], f"clock.read.after=shift@{fault.random.choice([-86400, -3600, 3600, 86400])}")
+    # Append times never go back. After a large jump ahead, no record would expire for the rest of the run.
+    ahead = [2, 4] if "retention" in fault.system.parts else [3600, 86400]
+    return fault.lasting([fault.victim], f"clock.read.after=shift@{fault.random.choice([-86400, -3600, *ahead])}")
 
 
 # Scaling while a snapshot is written
@@ -254,7 +262,17 @@ def full_disk(fault):
         fault.system.disk.fill()
         return fault.anyone_said("MB left", "No space left", "is full")
 
+    def attempt(what, act):
+        try:
+            fault.system.history.add("rescue", what=what, answer=act())
+        except (OSError, Refused) as error:
+            fault.system.history.add("rescue", "fail", what=what, **trouble(error))
+
     noticed = fault.system.wait(is_noticed)
+    if "rescue" in fault.system.parts:
+        node, patience = fault.victim, fault.system.patience
+        attempt("drop", lambda: node.sql("CREATE VIEW IF NOT EXISTS spare AS SELECT 1 AS one; DROP VIEW spare", timeout=patience))
+        attempt("snapshot", lambda: node.admin("snapshots/create", "POST", patience))
     fault.hold()
     fault.system.disk.free()
     return noticed
@@ -280,6 +298,35 @@ def lying_disk(fault):
     with fault.armed(fault.system.members, "log.sync.before=skip@1"):
         fault.clients.progress()
         return power_cut(fault)
+
+
+@nemesis("backups")
+def lost_log(fault):
+    """All nodes die, and a last backup is made. Then the log and the snapshots are lost, and the backup is restored."""
+    system, chores = fault.system, fault.chores
+    with chores.backing_up:
+        system.stop(system.members)
+        if not chores.create():
+            return False
+        for folder in (system.files / "log", system.snapshots):
+            shutil.rmtree(folder)
+        try:
+            chores.command("restore", chores.place, "--log", system.log, "--snapshots", system.snapshots)
+            # No target is ahead of this backup.
+            chores.command("resume", "--log", system.log)
+        except Refused as refusal:
+            raise Violation(f"the backup cannot be restored: {refusal}") from None
+    return True
+
+
+@nemesis("posts")
+def dead_target(fault):
+    receiver, before = fault.system.receiver, len(fault.system.history.events)
+    receiver.is_down = True
+    refused = fault.system.wait(lambda: select(fault.system.history.events[before:], "post", "fail"))
+    fault.hold()
+    receiver.is_down = False
+    return refused
 
 
 def damage(fault, change):

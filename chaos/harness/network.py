@@ -17,6 +17,8 @@ from pathlib import Path
 
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 DETOUR = 100
+# Where all hosts reach the harness.
+ROUTER = "10.78.0.1"
 
 
 def ip(*commands, inside=list):
@@ -56,7 +58,7 @@ class Network:
             Path("/proc/sys/net/ipv4", name).write_text(value)
         self.device = os.open("/dev/net/tun", os.O_RDWR)
         fcntl.ioctl(self.device, TUNSETIFF, struct.pack("16sH22x", b"detour", IFF_TUN | IFF_NO_PI))
-        ip("addr add 10.78.0.1/32 dev detour", "link set detour up", f"route add default dev detour table {DETOUR}",
+        ip(f"addr add {ROUTER}/32 dev detour", "link set detour up", f"route add default dev detour table {DETOUR}",
            f"rule list table {DETOUR}")  # fails on a kernel without rules
         threading.Thread(target=self.forward, daemon=True).start()
 

@@ -5,6 +5,7 @@ import json
 import time
 
 from . import checkers, model, mutants, schedule
+from .chores import Chores
 from .clients import Clients
 from .history import History, Violation, select
 from .nemeses import NEMESES, Fault
@@ -15,29 +16,37 @@ PASSED, FAILED, VOID = 0, 1, 3
 
 def run(options, folder, is_isolated):
     """Returns the history's events."""
+    # A backup of a log in Kafka has no records.
+    parts = [part for part in options.parts if part != "backups" or options.log == "embedded"]
     history = History(folder / "history.ndjson")
-    history.add("run", seed=options.seed, nodes=options.nodes, log=options.log, time=time.time())
-    system = System(folder, history, options.patience)
+    history.add("run", seed=options.seed, nodes=options.nodes, log=options.log, parts=parts, time=time.time())
+    system = System(folder, history, options.patience, parts)
     clients = Clients(system, options.seed, options.rate)
+    chores = Chores(clients)
     try:
         if is_isolated:
             system.isolate()
-        system.start(options.nodes, options.log)
+        system.start(options.nodes, options.log, options.seed)
         clients.start()
         clients.progress()
-        inject(options, system, clients)
+        chores.start()
+        inject(options, system, clients, chores)
+        chores.finish()
         clients.finish()
         record_sinks(system, clients)
+        if "retention" in parts:
+            chores.await_expiry()
         history.add("end")
     except Violation as violation:
         history.add("end", "fail", reason=str(violation))
     finally:
+        chores.end()
         clients.end()
         system.end()
     return history.events
 
 
-def inject(options, system, clients):
+def inject(options, system, clients, chores):
     names = schedule.possible(options.nemesis, system.features())
     if left_out := sorted(set(options.nemesis) - set(names)):
         print(f"chaos: not possible here: {', '.join(left_out)}")
@@ -48,7 +57,7 @@ def inject(options, system, clients):
     count = options.faults or (None if options.duration else len(names))
     for number, step in enumerate(itertools.islice(steps, count), 1):
         began = time.monotonic()
-        fault = Fault(step, system, clients)
+        fault = Fault(step, system, clients, chores)
         system.history.add("fault", "invoke", victim=fault.victim.name, **step)
         took_effect = NEMESES[step["nemesis"]][0](fault)
         healed = time.monotonic()
@@ -79,7 +88,8 @@ def record_decisions(system, last):
 def record_sinks(system, clients):
     """Sinks follow a little later. If they never come right, their checker says how."""
     answers = model.batch_answers(system.history.events)
-    system.wait(lambda: time.sleep(0.5) or not any(checkers.sink_faults(clients.sink_files(), answers)))
+    system.wait(lambda: time.sleep(0.5) or not any(checkers.sink_faults(clients.sink_files(), answers))
+                and not any(checkers.posts(list(system.history.events))))
     for file in clients.sink_files():
         system.history.add("sink", **file)
 
@@ -102,8 +112,12 @@ def judge(events, with_mutants):
         if survivors := list(mutants.survivors(events)):
             print(f"chaos: FAILED: the checkers miss {', '.join(survivors)}")
             return FAILED
-        print(f"chaos: the checkers catch all {len(mutants.MUTANTS)} doctored histories")
+        print(f"chaos: the checkers catch all {len(mutants.possible(events))} doctored histories")
     print(f"chaos: passed: {len(select(events, 'fault'))} of {len(faults)} faults took effect, "
           f"{sum(1 for _ in model.records(events))} records, {len(select(events, 'read'))} reads, "
           f"{len(select(events, 'sink'))} files of sinks, {events[-1]['t']:.0f} s")
+    if model.parts(events):
+        counted = {"post": "posts", "kept": "looks at the retention", "restore": "backups restored", "suspended": "suspensions",
+                   "rescue": "acts on a full disk"}
+        print("chaos: also " + ", ".join(f"{len(select(events, f))} {words}" for f, words in counted.items()))
     return PASSED

@@ -13,7 +13,8 @@ from node import Node, Refused, binary, free_port
 
 from .disk import Disk
 from .history import Violation
-from .network import Loopback, Network
+from .network import ROUTER, Loopback, Network
+from .receiver import Receiver
 
 RULE_BYTES = 128
 
@@ -42,6 +43,9 @@ class Member(Node):
         command = [binary(), "node", "--http", f"{self.host}:{self.port}", "--insecure", "--data", self.data,
                    "--log", system.log, "--snapshots", system.snapshots, "--snapshot-interval", "1",
                    "--workers", str(self.workers)]
+        if "retention" in system.parts:
+            # Faults damage the newest ones, and a start needs one that is whole.
+            command += ["--snapshots-kept", "5"]
         if system.is_cluster:
             command += ["--name", self.name, "--listen", self.listen, "--cluster-secret-file", system.secret]
             command += [word for other in system.others(self) for word in ("--join", other.listen)]
@@ -90,7 +94,8 @@ class Member(Node):
 
 
 class System:
-    def __init__(self, folder, history, patience):
+    def __init__(self, folder, history, patience, parts):
+        self.parts, self.receiver = set(parts), None
         self.folder, self.history, self.patience = folder, history, patience
         self.files, self.shim, self.secret = folder / "disk", folder / "failpoints.so", folder / "secret"
         self.snapshots, self.sinks = self.files / "snapshots", self.files / "sinks"
@@ -116,7 +121,9 @@ class System:
     def host(self):
         return self.network.host() if self.network else Loopback()
 
-    def start(self, nodes, log):
+    def start(self, nodes, log, seed):
+        if "posts" in self.parts:
+            self.receiver = Receiver(ROUTER if self.network else Loopback.address, self.history, seed)
         build_failpoints(self.shim)
         self.sinks.mkdir(parents=True)
         self.secret.touch(0o600)
@@ -144,7 +151,7 @@ class System:
         """What faults may need."""
         found = {"cluster": self.is_cluster, "network": self.network, "disk": self.disk, "kafka": self.broker,
                  "embedded": not self.broker}
-        return {name for name, value in found.items() if value}
+        return {name for name, value in found.items() if value} | self.parts
 
     def running(self):
         return [member for member in self.all if member.process]
