@@ -60,13 +60,14 @@ def cluster(disk, nodes):
         ballast = fill(disk, 1_000_000)
         row = b'{"id": 1}\n'
         until("a full disk", 60, lambda: answer(live.alive[0], "POST", "/topics/others/records", row)[0] == 507)
+        until("all nodes to notice", 60, lambda: all("full" in answer(member, "GET", "/readyz")[1] for member in live.alive))
         end, asked = time.monotonic() + FULL_SECONDS, 0
         while time.monotonic() < end:
             for member in live.alive:
                 for method, path, body, expected, text in [
                         ("POST", "/sql", b"SELECT count(*) AS n FROM seen", 200, '"n":'), ("GET", "/readyz", None, 200, "full"),
                         ("POST", "/topics/others/records", row, 507, "full"),
-                        ("POST", "/sql", b"CREATE TABLE more (id bigint) WITH (connector = 'http')", 507, "full")]:
+                        ("POST", "/sql", b"CREATE VIEW other AS SELECT 1 AS one; DROP VIEW other", 200, "DROP")]:
                     status, found = answer(member, method, path, body)
                     if status != expected or text not in found:
                         live.fail(f"{method} {path} {body} on {member.name} answered {status}, not {expected}: {found}")

@@ -53,6 +53,13 @@ package protocol EventLog: Sendable {
     /// node makes a key unknown by itself.
     func storedAnswer(topic: String, key: String) async throws(LogError) -> IdempotentAnswer?
 
+    /// Fails as an append of users' records would, if the log has no room for them or is gone. It writes no record.
+    func checkRoom() async throws(LogError)
+
+    /// Says that a snapshot is about to be written to this folder, or with nil that it is over. If the folder is on the
+    /// log's disk, the snapshot may use the log's reserve, and users' records leave as much room as the folder takes.
+    func lendRoom(toSnapshotsIn folder: String?) async
+
     /// Gives an element within 10 ms after any process appends. Several appends may share an element. The stream ends
     /// when the log is closed.
     func changes() -> AsyncStream<Void>
@@ -65,6 +72,10 @@ extension EventLog {
     package func openAppender(_ id: String) async throws(LogError) -> any LogWriter { try await openWriter(id) }
 
     package func release(writers prefix: String, except living: Set<String>) async throws(LogError) {}
+
+    package func checkRoom() async throws(LogError) {}
+
+    package func lendRoom(toSnapshotsIn folder: String?) async {}
 
     /// The newest records of a partition below `end`, in order: at least `count`, if there are that many.
     package func last(_ count: Int, of partition: TopicPartition, below end: Int64? = nil) async throws(LogError)

@@ -6,13 +6,19 @@ from pathlib import Path
 
 import kafka
 import pytest
-from support import Cluster, Single
+from support import Bare, Cluster, Single
 
 
 @pytest.fixture
 def node(folder: Path) -> Single:
     """A node without a cluster. `node.deploy(statements)` starts it."""
     return Single(folder)
+
+
+@pytest.fixture
+def bare(folder: Path) -> Bare:
+    """A node without a cluster or a pipeline. `bare.start()` starts it."""
+    return Bare(folder)
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ import cluster
 import moves
 import processes
 import pytest
-from node import ROOT, Node, free_port
+from node import ROOT, Node, binary, free_port, log_of
 
 # Only a failure takes this long, so it can be far more than the slowest machine needs.
 PATIENCE_SECONDS = 120
@@ -43,6 +43,22 @@ class Single(Node):
         """Starts it with these statements, and waits until it is ready."""
         Path(self.pipeline).write_text(pipeline)
         return self.start(wait=PATIENCE_SECONDS)
+
+
+class Bare(Node):
+    """A node without a cluster and without a pipeline file: `dataprism node`. Its relations come from statements."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(str(folder / "data"), None)
+        self.extra: list[str] = []
+
+    def start(self, wait: float = PATIENCE_SECONDS) -> "Bare":
+        with open(self.log_path, "ab") as log:
+            self.process = subprocess.Popen(
+                [binary(), "node", "--data", self.data, "--log", log_of(self.data), "--http", f"127.0.0.1:{self.port}", "--workers", "2",
+                 *self.extra], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
+        self.wait_ready(wait)
+        return self
 
 
 class Cluster:

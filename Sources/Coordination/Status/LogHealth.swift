@@ -177,9 +177,37 @@ struct WatchedLog: EventLog {
         try await watching(.reading) { () async throws(LogError) in try await log.storedAnswer(topic: topic, key: key) }
     }
 
+    func checkRoom() async throws(LogError) {
+        do throws(LogError) {
+            try await log.checkRoom()
+        } catch {
+            health.failed(.writing, error)
+            throw error
+        }
+        // It says nothing about other problems.
+        if health.trouble?.kind == .diskFull { health.worked(.writing) }
+    }
+
+    func lendRoom(toSnapshotsIn folder: String?) async { await log.lendRoom(toSnapshotsIn: folder) }
+
     func changes() -> AsyncStream<Void> { log.changes() }
 
     func close() async { await log.close() }
+}
+
+extension NodeContext {
+    /// Asks the log once a second whether it has room, until the task is cancelled. Dataprism's own writes would not
+    /// show a full disk, because they use the reserve.
+    func watchRoom() async {
+        while true {
+            do throws(LogError) {
+                try await log.checkRoom()
+            } catch {
+                logger.debug("the log has no room", metadata: ["error": "\(error.description)"])
+            }
+            do { try await Task.sleep(for: .seconds(1)) } catch { return }
+        }
+    }
 }
 
 private struct WatchedWriter: LogWriter {

@@ -10,6 +10,8 @@ final class Committer: Sendable {
     struct Job: Sendable {
         /// The payload bytes. They limit the transaction.
         var bytes: Int
+        /// Whether it appends users' records. They get none of the disk's reserve.
+        var isForUsers: Bool
         var work: @Sendable (SQLiteConnection) throws(LogError) -> Void
         var finish: @Sendable (LogError?) -> Void
     }
@@ -20,9 +22,10 @@ final class Committer: Sendable {
     private static let checkpointsWaitingMax = 4
 
     /// - Parameter opening: holds the lock `open` of this committer's log.
-    init(path: String, locksPath: String, opening: LogLocks, options: EmbeddedLogOptions, notifier: ChangeNotifier)
-        throws(LogError)
-    {
+    init(
+        path: String, locksPath: String, opening: LogLocks, options: EmbeddedLogOptions, notifier: ChangeNotifier,
+        reserve: DiskReserve
+    ) throws(LogError) {
         let progress = progress
         let checkpoint = ThreadOwned(
             Checkpoint(
@@ -33,7 +36,7 @@ final class Committer: Sendable {
             loop: { jobs in for job in jobs { job(checkpoint.value) } }, end: { checkpoint.value.connection.close() })
         self.checkpointer = checkpointer
         let committing = ThreadOwned(
-            try GroupCommit(path: path, locks: LogLocks(path: locksPath), options: options))
+            try GroupCommit(path: path, locks: LogLocks(path: locksPath), options: options, reserve: reserve))
         thread = LogThread<Job>(
             name: "log-commit", jobsMax: options.waitingMax,
             loop: { jobs in
@@ -113,14 +116,18 @@ private final class GroupCommit {
     /// If a process was stopped in the middle of a read, waiting does not help. Above this size, appends are refused
     /// with that process's name.
     private static let writeAheadBytesMax = 1 << 30
+    /// How often one job may draw on the disk's reserve.
+    private static let drawsMax = 4
 
     private let path: String
     private let locks: LogLocks
     private let options: EmbeddedLogOptions
+    private let reserve: DiskReserve
     private var connection: SQLiteConnection
     private var startOverAt = 0
 
-    init(path: String, locks: LogLocks, options: EmbeddedLogOptions) throws(LogError) {
+    init(path: String, locks: LogLocks, options: EmbeddedLogOptions, reserve: DiskReserve) throws(LogError) {
+        self.reserve = reserve
         self.path = path
         self.locks = locks
         self.options = options
@@ -161,28 +168,29 @@ private final class GroupCommit {
             let group = rest.prefix(count)
             rest = rest.dropFirst(count)
             do throws(LogError) {
-                if try commit(group) { committed(connection.writeAheadBytes) }
-            } catch  where error.code == .busy {
+                try commit(group, committed)
+            } catch  where error.code == .diskFull {
+                for job in group { commitOnFullDisk(job, committed) }
+            } catch {
+                for job in group { job.finish(error) }
+                guard error.code == .busy else { continue }
                 // They have waited just as long for the same lock.
                 for job in rest { job.finish(error) }
                 return
-            } catch {
-                continue
             }
         }
     }
 
-    /// Runs one transaction and reports the results to its jobs. Returns whether it changed anything.
-    private func commit(_ group: ArraySlice<Committer.Job>) throws(LogError) -> Bool {
+    /// Runs one transaction and reports the results to its jobs. If it throws, they have no result yet.
+    private func commit(_ group: ArraySlice<Committer.Job>, _ committed: (Int) -> Void) throws(LogError) {
         var outcomes: [LogError?] = []
         var hasWritten = false
-        do throws(LogError) {
-            guard !connection.isGone else {
-                throw LogError(
-                    .storage, "\(path) was deleted or moved while it was in use; put it back, or restore a backup")
-            }
-            try makeRoom(for: group.reduce(0) { $0 + $1.bytes })
-            guard locks.takeTurn(atMost: options.busyMilliseconds) else { throw heldUp() }
+        try connection.checkIsThere()
+        let bytes = group.reduce(0) { $0 + $1.bytes }
+        try makeRoom(for: bytes)
+        if group.contains(where: \.isForUsers) { try reserve.admit(bytes, connection) }
+        guard locks.takeTurn(atMost: options.busyMilliseconds) else { throw heldUp() }
+        do {
             defer { locks.endTurn() }
             do throws(LogError) {
                 try begin()
@@ -194,12 +202,34 @@ private final class GroupCommit {
                 rollBack(error)
                 throw error
             }
-        } catch {
-            for job in group { job.finish(error) }
-            throw error
         }
         for (job, outcome) in zip(group, outcomes) { job.finish(outcome) }
-        return hasWritten
+        if hasWritten { committed(connection.writeAheadBytes) }
+    }
+
+    /// Commits one job after the disk has refused it or its group. First the write-ahead log starts over, so that its
+    /// file is used again. Only if that is not enough, the job draws on the reserve.
+    private func commitOnFullDisk(_ job: Committer.Job, _ committed: (Int) -> Void) {
+        for draws in 0... {
+            do throws(LogError) {
+                // Refused pushes may come at any rate, and must not cause a sync each.
+                if locks.writeAheadBytes > (job.isForUsers ? 1 << 20 : 0) { try startOver(isPatient: draws > 0) }
+                return try connection.withoutZeroing { () throws(LogError) in try commit([job], committed) }
+            } catch {
+                guard error.code == .diskFull, draws < Self.drawsMax,
+                    reserve.draw(job.bytes, isForUsers: job.isForUsers, connection)
+                else { return job.finish(error) }
+            }
+        }
+    }
+
+    private func startOver(isPatient: Bool) throws(LogError) {
+        do throws(LogError) {
+            _ = try Checkpoint(connection: connection, locks: locks, options: options).startOver(
+                before: options.writeAheadBytes, isPatient: isPatient)
+        } catch  where error.code == .diskFull {
+            // The database cannot grow. The write-ahead log may still have room.
+        }
     }
 
     private func makeRoom(for more: Int) throws(LogError) {

@@ -13,6 +13,7 @@ package final class EmbeddedLog: EventLog {
     private let nextReader = Atomic<Int>(0)
     private let notifier: ChangeNotifier
     private let opening: LogLocks
+    private let reserve: DiskReserve
     private let options: EmbeddedLogOptions
     private let recent: RecentBatches = RecentBatches()
     private let isClosed = Atomic<Bool>(false)
@@ -41,10 +42,11 @@ package final class EmbeddedLog: EventLog {
         LogAccess.restrict(directory)
         let locksPath = directory + "/locks"
         opening = try LogLocks(path: locksPath)
+        reserve = try DiskReserve(directory: directory)
         try Self.prepare(path, opening, options, accepting: false)
         notifier = try ChangeNotifier(path: directory + "/notify")
         committer = try Committer(
-            path: path, locksPath: locksPath, opening: opening, options: options, notifier: notifier)
+            path: path, locksPath: locksPath, opening: opening, options: options, notifier: notifier, reserve: reserve)
         try Self.sync(directory)
         var readers: [LogThread<@Sendable (SQLiteConnection) -> Void>] = []
         for number in 0..<options.readers {
@@ -151,8 +153,15 @@ package final class EmbeddedLog: EventLog {
         for topic in try Schema.orphans(connection) {
             var isMore = true
             while isMore {
-                try inTurn(connection, locks, options) { () throws(LogError) in
-                    isMore = try Schema.deleteSome(topic, connection)
+                func delete() throws(LogError) {
+                    try inTurn(connection, locks, options) { () throws(LogError) in
+                        isMore = try Schema.deleteSome(topic, connection)
+                    }
+                }
+                do throws(LogError) {
+                    try delete()
+                } catch  where error.code == .diskFull {
+                    try connection.withoutZeroing(delete)
                 }
             }
         }
@@ -312,7 +321,8 @@ package final class EmbeddedLog: EventLog {
                 "an idempotency key of \(idempotency.key.utf8.count) bytes; the limit is \(Self.keyBytesMax)")
         }
         let (sealed, now) = (blobs, options.now)
-        return try await write(bytes: bytes) { connection throws(LogError) in
+        let isForUsers = appends.contains { !$0.partition.topic.hasPrefix(LogCopy.ownPrefix) }
+        return try await write(bytes: bytes, isForUsers: isForUsers) { connection throws(LogError) in
             try AppendTransaction(connection: connection, now: now()).run(sealed, idempotency, writer, epoch)
         } committed: { [recent] written in
             for (append, place) in zip(appends, written.places) { recent.add(append.records, at: place) }
@@ -332,6 +342,17 @@ package final class EmbeddedLog: EventLog {
             guard let known = try Schema.topic(topic, connection) else { return nil }
             return try Schema.answer(known.id, key, now: now, connection)
         }
+    }
+
+    package func checkRoom() async throws(LogError) {
+        try await query { [reserve] connection throws(LogError) in
+            try connection.checkIsThere()
+            try reserve.admit(0, connection)
+        }
+    }
+
+    @concurrent package func lendRoom(toSnapshotsIn folder: String?) async {
+        if let folder { reserve.lend(toSnapshotsIn: folder) } else { reserve.endLending() }
     }
 
     // MARK: reading
@@ -387,14 +408,14 @@ package final class EmbeddedLog: EventLog {
 
     /// Runs `work` in a transaction. `committed` gets its result before readers are told of the change.
     func write<Value: Sendable>(
-        bytes: Int = 0, _ work: @escaping @Sendable (SQLiteConnection) throws(LogError) -> Value,
+        bytes: Int = 0, isForUsers: Bool = false, _ work: @escaping @Sendable (SQLiteConnection) throws(LogError) -> Value,
         committed: @escaping @Sendable (Value) -> Void = { _ in }
     ) async throws(LogError) -> Value {
         if isClosed.load(ordering: .sequentiallyConsistent) { throw LogError(.closed, "the log is closed") }
         let box = SharedMutex<Value>()
         let error: LogError? = await withCheckedContinuation { continuation in
             let job = Committer.Job(
-                bytes: bytes,
+                bytes: bytes, isForUsers: isForUsers,
                 work: { connection throws(LogError) in
                     let result = try work(connection)
                     box.mutex.withLock { $0 = result }

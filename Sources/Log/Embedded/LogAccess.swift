@@ -4,7 +4,7 @@ import Glibc
 package enum LogAccess {
     private static let database = "log.sqlite"
     /// Other files beside the database. The last two belong to a node, which may keep its data in the same folder.
-    private static let others = ["notify", "locks", "writer.pid", "lock", "id"]
+    private static let others = ["notify", "locks", "reserve", "writer.pid", "lock", "id"]
     private static let forOthers = mode_t(0o077)
 
     /// Creates the database's file if it is missing, and removes other users' rights. Call it before SQLite opens the
@@ -46,7 +46,7 @@ package enum LogAccess {
         chmod(path, mode)
     }
 
-    private static func names(_ directory: String) -> [String] {
+    static func names(_ directory: String) -> [String] {
         guard let stream = opendir(directory) else { return [] }
         defer { closedir(stream) }
         var names: [String] = []

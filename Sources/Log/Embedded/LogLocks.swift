@@ -21,6 +21,8 @@ final class LogLocks: @unchecked Sendable {
         case commit
         /// For copying the write-ahead log into the database.
         case checkpoint
+        /// Shared by the processes that lend the disk's reserve to a snapshot.
+        case lending
     }
 
     /// Processes that wait without a place in the queue take any turn that is free.
@@ -39,7 +41,7 @@ final class LogLocks: @unchecked Sendable {
     private let memory: UnsafeMutableRawPointer
     private let place: Int?
 
-    init(path: String) throws(LogError) {
+    init(path: String, takesTurns: Bool = true) throws(LogError) {
         self.path = path
         descriptor = Glibc.open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard descriptor >= 0 else { throw Self.failure(path, errno) }
@@ -55,7 +57,7 @@ final class LogLocks: @unchecked Sendable {
         }
         memory = mapped
         let (file, first) = (descriptor, Self.lockOffset + 16)
-        place = (0..<Self.placesMax).first { Self.change(file, first + Int64($0), F_WRLCK) }
+        place = (0..<(takesTurns ? Self.placesMax : 0)).first { Self.change(file, first + Int64($0), F_WRLCK) }
         setTicket(0)
     }
 
@@ -107,6 +109,12 @@ final class LogLocks: @unchecked Sendable {
         set { word(24).pointee.store(UInt64(newValue), ordering: .sequentiallyConsistent) }
     }
 
+    /// The size of the snapshots on the log's disk, when one was last written.
+    var snapshotBytes: Int {
+        get { Int(clamping: word(32).pointee.load(ordering: .sequentiallyConsistent)) }
+        set { word(32).pointee.store(UInt64(newValue), ordering: .sequentiallyConsistent) }
+    }
+
     /// The process that is committing, if there is one.
     var holder: pid_t? {
         let pid = pid_t(bitPattern: holderWord.pointee.load(ordering: .sequentiallyConsistent))
@@ -136,7 +144,7 @@ final class LogLocks: @unchecked Sendable {
         futex_wake_all(UnsafeRawPointer(bell))
     }
 
-    private func isFree(_ lock: Lock) -> Bool {
+    func isFree(_ lock: Lock) -> Bool {
         var range = Self.range(Self.lockOffset + lock.rawValue, F_WRLCK)
         return fcntl(descriptor, Self.getLock, &range) == 0 && range.l_type == Int16(F_UNLCK)
     }

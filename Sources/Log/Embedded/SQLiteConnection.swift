@@ -8,7 +8,7 @@ final class SQLiteConnection {
     private var handle: OpaquePointer?
     private var statements: [String: OpaquePointer] = [:]
     private let pages: UnsafeMutablePointer<Int32>
-    private lazy var pageBytes = readPageBytes()
+    private(set) lazy var pageBytes = readPageBytes()
 
     /// Opens the database. If `isReader` is false, a missing database is created. The connection never copies the
     /// write-ahead log by itself: see ``Checkpoint``.
@@ -59,6 +59,16 @@ final class SQLiteConnection {
             if isInTransaction { try run("ROLLBACK") }
             throw error
         }
+    }
+
+    /// Runs `body` without overwriting what it deletes. Debian's SQLite overwrites it with zeros, and these pass through
+    /// the write-ahead log. So a deletion needs as much room as it frees.
+    func withoutZeroing(_ body: () throws(LogError) -> Void) throws(LogError) {
+        var before: Int64 = 0
+        try run("PRAGMA secure_delete") { row throws(LogError) in before = row.integer(0) }
+        try execute("PRAGMA secure_delete = FAST")
+        defer { sqlite3_exec(handle, "PRAGMA secure_delete = \(before == 2 ? "FAST" : "\(before)")", nil, nil, nil) }
+        try body()
     }
 
     /// How many rows were changed since the connection was opened.
@@ -137,10 +147,12 @@ final class SQLiteConnection {
         }
     }
 
-    /// Whether the path no longer leads to the open file.
-    var isGone: Bool {
+    /// Checks that the path still leads to the open file.
+    func checkIsThere() throws(LogError) {
         var hasMoved: Int32 = 0
-        return sqlite3_file_control(handle, "main", SQLITE_FCNTL_HAS_MOVED, &hasMoved) == SQLITE_OK && hasMoved != 0
+        if sqlite3_file_control(handle, "main", SQLITE_FCNTL_HAS_MOVED, &hasMoved) == SQLITE_OK, hasMoved != 0 {
+            throw LogError(.storage, "\(path) was deleted or moved while it was in use; put it back, or restore a backup")
+        }
     }
 
     var isInTransaction: Bool { sqlite3_get_autocommit(handle) == 0 }

@@ -40,7 +40,7 @@ struct AppendNotice {
         for line in lines.dropFirst() {
             let fields = line.split(separator: " ")
             guard fields.count == 4, let partition = Int(fields[1]), let start = Int64(fields[2]),
-                let end = Int64(fields[3])
+                let end = Int64(fields[3]), partition >= 0, 0 <= start, start <= end
             else { return nil }
             ranges.append((TopicPartition(String(fields[0]), partition), start, end))
         }

@@ -168,7 +168,7 @@ package final class KafkaLog: EventLog {
         var values = Self.keeping
         // Readers rely on append times, and only the brokers know them.
         values["message.timestamp.type"] = "LogAppendTime"
-        if let age = configuration.retentionAge { values["retention.ms"] = "\((age + 999) / 1000)" }
+        if let age = configuration.retentionAge { values["retention.ms"] = "\(age / 1000 + (age % 1000 > 0 ? 1 : 0))" }
         if let bytes = configuration.retentionBytes { values["retention.bytes"] = "\(bytes)" }
         do throws(LogError) {
             try await asker.createTopic(
