@@ -9,6 +9,8 @@ package protocol EventLog: Sendable {
     /// Creates a topic. If it exists with another configuration, the error is ``LogError/Code/topicExists``.
     func createTopic(_ name: String, _ configuration: TopicConfiguration) async throws(LogError)
     func deleteTopic(_ name: String) async throws(LogError)
+    /// The most bytes of a topic's name.
+    var topicBytesMax: Int { get }
     /// All topics, by name.
     func topics() async throws(LogError) -> [TopicDescription]
 
@@ -69,6 +71,8 @@ package protocol EventLog: Sendable {
 }
 
 extension EventLog {
+    package var topicBytesMax: Int { TopicConfiguration.nameBytesMax }
+
     package func openAppender(_ id: String) async throws(LogError) -> any LogWriter { try await openWriter(id) }
 
     package func release(writers prefix: String, except living: Set<String>) async throws(LogError) {}
@@ -236,13 +240,15 @@ package struct TopicConfiguration: Sendable, Equatable, Codable {
     }
 
     /// As in Kafka, a name has at most 249 characters of `[a-zA-Z0-9._-]`.
+    static let nameBytesMax = 249
+
+    static func isAllowed(_ byte: UInt8) -> Bool {
+        byte | 0x20 >= 0x61 && byte | 0x20 <= 0x7A || byte >= 0x30 && byte <= 0x39 || "._-".utf8.contains(byte)
+    }
+
     static func check(name: String) throws(LogError) {
-        let allowed = name.utf8.allSatisfy { byte in
-            byte >= 0x61 && byte <= 0x7A || byte >= 0x41 && byte <= 0x5A || byte >= 0x30 && byte <= 0x39 || byte == 0x2E
-                || byte == 0x5F
-                || byte == 0x2D
-        }
-        guard allowed, !name.isEmpty, name.utf8.count <= 249, name != ".", name != ".." else {
+        guard name.utf8.allSatisfy(isAllowed), !name.isEmpty, name.utf8.count <= nameBytesMax, name != ".", name != ".."
+        else {
             throw LogError(
                 .nameInvalid,
                 "\"\(name.prefix(260))\" is not a valid topic name; use 1 to 249 letters, digits, '.', '_' and '-'")

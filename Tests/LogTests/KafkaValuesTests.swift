@@ -1,10 +1,11 @@
+import Log
 import Testing
-
-@testable import Log
 
 /// Anybody may write to a Kafka topic, and brokers take any number for a time.
 @Suite struct KafkaValuesTests {
-    private static let edges: [Int64] = [.min, .min + 1, -1, 0, 1, 2, 7, 1 << 31, 1 << 53, .max / 1000 + 1, .max - 1, .max]
+    private static let edges: [Int64] = [
+        .min, .min + 1, -1, 0, 1, 2, 7, 1 << 31, 1 << 53, .max / 1000 + 1, .max - 1, .max,
+    ]
 
     @Test(arguments: edges) func aTimeIsExactOrUnknown(milliseconds: Int64) {
         let microseconds = KafkaTime.microseconds(milliseconds)

@@ -59,7 +59,7 @@ package actor ConnectorWriter {
         self.partitionCount = partitionCount
         self.appended = appended
         self.noted = noted
-        positions = TopicPartition(Self.positionTopic(topic), 0)
+        positions = TopicPartition(log.ownTopic(Self.positionTopic(topic)), 0)
         do throws(LogError) {
             try await log.createTopic(positions.topic, TopicConfiguration(partitions: 1))
             writer = try await log.openWriter("_dataprism.connector." + topic)

@@ -118,6 +118,8 @@ struct WatchedLog: EventLog {
         }
     }
 
+    var topicBytesMax: Int { log.topicBytesMax }
+
     func createTopic(_ name: String, _ configuration: TopicConfiguration) async throws(LogError) {
         try await watching(.writing) { () async throws(LogError) in try await log.createTopic(name, configuration) }
     }

@@ -51,7 +51,9 @@ final class DiskReserve: Sendable {
         wholeAt.withLock { $0 = held >= wanted ? .now : nil }
         let writeAhead = max(0, locks.writeAheadBytes + bytes - Self.size(of: directory + "/log.sqlite-wal"))
         // Records that fit into the pages of deleted ones make only the write-ahead log grow, and that starts over.
-        if pages.unused >= bytes + Self.margin, held >= Self.floor(wanted) || free >= writeAhead + Self.margin { return }
+        if pages.unused >= bytes + Self.margin, held >= Self.floor(wanted) || free >= writeAhead + Self.margin {
+            return
+        }
         let kept = max(0, wanted - held) + min(locks.snapshotBytes, before.size / 4)
         if free - kept >= bytes + writeAhead + Self.margin { return }
         throw LogError(
@@ -72,8 +74,12 @@ final class DiskReserve: Sendable {
 
     /// See ``EventLog/lendRoom(toSnapshotsIn:)``.
     func lend(toSnapshotsIn folder: String) {
-        var (own, other) = (stat(), stat())
-        let isShared = fstat(descriptor, &own) == 0 && stat(folder, &other) == 0 && own.st_dev == other.st_dev
+        var (own, other, existing) = (stat(), stat(), folder)
+        // The first snapshot makes its folder.
+        while stat(existing.isEmpty ? "." : existing, &other) != 0, !existing.isEmpty {
+            existing = String(existing[..<(existing.lastIndex(of: "/") ?? existing.startIndex)])
+        }
+        let isShared = fstat(descriptor, &own) == 0 && own.st_dev == other.st_dev
         let bytes = isShared ? LogAccess.names(folder).reduce(0) { $0 + Self.size(of: "\(folder)/\($1)") } : 0
         locks.snapshotBytes = bytes
         guard isShared, let disk, disk.free < bytes + Self.bytesRange.lowerBound else { return }

@@ -408,7 +408,8 @@ package final class EmbeddedLog: EventLog {
 
     /// Runs `work` in a transaction. `committed` gets its result before readers are told of the change.
     func write<Value: Sendable>(
-        bytes: Int = 0, isForUsers: Bool = false, _ work: @escaping @Sendable (SQLiteConnection) throws(LogError) -> Value,
+        bytes: Int = 0, isForUsers: Bool = false,
+        _ work: @escaping @Sendable (SQLiteConnection) throws(LogError) -> Value,
         committed: @escaping @Sendable (Value) -> Void = { _ in }
     ) async throws(LogError) -> Value {
         if isClosed.load(ordering: .sequentiallyConsistent) { throw LogError(.closed, "the log is closed") }

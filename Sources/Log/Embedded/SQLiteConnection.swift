@@ -151,7 +151,8 @@ final class SQLiteConnection {
     func checkIsThere() throws(LogError) {
         var hasMoved: Int32 = 0
         if sqlite3_file_control(handle, "main", SQLITE_FCNTL_HAS_MOVED, &hasMoved) == SQLITE_OK, hasMoved != 0 {
-            throw LogError(.storage, "\(path) was deleted or moved while it was in use; put it back, or restore a backup")
+            throw LogError(
+                .storage, "\(path) was deleted or moved while it was in use; put it back, or restore a backup")
         }
     }
 

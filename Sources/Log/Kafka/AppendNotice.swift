@@ -4,9 +4,9 @@
 /// until the transaction is decided. If the append is given up, the notice does no harm, because its offsets have no
 /// records. Each line has a topic, a partition, the first offset and the offset after the last record. The first line
 /// is `1` for an atomic append, or `0` if the notice only says that there is something new.
-struct AppendNotice {
+package struct AppendNotice {
     var isAtomic: Bool
-    var ranges: [(partition: TopicPartition, start: Int64, end: Int64)]
+    package var ranges: [(partition: TopicPartition, start: Int64, end: Int64)]
 
     init(isAtomic: Bool, ranges: [(partition: TopicPartition, start: Int64, end: Int64)]) {
         self.isAtomic = isAtomic
@@ -32,7 +32,7 @@ struct AppendNotice {
         return Array(text.utf8)
     }
 
-    init?(_ bytes: UnsafeRawBufferPointer) {
+    package init?(_ bytes: UnsafeRawBufferPointer) {
         let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n", omittingEmptySubsequences: false)
         guard let first = lines.first, first == "0" || first == "1" else { return nil }
         isAtomic = first == "1"

@@ -162,8 +162,15 @@ package final class KafkaLog: EventLog {
 
     // MARK: topics
 
+    package var topicBytesMax: Int { TopicConfiguration.nameBytesMax - prefix.utf8.count }
+
     package func createTopic(_ name: String, _ configuration: TopicConfiguration) async throws(LogError) {
         try TopicConfiguration.check(name: name)
+        guard name.utf8.count <= topicBytesMax else {
+            throw LogError(
+                .nameInvalid,
+                "the topic name \"\(name)\" is too long: behind the log's prefix, Kafka allows \(topicBytesMax) bytes")
+        }
         try configuration.check(name)
         var values = Self.keeping
         // Readers rely on append times, and only the brokers know them.

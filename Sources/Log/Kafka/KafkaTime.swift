@@ -1,12 +1,12 @@
 internal import CRdkafka
 
 /// Kafka counts milliseconds, and accepts any number from a writer. Dataprism counts microseconds.
-enum KafkaTime {
+package enum KafkaTime {
     /// The end of the year 9999.
     private static let millisecondsMax: Int64 = 253_402_300_799_999
 
     /// nil if it is negative, or beyond the year 9999.
-    static func microseconds(_ milliseconds: Int64) -> Int64? {
+    package static func microseconds(_ milliseconds: Int64) -> Int64? {
         (0...millisecondsMax).contains(milliseconds) ? milliseconds * 1000 : nil
     }
 

@@ -11,7 +11,7 @@ package struct SinkLog: Sendable {
 
     /// Fences earlier writers of the sink.
     package init(_ sink: SinkDefinition, _ log: any EventLog) async throws(LogError) {
-        let name = "_dataprism.sink.\(sink.plainName).\(sink.id)"
+        let name = log.ownTopic("_dataprism.sink.\(sink.plainName).\(sink.id)")
         partition = TopicPartition(name, 0)
         try await log.createTopic(name, TopicConfiguration(partitions: 1))
         writer = try await log.openWriter(name)
