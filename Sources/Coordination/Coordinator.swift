@@ -84,6 +84,7 @@ package import Logging
         var failure: CoordinationError?
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.watchLog() }
+            group.addTask { await self.context.watchRoom() }
             group.addTask { await self.sourceTasks.run() }
             group.addTask { await self.ticks.run() }
             do throws(CoordinationError) {

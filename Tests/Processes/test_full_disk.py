@@ -33,7 +33,7 @@ def take_the_rest(disk):
 
 
 def push(node, count):
-    """Records that take 2 KB each when they are compressed. False if the disk is full."""
+    """Records that take 4 KB each. False if the disk is full."""
     try:
         return node.append("t", [{"pad": NOISE.randbytes(2000).hex()} for _ in range(count)])
     except Refused as refusal:
@@ -90,7 +90,7 @@ def test_snapshot_drop_restart_and_trim_work_on_a_full_disk(is_shared, bare, dis
     step().sql("DROP MATERIALIZED VIEW starts")
     node.kill()
     step().start()
-    assert not push(node, 500)
+    total += fill(step())
     # The records go once all kept snapshots cover them.
     until("the trim", lambda: step().command("snapshot", "create") and step().command("admin", "trim", "t", "--below", total))
     assert counts(step(), total)

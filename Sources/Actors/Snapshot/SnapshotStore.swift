@@ -78,18 +78,20 @@ package actor SnapshotStore {
         try await bucket.put(file, from: path(file))
     }
 
-    /// Snapshots leave so many bytes of a disk free, or a twentieth of a small one: the log may need them.
+    /// Files that are brought in leave so many bytes of a disk free, or a twentieth of a small one: the log may need them.
+    /// New snapshots take what there is, because no record can be deleted without them.
     private static let freeBytesMin: UInt64 = 1 << 30
 
     /// Makes the folder, and checks that its disk has room.
     func makeFolder(for bytes: Int = 0) throws(SnapshotError) {
         try Self.make(folder)
         var disk = statvfs()
-        guard statvfs(folder, &disk) == 0 else { return }
+        guard bytes > 0, statvfs(folder, &disk) == 0 else { return }
         let (free, all) = (UInt64(disk.f_bavail) * UInt64(disk.f_frsize), UInt64(disk.f_blocks) * UInt64(disk.f_frsize))
         guard free < min(Self.freeBytesMin, all / 20) + UInt64(bytes) else { return }
-        let need = bytes == 0 ? "which the log may need" : "too little for \(bytes >> 20) MB and the log; make room"
-        throw SnapshotError("the disk of \"\(folder)\" has only \(free >> 20) MB left, \(need)")
+        throw SnapshotError(
+            "the disk of \"\(folder)\" has only \(free >> 20) MB left, too little for \(bytes >> 20) MB and the log; make room"
+        )
     }
 
     static func make(_ folder: String) throws(SnapshotError) {

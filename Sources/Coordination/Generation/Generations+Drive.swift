@@ -252,9 +252,10 @@ extension Generations {
             do throws(LogError) {
                 return try await epochWriter.append([append], idempotency: nil)
             } catch {
-                // A caller that changes the catalog waits for an epoch. It must not wait until somebody makes room on
-                // the disk.
+                // Callers that change the catalog or want a snapshot wait for an epoch. They must not wait until somebody
+                // makes room on the disk.
                 if error.code == .diskFull {
+                    snapshots.end(CoordinationError(error))
                     changes.end(
                         CoordinationError(
                             .diskFull,

@@ -69,7 +69,8 @@ internal import Logging
         _ topic: ControlState.Topic, _ watcher: any TopicWatcher, _ group: WorkerGroup
     ) async throws(CoordinationError) {
         let name = topic.frontierName
-        let memos = TopicPartition(PlatformTopic.prefix + "files.\(topic.plan.name).\(topic.createdVersion)", 0)
+        let memos = TopicPartition(
+            context.log.ownTopic(PlatformTopic.prefix + "files.\(topic.plan.name).\(topic.createdVersion)"), 0)
         let memo = watcher.keepsMemo ? try await lastMemo(in: memos) : nil
         let opening: TopicOpening?
         do throws(TopicStop) {

@@ -284,8 +284,10 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     /// Has all workers write what they put out, and the control log take the manifest. Returns how that went.
     func save(_ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part) async -> EpochDriver.Event {
         let before = Set(state.snapshots.map(\.epoch) + draft.files.dropFirst().prefix(1))
+        await context.log.lendRoom(toSnapshotsIn: store?.folder)
         do throws(CoordinationError) {
             let (manifest, grown) = try await write(draft, content, part)
+            await context.log.lendRoom(toSnapshotsIn: nil)
             let gone = state.expiredSnapshots(after: manifest, last: context.configuration.snapshots?.kept)
             let record = ControlRecord.Snapshot(made: manifest, gone: gone, author: seat.own?.incarnation)
             _ = try await control.decide(.snapshot(record))
@@ -296,6 +298,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             await shorten()
             return .saved(bytes: manifest.bytes, grown: grown)
         } catch {
+            await context.log.lendRoom(toSnapshotsIn: nil)
             guard !Task.isCancelled else { return .saved(bytes: nil) }
             // An operator has deleted one that it counted on. The next one is whole, and answers those who wait.
             await control.readNews()

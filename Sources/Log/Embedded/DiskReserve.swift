@@ -22,6 +22,7 @@ final class DiskReserve: Sendable {
     private let lender: LogLocks
     /// When the reserve was last seen to be whole.
     private let wholeAt = Mutex<ContinuousClock.Instant?>(nil)
+    private let lent = Atomic<Int>(0)
 
     init(directory: String) throws(LogError) {
         self.directory = directory
@@ -67,7 +68,8 @@ final class DiskReserve: Sendable {
         let pages: Pages
         do throws(LogError) { pages = try Pages(connection) } catch { return !isForUsers && release(Self.margin) }
         let needed = bytes + Self.margin + max(0, pages.uncopied - (disk?.free ?? 0))
-        guard isForUsers else { return release(needed) }
+        // If the write-ahead log cannot be copied even then, it has to grow.
+        guard isForUsers else { return release(needed <= held ? needed : bytes + Self.margin) }
         let floor = Self.floor(wanted(pages, diskBytes: disk?.size ?? .max))
         return pages.unused >= bytes + Self.margin && held - needed >= floor && release(needed)
     }
@@ -82,12 +84,26 @@ final class DiskReserve: Sendable {
         let isShared = fstat(descriptor, &own) == 0 && own.st_dev == other.st_dev
         let bytes = isShared ? LogAccess.names(folder).reduce(0) { $0 + Self.size(of: "\(folder)/\($1)") } : 0
         locks.snapshotBytes = bytes
-        guard isShared, let disk, disk.free < bytes + Self.bytesRange.lowerBound else { return }
-        _ = lender.tryLock(.lending, shared: true)
-        _ = release(held - Self.floor(held))
+        guard isShared, let disk else { return }
+        // Only what is needed, because the program that has filled the disk may take it.
+        let floor = Self.floor(min(Self.bytesRange.lowerBound, disk.size / 8))
+        let loan = min(bytes + Self.margin - disk.free, held - floor)
+        guard loan > 0, lender.tryLock(.lending, shared: true), release(loan) else { return }
+        lent.add(loan, ordering: .relaxed)
     }
 
-    func endLending() { lender.unlock(.lending) }
+    /// Takes back what the snapshot has left of its loan.
+    func endLending() {
+        lender.unlock(.lending)
+        resize(to: held + lent.exchange(0, ordering: .relaxed), spare: disk?.free ?? 0)
+    }
+
+    /// On a small disk, the write-ahead log must start over before it is larger than the reserve.
+    func fit(_ options: inout EmbeddedLogOptions) {
+        guard let disk else { return }
+        options.writeAheadBytes = min(options.writeAheadBytes, disk.size / 16)
+        options.checkpointBytes = min(options.checkpointBytes, disk.size / 32)
+    }
 
     private func wanted(_ pages: Pages, diskBytes: Int) -> Int {
         let step = Self.bytesRange.lowerBound

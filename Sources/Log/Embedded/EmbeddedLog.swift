@@ -36,13 +36,15 @@ package final class EmbeddedLog: EventLog {
     /// - Throws: `corrupt` if acknowledged commits are missing. ``acceptLoss(directory:options:)`` continues without
     ///   them.
     package init(directory: String, options: EmbeddedLogOptions = EmbeddedLogOptions()) throws(LogError) {
-        self.options = options
         path = directory + "/log.sqlite"
         try Self.makeDirectory(directory)
         LogAccess.restrict(directory)
         let locksPath = directory + "/locks"
         opening = try LogLocks(path: locksPath)
         reserve = try DiskReserve(directory: directory)
+        var options = options
+        reserve.fit(&options)
+        self.options = options
         try Self.prepare(path, opening, options, accepting: false)
         notifier = try ChangeNotifier(path: directory + "/notify")
         committer = try Committer(
