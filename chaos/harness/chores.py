@@ -117,7 +117,7 @@ class Chores:
         return json.loads(body)["views"]
 
     def tend_view(self) -> None:
-        """Gives the view a budget that it will soon outgrow. Once it is suspended, resumes it without one."""
+        """Gives the view a budget that only its present rows fit into. Once it is suspended, resumes it without one."""
         node = self.anyone()
         views = self.views(node)
         suspended = sorted(name for name, view in views.items() if "suspended" in (view.get("failure") or ""))
