@@ -202,3 +202,20 @@ def test_any_number_in_any_flag(bare, folder):
             ended = subprocess.run([binary(), *arguments], cwd=folder, input=b"{}\n", capture_output=True, timeout=120, check=False, env=node.environment)
             assert 0 <= ended.returncode < 128, (arguments, ended.stderr)
     restart(node)
+
+
+@pytest.mark.seconds(10)
+@pytest.mark.parametrize("place", ["environment", "settings.json", "settings.yaml"])
+def test_any_value_of_any_setting(place, folder):
+    chance = random.Random(SEED)
+    others = ["null", "true", "[]", "[1, 2]", "{}", "1e999", "1.5", ".inf", ".nan", "0o777777777777777777777777"]
+    for key in ("workers", "memory", "snapshot-interval", "http", "insecure"):
+        for value in [str(2**63), "1e308", ":".join("1" * 13), *chance.sample(NUMBERS, 2), *chance.sample(others, 4)]:
+            arguments, variables = [binary(), "node", "--check"], {"SWIFT_BACKTRACE": "enable=no"}
+            if place == "environment":
+                variables["DATAPRISM_" + key.upper().replace("-", "_")] = value
+            else:
+                (folder / place).write_text(f"{key}: {value}" if place.endswith("yaml") else f'{{"{key}": {value}}}')
+                arguments += ["--config", place]
+            ended = subprocess.run(arguments, cwd=folder, capture_output=True, timeout=120, check=False, env=os.environ | variables)
+            assert ended.returncode in (0, 78) and b"unknown key" not in ended.stderr, (key, value, ended.stderr)

@@ -72,10 +72,15 @@ enum ConfigurationFile {
 
     /// The keys of a flat mapping: the text before the colon of each line that is not blank, a comment or a marker.
     private static func yamlKeys(_ content: Data) throws -> [String] {
-        String(decoding: content, as: UTF8.self).split(whereSeparator: \.isNewline).compactMap { line in
+        try String(decoding: content, as: UTF8.self).split(whereSeparator: \.isNewline).compactMap { line in
             let text = line.trimmingCharacters(in: .whitespaces)
             guard !text.isEmpty, !text.hasPrefix("#"), text != "---", text != "..." else { return nil }
             let key = text.prefix { $0 != ":" }
+            // YAML reads 1:2:3 as a number of base 60, and its library ends the process if that overflows.
+            let number = text.dropFirst(key.count + 1).prefix { $0 != "#" }.filter { !" \t\"'_+-".contains($0) }
+            if number.count > 10, number.contains(":"), number.allSatisfy({ $0 == ":" || $0.isNumber }) {
+                throw CocoaError(.propertyListReadCorrupt)
+            }
             return key.trimmingCharacters(in: CharacterSet(charactersIn: " \"'"))
         }
     }

@@ -39,7 +39,7 @@ extension StateDisk {
     /// `disk` is the value of `flag`: nil for half of what is free now.
     func open(folder: String, memory: Int, disk: Int?, flag: String, _ logger: Logger, whenFull: Logger.Message) {
         var space = statvfs()
-        let free = statvfs(folder, &space) == 0 ? Int(space.f_bavail) * Int(space.f_frsize) : 0
+        let free = statvfs(folder, &space) == 0 ? Int(min(Double(space.f_bavail) * Double(space.f_frsize), 0x1p60)) : 0
         if let disk, disk > free {
             logger.warning(
                 "\(flag) is more than the disk has free, so it may take the log's room",
