@@ -5,6 +5,7 @@
 """
 
 import contextlib
+import json
 import os
 import signal
 import sqlite3

@@ -1,4 +1,5 @@
 internal import Dataflow
+package import Log
 
 /// Where the dataflow of one generation runs: its nodes, their workers, and the owner of each vnode.
 ///
@@ -16,12 +17,12 @@ package struct Placement: Hashable, Sendable, Codable {
         }
     }
 
-    package var generation: Int64
+    package var generation: Generation
     package var members: [Member]
     /// The worker that owns each of the ``VNode/count`` vnodes.
     package var owners: [Int32]
 
-    package init(generation: Int64, members: [Member], owners: [Int32]) {
+    package init(generation: Generation, members: [Member], owners: [Int32]) {
         let count = members.reduce(0) { $0 + $1.workers }
         precondition(owners.count == VNode.count && owners.allSatisfy { (0..<Int32(count)).contains($0) })
         self.generation = generation
@@ -30,7 +31,7 @@ package struct Placement: Hashable, Sendable, Codable {
     }
 
     /// Gives all workers equal, contiguous shares.
-    package init(generation: Int64, members: [Member]) {
+    package init(generation: Generation, members: [Member]) {
         let count = members.reduce(0) { $0 + $1.workers }
         precondition((1...VNode.count).contains(count), "workers must be 1 to \(VNode.count), not \(count)")
         let owners = (0..<VNode.count).map { Int32(Worker.owner(ofVNode: $0, workerCount: count)) }

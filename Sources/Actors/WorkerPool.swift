@@ -104,7 +104,7 @@ package final class WorkerPool: Sendable {
     ///
     /// - Throws: if one of them cannot be written. Then the next snapshot must be whole.
     package func writeSnapshot(
-        to store: SnapshotStore, run: String, epoch: Int64
+        to store: SnapshotStore, run: String, epoch: Epoch
     ) async throws(SnapshotError) -> [SnapshotPart] {
         var results: [Result<SnapshotPart, SnapshotError>] = []
         await withTaskGroup(of: Result<SnapshotPart, SnapshotError>.self) { group in

@@ -224,7 +224,7 @@ package import Logging
     ///
     /// - Throws: ``CoordinationError``: `refused` if the cluster has no folder for snapshots, `notReady` while the node
     ///   replays, or what went wrong.
-    package func makeSnapshot() async throws(CoordinationError) -> Int64 { try await changes.ask(.snapshot) }
+    package func makeSnapshot() async throws(CoordinationError) -> Epoch { Epoch(try await changes.ask(.snapshot)) }
 
     /// Makes a snapshot before the node stops, if it drives the epochs. It takes a few seconds at most.
     package func makeLastSnapshot() async { await snapshots.makeLast() }
@@ -232,16 +232,16 @@ package import Logging
     /// Reads all files of an epoch's snapshot. The error names the first one that is missing or damaged. With `replays`,
     /// also replays the log and compares the rows of all views.
     package func verifySnapshot(
-        _ epoch: Int64, replays: Bool = false
+        _ epoch: Epoch, replays: Bool = false
     ) async throws(CoordinationError) -> SnapshotCheck {
         try await checks.verify(epoch, replays: replays)
     }
 
     /// No longer keeps an epoch's snapshot. The last one stays if records that only it knows were deleted.
-    package func deleteSnapshot(_ epoch: Int64) async throws(CoordinationError) { try await snapshots.delete(epoch) }
+    package func deleteSnapshot(_ epoch: Epoch) async throws(CoordinationError) { try await snapshots.delete(epoch) }
 
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged.
-    package func exportSnapshot(_ epoch: Int64) async throws(CoordinationError) -> SnapshotExport {
+    package func exportSnapshot(_ epoch: Epoch) async throws(CoordinationError) -> SnapshotExport {
         try await snapshots.export(epoch)
     }
 

@@ -1,3 +1,4 @@
+internal import Log
 package import Logging
 internal import Synchronization
 
@@ -5,8 +6,8 @@ internal import Synchronization
 package final class LogFields: Sendable {
     private struct Values {
         var node = ""
-        var generation: Int64 = 0
-        var epoch: Int64 = 0
+        var generation: Generation = 0
+        var epoch: Epoch = 0
     }
 
     private let values = Mutex(Values())
@@ -24,12 +25,12 @@ package final class LogFields: Sendable {
         }
     }
 
-    func set(node: String, generation: Int64) {
+    func set(node: String, generation: Generation) {
         values.withLock {
             $0.node = node
             $0.generation = generation
         }
     }
 
-    func set(epoch: Int64) { values.withLock { $0.epoch = epoch } }
+    func set(epoch: Epoch) { values.withLock { $0.epoch = epoch } }
 }

@@ -1,4 +1,5 @@
 internal import Dataflow
+internal import Log
 
 /// A JSON value whose members keep their order.
 enum JSON: Sendable, ExpressibleByStringLiteral, ExpressibleByIntegerLiteral, ExpressibleByBooleanLiteral,
@@ -17,6 +18,7 @@ enum JSON: Sendable, ExpressibleByStringLiteral, ExpressibleByIntegerLiteral, Ex
     init(_ text: String) { self = .string(text) }
     init(_ text: String?) { self = text.map { .string($0) } ?? .null }
     init(_ number: Int64?) { self = number.map { .integer($0) } ?? .null }
+    init<Kind>(_ serial: Serial<Kind>?) { self.init(serial?.rawValue) }
     init(_ number: some BinaryInteger) { self = .integer(Int64(number)) }
     init(_ value: Bool) { self = .boolean(value) }
     init(stringLiteral text: String) { self = .string(text) }

@@ -22,7 +22,7 @@ package struct StatementResult: Sendable {
     package var effect: Effect
     package var notice: String?
     /// The epoch of the rows. nil if nothing was read.
-    package var epoch: Int64?
+    package var epoch: Epoch?
     /// A frontier that covers everything that was read or written.
     package var frontier: Frontier?
     /// Stopped tables that the rows depend on. The rows show their last known state.

@@ -10,7 +10,7 @@ private let brokers = ProcessInfo.processInfo.environment["KAFKA_BROKERS"]
 
 /// A sink on the broker that `chaos/kafka.py` has started.
 @Suite(.enabled(if: brokers != nil), .timeLimit(.minutes(1))) struct KafkaBrokerTests {
-    private static func batch(_ epoch: Int64, _ keys: [Int64]) -> SinkBatch {
+    private static func batch(_ epoch: Epoch, _ keys: [Int64]) -> SinkBatch {
         let column = ColumnBuilder(type: .bigint)
         for key in keys { column.append(key) }
         return SinkBatch(

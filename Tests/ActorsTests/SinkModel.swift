@@ -37,7 +37,7 @@ final class ModelInput: SinkFeed {
         epochsMax = epochs
     }
 
-    func rows(at epoch: Int64) -> Rows? {
+    func rows(at epoch: Epoch) -> Rows? {
         state.withLock { $0.epochs.indices.contains(Int(epoch)) ? $0.epochs[Int(epoch)] : nil }
     }
 
@@ -56,13 +56,13 @@ final class ModelInput: SinkFeed {
 
     func newest() throws(ConnectorError) -> SinkPoint {
         for _ in 0..<state.withLock({ Int.random(in: 0...2, using: &$0.rng) }) { _ = commit() }
-        return SinkPoint(epoch: Int64(state.withLock { $0.epochs.count - 1 }), frontier: "f1", clock: nil)
+        return SinkPoint(epoch: Epoch(state.withLock { $0.epochs.count - 1 }), frontier: "f1", clock: nil)
     }
 
     /// The sink has asked for more than there is.
     var isOver: Bool { state.withLock { $0.isOver } }
 
-    func wait(after epoch: Int64) async {
+    func wait(after epoch: Epoch) async {
         if commit() { return }
         state.withLock { $0.isOver = true }
         end.ring()
@@ -70,13 +70,13 @@ final class ModelInput: SinkFeed {
     }
 
     func changes(
-        after epoch: Int64, upTo point: SinkPoint?
+        after epoch: Epoch, upTo point: SinkPoint?
     ) throws(ConnectorError) -> (upTo: SinkPoint, changes: [Delta]) {
         let end = if let point { point } else { try newest() }
         return (end, changes(after: epoch, upTo: end.epoch))
     }
 
-    func changes(after epoch: Int64, upTo end: Int64) -> [Delta] {
+    func changes(after epoch: Epoch, upTo end: Int64) -> [Delta] {
         state.withLock { state in
             let (before, after) = (state.epochs[Int(epoch)], state.epochs[Int(end)])
             let keys = ColumnBuilder(type: .bigint)

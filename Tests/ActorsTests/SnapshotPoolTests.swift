@@ -64,7 +64,7 @@ import Testing
             if let source { try await pool.restore(source, from: SnapshotStore(folder: folder)) }
         }
 
-        func run(epoch: Int64, to end: Int64, snapshot: SnapshotOrder? = nil) async throws {
+        func run(epoch: Epoch, to end: Int64, snapshot: SnapshotOrder? = nil) async throws {
             step += 1
             let bounds = (0..<partitions).map { (TopicPartition("t", $0), SourceBound(end: end, readAheadEnd: end)) }
             var plan = StepPlan(
@@ -75,7 +75,7 @@ import Testing
         }
 
         /// Every row of the views and the dead letters at an epoch, as text.
-        func rows(asOf epoch: Int64) async -> [String] {
+        func rows(asOf epoch: Epoch) async -> [String] {
             var lines: [String] = []
             for set in shards {
                 for (name, shard) in [
@@ -88,7 +88,7 @@ import Testing
         }
 
         /// What the sink takes from some workers, as text.
-        func changes(after epoch: Int64, upTo end: Int64, of workers: Range<Int>? = nil) async throws -> [String] {
+        func changes(after epoch: Epoch, upTo end: Int64, of workers: Range<Int>? = nil) async throws -> [String] {
             var lines: [String] = []
             for set in shards[workers ?? shards.indices] {
                 let shard = try #require(set.sinks["out"])

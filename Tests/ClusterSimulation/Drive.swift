@@ -36,7 +36,7 @@ final class Drive {
     /// Microseconds: a connection that is cut is given up after this.
     static let callTimeout: Int64 = 3_000_000
 
-    init(generation: Int64, own: NodeID, nodes: [NodeID], mutant: Mutant?) {
+    init(generation: Generation, own: NodeID, nodes: [NodeID], mutant: Mutant?) {
         let limits = EpochClock.Limits(recordsMax: 100_000, bytesMax: 1 << 40, tick: 20_000)
         var settings = EpochDriver.Settings(limits: limits)
         settings.snapshotInterval = 4_000_000
@@ -46,7 +46,7 @@ final class Drive {
         self.mutant = mutant
     }
 
-    var generation: Int64 { driver.generation }
+    var generation: Generation { driver.generation }
     var committed: EpochDriver.Committed { driver.committed }
     var isReady: Bool { driver.isCaughtUp }
 
@@ -74,12 +74,12 @@ struct DriverCall {
         case begin
         case work(EpochDriver.Command, LaneID, order: Int)
         case notice(CommitNotice)
-        case write(epoch: Int64, run: String)
+        case write(epoch: Epoch, run: String)
     }
 
     var number: Int
     var command: Command
-    var generation: Int64
+    var generation: Generation
     var from: Int
     var boot: Int
     var sender: NodeID
@@ -95,7 +95,7 @@ enum DriveStep {
     case recorded(EpochRecord)
     case fenced
     /// The manifest of this epoch's snapshot was appended a while ago.
-    case saved(Int64)
+    case saved(Epoch)
     /// The epoch's record was appended, and nobody has said what came of it.
     case append(EpochRecord)
     case suspend(ControlRecord.Suspend, LaneID)
@@ -107,11 +107,11 @@ enum DriveStep {
 /// What a node's workers have done in a generation.
 struct Workers {
     /// Of the main lane's last step.
-    private(set) var epoch: Int64 = -1
+    private(set) var epoch: Epoch = -1
     private(set) var frontier: Int64 = 0
     /// From which epoch on a view has its rows: `.max` until a step was run with its operators. Views that are gone stay here, since a
     /// notice may be late.
-    private(set) var views: [RelationID: Int64] = [:]
+    private(set) var views: [RelationID: Epoch] = [:]
     /// The views of each other lane, with their first records.
     private var built: [LaneID: [RelationID: Int64]] = [:]
     /// For each view, the first record that its rows are made of.
@@ -119,7 +119,7 @@ struct Workers {
     /// Where each lane reads on.
     private var positions: [LaneID: Int64] = [:]
     /// What the last step with a snapshot has put out.
-    private(set) var saved: (epoch: Int64, state: SavedState)?
+    private(set) var saved: (epoch: Epoch, state: SavedState)?
 
     /// Returns what is wrong with it, if anything is. Records below `trimmed` are gone.
     mutating func carryOut(

@@ -2,6 +2,7 @@ internal import Actors
 internal import Cluster
 internal import Connectors
 internal import Coordination
+internal import Log
 
 /// What can happen next.
 enum SimulationEvent {
@@ -12,12 +13,12 @@ enum SimulationEvent {
     indirect case gossip(MembershipMessage, from: Int, to: Int, life: NodeID)
     indirect case command(DriverCall, to: Int)
     case answer(Int, boot: Int, call: Int, isDone: Bool)
-    indirect case frame(Int64, from: Int, sender: NodeID, to: Int, life: NodeID)
+    indirect case frame(Generation, from: Int, sender: NodeID, to: Int, life: NodeID)
     case undeliverable(Int, boot: Int, sequence: UInt32)
     case closed(Int, NodeName)
     /// The workers are done with what a call told them.
     indirect case processed(Int, boot: Int, DriverCall)
-    indirect case drive(Int, boot: Int, generation: Int64, DriveStep)
+    indirect case drive(Int, boot: Int, generation: Generation, DriveStep)
     case traffic
     case fault(Int, isStart: Bool)
 
@@ -59,7 +60,7 @@ enum Pending {
     case control(ControlRecord)
     case unknownKind
     /// Of a term; or the question for one.
-    case sign(Int64, isQuestion: Bool)
+    case sign(Term, isQuestion: Bool)
     /// No append, but it goes the same way.
     case trim(below: Int64)
     /// By the driver of that many; of which machine's boot.
@@ -128,8 +129,8 @@ final class Machine {
     var signs = 0
 
     /// The generation that the process takes part in, and what it knows as committed in it.
-    var part: (generation: Int64, committed: Int64) = (0, -1)
-    var served: Int64 = 0
+    var part: (generation: Generation, committed: Epoch) = (0, -1)
+    var served: Epoch = 0
     /// What it commands, if it drives the generation.
     var drive: Drive?
     var calls = 0

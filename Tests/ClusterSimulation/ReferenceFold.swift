@@ -1,5 +1,6 @@
 internal import Cluster
 internal import Coordination
+internal import Log
 
 /// The control log's rules once more, written from the design alone: which records count. Every node's verdict is held against it.
 struct ReferenceFold {
@@ -14,13 +15,13 @@ struct ReferenceFold {
     private(set) var lives: [String: Life] = [:]
     private(set) var newest: [String: Int64] = [:]
     private(set) var hasID = false
-    private(set) var term: Int64 = 0
+    private(set) var term: Term = 0
     private(set) var lead: Int64 = -1
-    private(set) var generation: Int64 = 0
+    private(set) var generation: Generation = 0
     private(set) var assignment: Assignment?
     private(set) var catalogVersion: Int64 = -1
     /// Those that are kept.
-    private var snapshots: [(run: String, epoch: Int64, term: Int64)] = []
+    private var snapshots: [(run: String, epoch: Epoch, term: Term)] = []
 
     func life(_ incarnation: Incarnation) -> Life? { lives.values.first { $0.incarnation == incarnation.rawValue } }
 

@@ -1,6 +1,7 @@
 internal import Actors
 internal import Coordination
 internal import Dataflow
+internal import Log
 
 /// Rows as sums of terms. A term stands for all rows that a relation has at an offset.
 struct Rows: Equatable {
@@ -46,10 +47,10 @@ struct SinkShard {
     /// What its input gives, but for the end.
     var term: Rows.Term
     var feeding: Feeding
-    private var changes: [(epoch: Int64, rows: Rows)] = []
-    private var taken: (upTo: Int64, rows: Rows)?
+    private var changes: [(epoch: Epoch, rows: Rows)] = []
+    private var taken: (upTo: Epoch, rows: Rows)?
     private var given = Rows()
-    private var forgotten = Int64.min
+    private var forgotten = Epoch.min
 
     init(node: OperatorID, term: Rows.Term, feeding: Feeding, after former: SinkShard?) {
         (self.node, self.term, self.feeding) = (node, term, feeding)
@@ -82,7 +83,7 @@ struct SinkShard {
         if plan.departs == true { settle() }
     }
 
-    private mutating func remove(upTo end: Int64) -> Rows {
+    private mutating func remove(upTo end: Epoch) -> Rows {
         var rows = Rows()
         for change in changes where change.epoch <= end { rows.add(change.rows) }
         changes.removeAll { $0.epoch <= end }
@@ -94,10 +95,10 @@ struct SinkShard {
         changes = [(.min, all)]
     }
 
-    mutating func cut(upTo end: Int64) { taken = (end, remove(upTo: end)) }
+    mutating func cut(upTo end: Epoch) { taken = (end, remove(upTo: end)) }
 
     /// nil if the end was forgotten.
-    mutating func take(after epoch: Int64, upTo end: Int64) -> Rows? {
+    mutating func take(after epoch: Epoch, upTo end: Epoch) -> Rows? {
         if let taken, epoch < taken.upTo {
             if end == taken.upTo { return taken.rows }
             changes.append((taken.upTo, taken.rows))
@@ -110,7 +111,7 @@ struct SinkShard {
     }
 
     /// As new workers read it from a snapshot of this epoch.
-    func saved(at epoch: Int64) -> SinkShard {
+    func saved(at epoch: Epoch) -> SinkShard {
         var saved = self
         let first = max(forgotten, taken.map { $0.upTo + 1 } ?? .min)
         saved.changes = (taken.map { [($0.upTo, $0.rows)] } ?? []) + changes.map { (max($0.epoch, first), $0.rows) }
@@ -133,7 +134,7 @@ struct SinkShards {
     /// What the last step with a snapshot has put out.
     private(set) var saved: [RelationID: SinkShard] = [:]
 
-    mutating func take(_ sink: RelationID, after epoch: Int64, upTo end: Int64) -> Rows? {
+    mutating func take(_ sink: RelationID, after epoch: Epoch, upTo end: Epoch) -> Rows? {
         lanes[.main]?.shards[sink]?.take(after: epoch, upTo: end)
     }
 

@@ -89,7 +89,7 @@ extension World {
         }
     }
 
-    mutating func receiveFrame(_ generation: Int64, sender: NodeID, to index: Int, life: NodeID) {
+    mutating func receiveFrame(_ generation: Generation, sender: NodeID, to index: Int, life: NodeID) {
         guard let gate = machines[index].core?.gate, machines[index].core?.own == life else { return }
         var verdict = gate.judge(generation, from: sender)
         if mutant == .acceptOldGeneration { verdict = .accepted }
@@ -106,20 +106,20 @@ extension World {
     }
 
     /// Something of `generation` was accepted: it must be the one that the receiver has read back, and the sender one of it.
-    private mutating func checkAcceptance(_ index: Int, _ generation: Int64, _ sender: NodeID) {
+    private mutating func checkAcceptance(_ index: Int, _ generation: Generation, _ sender: NodeID) {
         checkGeneration(index, generation)
         guard violation == nil else { return }
-        if !assignments[Int(generation) - 1].assignment.contains(sender) {
+        if !assignments[Int(generation.rawValue) - 1].assignment.contains(sender) {
             fail("C2", "\(machines[index].name) accepts \(sender), which has no part in generation \(generation)")
         }
     }
 
-    private mutating func checkGeneration(_ index: Int, _ generation: Int64) {
+    private mutating func checkGeneration(_ index: Int, _ generation: Generation) {
         guard let read = machines[index].core?.state.cluster.generation else { return }
         if generation != read {
             fail("C3", "\(machines[index].name) accepts generation \(generation) having read back \(read)")
         }
-        guard generation >= 1, Int(generation) <= assignments.count else {
+        guard generation >= 1, Int(generation.rawValue) <= assignments.count else {
             return fail("C3", "\(machines[index].name) accepts generation \(generation), which is not in the log")
         }
     }
@@ -135,12 +135,12 @@ extension World {
         machines[index].served = epoch
         machines[index].part.committed = epoch
         guard epoch > 0 else { return }
-        guard epoch <= ledger.count else {
+        guard epoch.rawValue <= ledger.count else {
             return fail("D1", "\(name) serves epoch \(epoch), which is not recorded")
         }
-        let frontier = ledger[Int(epoch) - 1].frontier
+        let frontier = ledger[Int(epoch.rawValue) - 1].frontier
         if notice.frontier != frontier.token { fail("V1", "\(name) serves epoch \(epoch) with another frontier") }
-        for node in assignments[Int(generation) - 1].assignment.nodes {
+        for node in assignments[Int(generation.rawValue) - 1].assignment.nodes {
             guard let workers = progress[generation]?[node], workers.epoch >= epoch else {
                 return fail("V2", "\(name) serves epoch \(epoch) of \(generation), which \(node) has not done")
             }
@@ -171,8 +171,8 @@ extension World {
             return
         }
         coverage.answers += 1
-        guard Int(generation) < assignments.count else { return }
-        let age = now - assignments[Int(generation)].readable
+        guard Int(generation.rawValue) < assignments.count else { return }
+        let age = now - assignments[Int(generation.rawValue)].readable
         if age > settings.life.lease * 12 / 10 {
             fail("C3", "\(machines[index].name) answers in generation \(generation), \(age / 1_000) ms after its end")
         }

@@ -14,11 +14,11 @@ extension World {
     mutating func adopted(_ index: Int, _ assignment: Assignment, driver: NodeID?) {
         var assignment = assignment
         if mutant == .misreadAssignment, index % 2 == 1 { assignment.owners.append(assignment.owners.removeFirst()) }
-        guard assignments.count >= assignment.generation else {
+        guard assignments.count >= assignment.generation.rawValue else {
             return fail(
                 "C3", "\(machines[index].name) adopts generation \(assignment.generation), which is not in the log")
         }
-        var known = assignments[Int(assignment.generation) - 1].assignment
+        var known = assignments[Int(assignment.generation.rawValue) - 1].assignment
         // Its tasks may have been placed anew meanwhile.
         known.tasks = assignment.tasks
         if assignment != known { fail("C2", "\(machines[index].name) has another generation \(assignment.generation)") }
@@ -77,9 +77,9 @@ extension World {
         queue.push(.processed(index, boot: machines[index].boot, call), at: now + time)
     }
 
-    private mutating func sendFrames(_ index: Int, _ generation: Int64) {
+    private mutating func sendFrames(_ index: Int, _ generation: Generation) {
         guard let own = machines[index].core?.own else { return }
-        let nodes = assignments[Int(generation) - 1].assignment.nodes
+        let nodes = assignments[Int(generation.rawValue) - 1].assignment.nodes
         for _ in 0..<min(3, nodes.count - 1) {
             let node = nodes[trafficRandom.below(nodes.count)]
             guard let to = machine(named: node.name), to != index else { continue }
@@ -111,7 +111,7 @@ extension World {
             command, lane, trimmed: trimmed, disk: disk)
         if let problem {
             // A replay that had begun before fails, and the next generation begins behind what was deleted.
-            let isOlder = assignments[Int(call.generation) - 1].readable < inputsTrimmedAt
+            let isOlder = assignments[Int(call.generation.rawValue) - 1].readable < inputsTrimmedAt
             // A late driver may have replaced an old snapshot while it was read.
             guard isOlder && problem.hasSuffix("deleted") || problem.hasSuffix("gone") else {
                 return fail("S3", "\(own) in generation \(call.generation): \(problem)")
@@ -281,7 +281,7 @@ extension World {
                 index,
                 .opened(
                     EpochDriver.Opening(
-                        term: epochWriter, last: ledger.last, clock: nil, sinks: written, snapshot: snapshot)))
+                        term: Term(epochWriter), last: ledger.last, clock: nil, sinks: written, snapshot: snapshot)))
         case .look:
             guard machines[index].logCuts == 0 else { return self.step(index, .look, in: 300_000) }
             self.drive(index, .looked(EpochDriver.Look(ends: [Self.input: inputs])))
@@ -303,7 +303,9 @@ extension World {
         let isFenced = writer != epochWriter
         if isFenced {
             occurred(.epochRecordRefused)
-        } else if !ledger.indices.contains(Int(record.epoch) - 1) || ledger[Int(record.epoch) - 1] != record {
+        } else if !ledger.indices.contains(Int(record.epoch.rawValue) - 1)
+            || ledger[Int(record.epoch.rawValue) - 1] != record
+        {
             if !record.follows(ledger.last) { fail("V3", "epoch \(record.epoch) does not follow the one before") }
             ledger.append(record)
         }

@@ -50,12 +50,12 @@ extension World {
     }
 
     private mutating func source(
-        of epoch: Int64, for setup: inout LaneSetup, _ lane: LaneID, _ index: Int, _ drive: Drive
+        of epoch: Epoch, for setup: inout LaneSetup, _ lane: LaneID, _ index: Int, _ drive: Drive
     ) -> SnapshotSource? {
         guard let manifest = machines[index].core?.state.snapshots.first(where: { $0.epoch == epoch }),
             let content = contents[manifest.allFiles[0]], isLiveness || !sinks.random.chance(50)
         else { return nil }
-        let owners = assignments[Int(drive.generation) - 1].assignment.owners.map { Int32($0) }
+        let owners = assignments[Int(drive.generation.rawValue) - 1].assignment.owners.map { Int32($0) }
         do throws(CoordinationError) {
             return try setup.begin(with: manifest, content, in: lane, owners: owners)
         } catch {

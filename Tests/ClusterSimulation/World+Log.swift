@@ -1,6 +1,7 @@
 internal import Cluster
 internal import Coordination
 internal import Dataflow
+internal import Log
 
 extension World {
     // MARK: Appending

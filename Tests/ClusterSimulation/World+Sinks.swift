@@ -7,7 +7,7 @@ internal import Log
 /// A sink's task in a driver's process: the real ``SinkProgress``, and the rows that it has taken.
 struct SinkRun {
     let sink: SinkDefinition
-    let since: Int64
+    let since: Epoch
     let writer: Int64
     var progress: SinkProgress
     var rows = Rows()
@@ -20,7 +20,7 @@ struct SinkRun {
 struct SinkWorld {
     /// It recognises a batch that comes again by its last epoch.
     struct Target {
-        var batches: [Int64: Rows] = [:]
+        var batches: [Epoch: Rows] = [:]
         var sum = Rows()
     }
 
@@ -70,7 +70,7 @@ extension World {
         self.drive(index, .sinkOpened(sink.id, .success(log.last)))
     }
 
-    mutating func runSink(_ index: Int, _ drive: Drive, _ sink: SinkDefinition, since: Int64, nets: Bool) {
+    mutating func runSink(_ index: Int, _ drive: Drive, _ sink: SinkDefinition, since: Epoch, nets: Bool) {
         guard let log = drive.logs.removeValue(forKey: sink.id) else {
             return fail("O1", "\(sink.name) runs without an open log")
         }

@@ -26,8 +26,10 @@ extension World {
 
     mutating func save(_ index: Int, _ drive: Drive, _ manifest: SnapshotManifest, _ content: SnapshotContent) {
         var (manifest, content) = (manifest, content)
-        let assignment = assignments[Int(drive.generation) - 1].assignment
-        (manifest.run, manifest.term, manifest.workers) = ("\(drive.writer)", drive.writer, assignment.workers.count)
+        let assignment = assignments[Int(drive.generation.rawValue) - 1].assignment
+        (manifest.run, manifest.term, manifest.workers) = (
+            "\(drive.writer)", Term(drive.writer), assignment.workers.count
+        )
         (manifest.bytes, manifest.time) = (manifest.files.count == 1 ? 400 : 100, now)
         content.owners = assignment.owners.map { Int32($0) }
         sinks.saved[manifest.stateFiles[0][0]] = drive.shards.saved
@@ -37,15 +39,16 @@ extension World {
     }
 
     /// A node's workers have written what they put out.
-    mutating func writeFiles(_ own: NodeID, _ generation: Int64, _ epoch: Int64, _ run: String) -> Bool {
+    mutating func writeFiles(_ own: NodeID, _ generation: Generation, _ epoch: Epoch, _ run: String) -> Bool {
         guard let saved = progress[generation]?[own]?.saved, saved.epoch == epoch else { return false }
-        for (worker, id) in assignments[Int(generation) - 1].assignment.workers.enumerated() where id.node == own {
+        for (worker, id) in assignments[Int(generation.rawValue) - 1].assignment.workers.enumerated()
+        where id.node == own {
             disk[SnapshotFile.Owner(run: run, epoch: epoch, worker: worker).file] = saved.state
         }
         return true
     }
 
-    mutating func written(_ index: Int, _ drive: Drive, by node: NodeID, _ epoch: Int64, isDone: Bool) {
+    mutating func written(_ index: Int, _ drive: Drive, by node: NodeID, _ epoch: Epoch, isDone: Bool) {
         guard drive.saving?.manifest.epoch == epoch else { return }
         guard isDone else {
             drive.saving = nil
@@ -65,7 +68,7 @@ extension World {
     }
 
     /// By now the driver has read the manifest back, or gives it up. It may still come.
-    mutating func readBack(_ index: Int, _ drive: Drive, _ epoch: Int64) {
+    mutating func readBack(_ index: Int, _ drive: Drive, _ epoch: Epoch) {
         guard let saving = drive.saving, saving.manifest.epoch == epoch, let state = machines[index].core?.state else {
             return
         }
@@ -109,7 +112,7 @@ extension World {
     /// What a real driver would begin with: the newest snapshot that can be used.
     mutating func start(_ index: Int, _ drive: Drive, _ written: [RelationID: SinkRecord]) -> SnapshotStart? {
         guard let state = machines[index].core?.state, let last = ledger.last else { return nil }
-        let owners = assignments[Int(drive.generation) - 1].assignment.owners.map { Int32($0) }
+        let owners = assignments[Int(drive.generation.rawValue) - 1].assignment.owners.map { Int32($0) }
         for manifest in state.snapshots.reversed() where manifest.epoch <= last.epoch {
             // One file in a hundred is damaged.
             if changeRandom.chance(10), inputsTrimmed == 0 {

@@ -52,7 +52,7 @@ package struct World {
     var control: [(entry: ControlEntry, time: Int64)] = []
     /// Records below were trimmed.
     var trimmed = 0
-    var signs: [(term: Int64, isQuestion: Bool)] = []
+    var signs: [(term: Term, isQuestion: Bool)] = []
     /// The epochs' topic.
     var ledger: [EpochRecord] = []
     /// Records that clients have appended, to one partition.
@@ -77,9 +77,9 @@ package struct World {
     /// By generation − 1.
     var assignments: [(assignment: Assignment, readable: Int64)] = []
     /// By generation, whose assignment it was.
-    var drivers: [Int64: Incarnation] = [:]
+    var drivers: [Generation: Incarnation] = [:]
     /// What the workers of a life have done in a generation.
-    var progress: [Int64: [NodeID: Workers]] = [:]
+    var progress: [Generation: [NodeID: Workers]] = [:]
     var tasks = ["a", "b", "c"]
 
     var violation: Violation?
@@ -90,7 +90,7 @@ package struct World {
     var helpRequests = 0
 
     // For the invariants.
-    var leadsOfTerms: [Int64: Incarnation] = [:]
+    var leadsOfTerms: [Term: Incarnation] = [:]
     var acceptedNonces: Set<String> = []
     var lastSignOfLead: Int64 = 0 {
         didSet {
@@ -104,7 +104,7 @@ package struct World {
     var questions: [Int64] = []
     var killedAt: [Int: Int64] = [:]
     var isLiveness = false
-    var servedBeforeEnd: [Int64] = []
+    var servedBeforeEnd: [Epoch] = []
 
     package init(_ plan: Plan, mutant: Mutant? = nil, keepsTrace: Bool = false) {
         self.plan = plan

@@ -2,6 +2,7 @@ import Actors
 import Cluster
 import Connectors
 import Coordination
+import Log
 import Testing
 
 /// Catches an event of the cluster that no log line tells, and lines where nothing has happened.

@@ -3,6 +3,7 @@ import Connectors
 import Dataflow
 import Cluster
 import Coordination
+import Log
 import Testing
 
 /// The cluster's part of the fold, record by record. Catches an old term, life or generation that still counts, and bytes
@@ -26,21 +27,21 @@ import Testing
                 after: after.map { Incarnation($0) }, description: description))
     }
 
-    private static func lead(_ term: Int64, by author: Int64) -> ClusterRecord {
+    private static func lead(_ term: Term, by author: Int64) -> ClusterRecord {
         .lead(ClusterRecord.Lead(term: term, after: term - 1, author: Incarnation(author), reason: "r"))
     }
 
-    private static func admit(_ life: Int64, by author: Int64, term: Int64) -> ClusterRecord {
+    private static func admit(_ life: Int64, by author: Int64, term: Term) -> ClusterRecord {
         .admit(ClusterRecord.Admit(life: Incarnation(life), author: Incarnation(author), term: term))
     }
 
-    private static func remove(_ life: Int64, by author: Int64, term: Int64?) -> ClusterRecord {
+    private static func remove(_ life: Int64, by author: Int64, term: Term?) -> ClusterRecord {
         .remove(
             ClusterRecord.Remove(
                 life: Incarnation(life), reason: "dead to gossip", author: Incarnation(author), term: term))
     }
 
-    private static func assign(_ nodes: [NodeID], after: Int64, by author: Int64, term: Int64) -> ClusterRecord {
+    private static func assign(_ nodes: [NodeID], after: Generation, by author: Int64, term: Term) -> ClusterRecord {
         var previous: Assignment?
         if after > 0 { previous = Assignment(generation: after, workers: [WorkerID(nodes[0], 0)], owners: zeros) }
         let assignment = AssignmentPlanner.plan(
@@ -67,7 +68,7 @@ import Testing
             isAccepted(.admit(ClusterRecord.Admit(life: Incarnation(1), author: Incarnation(0), term: 1))))
         #expect(isAccepted(Self.assign(nodes, after: 0, by: 0, term: 1)))
         let assigned = try #require(state.cluster.assignment)
-        func place(_ tasks: [(String, NodeID)], generation: Int64 = 1, by author: Int64 = 0) -> ClusterRecord {
+        func place(_ tasks: [(String, NodeID)], generation: Generation = 1, by author: Int64 = 0) -> ClusterRecord {
             .place(
                 ClusterRecord.Place(
                     tasks: tasks.map { Assignment.TaskPlacement(task: $0.0, node: $0.1) }, generation: generation,

@@ -2,6 +2,7 @@ import Actors
 import Cluster
 import Connectors
 import Coordination
+import Log
 import Testing
 
 /// Whom the coordinator gives work. The simulation checks that every choice is safe, but not that it is a good one.

@@ -63,8 +63,8 @@ import Testing
 
     /// What follows the cut is what the sink has not written.
     @Test func aReplayStopsWhereTheLastBatchesOfSinksBeganAndEnded() {
-        func point(_ epoch: Int64, _ end: Int64) -> SinkPoint {
-            SinkPoint(epoch: epoch, frontier: frontier(end).token, clock: epoch * 1_000)
+        func point(_ epoch: Epoch, _ end: Int64) -> SinkPoint {
+            SinkPoint(epoch: epoch, frontier: frontier(end).token, clock: epoch.rawValue * 1_000)
         }
         var bench = Bench(recordsMax: 40)
         bench.deploy([table, Fixture.view("v", id: 2, of: table)])
@@ -596,7 +596,7 @@ import Testing
 
     /// Its rows are in the snapshot as far as it has not written them: the last batch is cut out of them.
     @Test func theLastBatchOfASinkIsCutOutOfASnapshot() throws {
-        func point(_ epoch: Int64, _ end: Int64) -> SinkPoint {
+        func point(_ epoch: Epoch, _ end: Int64) -> SinkPoint {
             SinkPoint(epoch: epoch, frontier: frontier(end).token, clock: nil)
         }
         var bench = Bench()

@@ -3,19 +3,22 @@ import Cluster
 import Connectors
 import Coordination
 import Dataflow
+import Log
 import Simulation
 import Synchronization
 import Testing
 
 /// What a node takes from other nodes' workers, over a real connection.
 @Suite(.timeLimit(.minutes(1))) struct ExchangeEdgeTests {
-    private static let generation: Int64 = 6
+    private static let generation: Generation = 6
 
     private static func node(_ name: String, _ life: Int64) throws -> NodeID {
         NodeID(try #require(NodeName(name)), Incarnation(life))
     }
 
-    private static func edge(_ sender: Int, _ receiver: Int, _ generation: Int64 = generation) -> RemoteExchange.Edge {
+    private static func edge(_ sender: Int, _ receiver: Int, _ generation: Generation = generation)
+        -> RemoteExchange.Edge
+    {
         RemoteExchange.Edge(generation: generation, sender: sender, receiver: receiver)
     }
 

@@ -31,7 +31,7 @@ enum GoldenCalls {
         }
     }
 
-    private static let generation: Int64 = 6
+    private static let generation: Generation = 6
     private static let lane = LaneID(2)
     private static let files = TopicOpening(
         table: TableSchema(

@@ -2,6 +2,7 @@ import Actors
 import Cluster
 import Coordination
 import Dataflow
+import Log
 import Simulation
 import Testing
 

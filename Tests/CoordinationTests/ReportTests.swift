@@ -86,7 +86,7 @@ import Testing
         for term in Int64(1)...2 {
             try await ClusterNode.with(log) { node in
                 let cluster = await node.coordinator.clusterStatus()
-                #expect(await node.coordinator.status().term == cluster.term && cluster.term == term)
+                #expect(await node.coordinator.status().term == cluster.term && cluster.term.rawValue == term)
             }
         }
     }

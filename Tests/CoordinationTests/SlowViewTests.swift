@@ -135,7 +135,7 @@ import Testing
             memory.admit(["large"])
             _ = memory.note(["large": 2 << 20], at: ViewMemory.Place(worker: 1, lane: .main))
             step += 1
-            _ = try await pool.run(StepPlan(lane: .main, step: step, epoch: step, bounds: [:]))
+            _ = try await pool.run(StepPlan(lane: .main, step: step, epoch: Epoch(step), bounds: [:]))
         }
         #expect(await shard.rows(asOf: 1) == nil)
     }

@@ -30,7 +30,7 @@ import Testing
         }
 
         /// A snapshot of all that is there now.
-        func manifest(_ epoch: Int64, to end: Int64, adding: [Int64] = [], run: String = "r", term: Int64 = 1)
+        func manifest(_ epoch: Epoch, to end: Int64, adding: [Epoch] = [], run: String = "r", term: Term = 1)
             -> SnapshotManifest
         {
             var manifest = SnapshotManifest(
@@ -135,7 +135,7 @@ import Testing
         let day: Int64 = 86_400_000_000
         let control = Control()
         let kept = (0..<40).map { number in
-            var manifest = control.manifest(Int64(number), to: 1)
+            var manifest = control.manifest(Epoch(Int64(number)), to: 1)
             // Four a day, for ten days.
             manifest.time = 100 * day + Int64(number) * day / 4
             return manifest

@@ -99,7 +99,7 @@ import Testing
             let log = MemoryLog(gap: 0)
             let (first, epochs) = try await Pipeline.with(log, configure: configure(folder)) { coordinator in
                 try await Pipeline.deploy([table, view], to: coordinator)
-                var epochs: [Int64] = []
+                var epochs: [Epoch] = []
                 for start in [0, 100] {
                     _ = try await push(start..<start + 100, coordinator, ["v"])
                     epochs.append(try await coordinator.makeSnapshot())

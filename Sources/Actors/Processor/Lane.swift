@@ -31,7 +31,7 @@ final class Lane {
     /// The number of the last step that began.
     private(set) var step: Int64 = 0
     /// The epoch of the last finished step.
-    private var finishedEpoch: Int64?
+    private var finishedEpoch: Epoch?
     /// Whether a source has failed. The lane then does nothing more.
     private var hasFailed = false
     /// Views that outgrew this node's memory, and the bytes that they kept here.
@@ -105,7 +105,7 @@ final class Lane {
     }
 
     /// The lane goes on after this epoch.
-    func resume(at epoch: Int64) { finishedEpoch = epoch }
+    func resume(at epoch: Epoch) { finishedEpoch = epoch }
 
     /// Call this after a change of the graph.
     func routeErrors() {

@@ -1,4 +1,5 @@
 package import Dataflow
+package import Log
 
 /// Operators that a worker installs into a lane between two steps, and their sources.
 package struct LaneSetup: Hashable, Sendable, Codable {
@@ -46,11 +47,11 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     }
 
     package struct Baseline: Hashable, Sendable, Codable {
-        package var epoch: Int64
+        package var epoch: Epoch
         /// See ``SnapshotSource/cuts``.
-        package var cuts: [RelationID: [Int64]]
+        package var cuts: [RelationID: [Epoch]]
 
-        package init(epoch: Int64, cuts: [RelationID: [Int64]]) { (self.epoch, self.cuts) = (epoch, cuts) }
+        package init(epoch: Epoch, cuts: [RelationID: [Epoch]]) { (self.epoch, self.cuts) = (epoch, cuts) }
     }
 
     package struct Source: Hashable, Sendable, Codable {

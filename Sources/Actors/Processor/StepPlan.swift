@@ -21,7 +21,7 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var lane: LaneID
     package var step: Int64
     /// The number under which view shards keep the step's rows.
-    package var epoch: Int64
+    package var epoch: Epoch
     /// How far to read each partition. A worker reads the partitions that it owns. Partitions that are missing here are
     /// not read.
     package var bounds: [TopicPartition: SourceBound]
@@ -32,14 +32,14 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var clock: Int64?
     package var seeds: [Seed]
     /// Queries never ask for versions below this again.
-    package var forgetBefore: Int64
+    package var forgetBefore: Epoch
     /// Relations that leave the lane before the step. nil if there are none.
     package var setAside: [SetAside]?
     /// Microseconds that one view may work on the step on a worker. Then it is given up for the others' sake; nil: as long as it takes.
     package var viewTime: Int64?
     /// In a replay: sinks whose changes up to the end of this step are kept apart from later ones, with the epoch that
     /// ends there.
-    package var cuts: [RelationID: Int64]?
+    package var cuts: [RelationID: Epoch]?
     /// By table and partition, the offset below which dead letters go. nil for none.
     package var deadBelow: [RelationID: [Int: Int64]]?
     /// What the workers keep at the end of the step goes to a snapshot; nil for no.
@@ -57,9 +57,9 @@ package struct StepPlan: Hashable, Sendable, Codable {
         package var names: Set<RelationID>
         package var nodes: Set<OperatorID>
         /// The last epoch with correct rows. nil if there is none.
-        package var epoch: Int64?
+        package var epoch: Epoch?
 
-        package init(names: Set<RelationID>, nodes: Set<OperatorID>, epoch: Int64?) {
+        package init(names: Set<RelationID>, nodes: Set<OperatorID>, epoch: Epoch?) {
             self.names = names
             self.nodes = nodes
             self.epoch = epoch
@@ -72,11 +72,11 @@ package struct StepPlan: Hashable, Sendable, Codable {
         package var output: OperatorID
         package var consumers: Set<OperatorID>
         /// The version of the view's rows.
-        package var epoch: Int64
+        package var epoch: Epoch
         /// Whether the rows are taken back instead. nil if not.
         package var isNegated: Bool?
 
-        package init(view: RelationID, output: OperatorID, consumers: Set<OperatorID>, epoch: Int64) {
+        package init(view: RelationID, output: OperatorID, consumers: Set<OperatorID>, epoch: Epoch) {
             self.view = view
             self.output = output
             self.consumers = consumers
@@ -85,9 +85,9 @@ package struct StepPlan: Hashable, Sendable, Codable {
     }
 
     package init(
-        lane: LaneID, step: Int64, epoch: Int64, bounds: [TopicPartition: SourceBound],
+        lane: LaneID, step: Int64, epoch: Epoch, bounds: [TopicPartition: SourceBound],
         watermarks: [RelationID: Int64] = [:], clock: Int64? = nil,
-        seeds: [Seed] = [], forgetBefore: Int64 = ViewShard.replayEpoch, setAside: [SetAside]? = nil
+        seeds: [Seed] = [], forgetBefore: Epoch = ViewShard.replayEpoch, setAside: [SetAside]? = nil
     ) {
         self.lane = lane
         self.step = step

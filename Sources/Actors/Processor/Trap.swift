@@ -9,7 +9,7 @@ package struct Trap: Hashable, Sendable, Codable {
     /// The relations that need the rows of the operator that was at work.
     package var relations: [RelationID]
     /// The step's epoch, and the frontiers at which it began and was to end, as tokens.
-    package var epoch: Int64
+    package var epoch: Epoch
     package var from: String
     package var to: String
     /// The records whose rows the operator had. nil if they came from another worker or from a barrier.
@@ -22,7 +22,7 @@ package struct Trap: Hashable, Sendable, Codable {
         package var offsets: Range<Int64>
     }
 
-    package init(relations: [RelationID], epoch: Int64, from: Frontier, to: Frontier, time: Int64) {
+    package init(relations: [RelationID], epoch: Epoch, from: Frontier, to: Frontier, time: Int64) {
         (self.relations, self.epoch, self.from, self.to, self.time) = (relations, epoch, from.token, to.token, time)
     }
 

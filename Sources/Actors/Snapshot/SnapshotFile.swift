@@ -2,6 +2,7 @@ internal import CZlib
 internal import CZstd
 package import Dataflow
 internal import Glibc
+package import Log
 
 /// What one worker kept at one barrier, as far as the worker's files before it do not have it.
 ///
@@ -15,11 +16,11 @@ package struct SnapshotFile {
     package struct Owner: Hashable, Sendable, Codable {
         /// The workers' time together: no other workers, of whatever log, have the same text.
         package var run: String
-        package var epoch: Int64
+        package var epoch: Epoch
         /// −1 for what is of all workers.
         package var worker: Int
 
-        package init(run: String, epoch: Int64, worker: Int) {
+        package init(run: String, epoch: Epoch, worker: Int) {
             (self.run, self.epoch, self.worker) = (run, epoch, worker)
         }
 
@@ -27,7 +28,8 @@ package struct SnapshotFile {
         package init?(file: String) {
             let parts = file.dropLast(SnapshotStore.ending.count).split(separator: "-")
             guard parts.count >= 3, let epoch = Int64(parts[2]) else { return nil }
-            self.init(run: "\(parts[0])-\(parts[1])", epoch: epoch, worker: parts.count > 3 ? Int(parts[3]) ?? -1 : -1)
+            self.init(
+                run: "\(parts[0])-\(parts[1])", epoch: Epoch(epoch), worker: parts.count > 3 ? Int(parts[3]) ?? -1 : -1)
             guard self.file == file else { return nil }
         }
 
@@ -158,7 +160,7 @@ package struct SnapshotFile {
         [
             delta(
                 ownerTypes,
-                [[.text(owner.run), .bigint(owner.epoch), .integer(Int32(owner.worker))]]),
+                [[.text(owner.run), .bigint(owner.epoch.rawValue), .integer(Int32(owner.worker))]]),
             delta(
                 blockTypes,
                 blocks.map { block in
@@ -185,7 +187,7 @@ package struct SnapshotFile {
             case .bigint(let epoch) = delta.columns[1].datum(at: 0),
             case .integer(let worker) = delta.columns[2].datum(at: 0)
         else { return nil }
-        return Owner(run: run, epoch: epoch, worker: Int(worker))
+        return Owner(run: run, epoch: Epoch(epoch), worker: Int(worker))
     }
 
     /// nil if a frame is not where one can be.

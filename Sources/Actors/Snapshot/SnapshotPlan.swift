@@ -1,4 +1,5 @@
 package import Dataflow
+package import Log
 
 /// What all workers do after a step, if they are told to: begin to write what they keep.
 package struct SnapshotOrder: Hashable, Sendable, Codable {
@@ -29,11 +30,11 @@ package struct SnapshotPart: Hashable, Sendable, Codable {
 
 /// Upsert tables that begin with their rows of a snapshot in a lane, because their first records were deleted.
 package struct SnapshotRows: Hashable, Sendable, Codable {
-    package var epoch: Int64
+    package var epoch: Epoch
     package var tables: Set<RelationID>
     package var lane: LaneID
 
-    package init(epoch: Int64, tables: Set<RelationID>, lane: LaneID) {
+    package init(epoch: Epoch, tables: Set<RelationID>, lane: LaneID) {
         (self.epoch, self.tables, self.lane) = (epoch, tables, lane)
     }
 }
@@ -41,14 +42,14 @@ package struct SnapshotRows: Hashable, Sendable, Codable {
 /// The state that new workers begin with, as former ones have written it.
 package struct SnapshotSource: Hashable, Sendable, Codable {
     /// The epoch whose end it is of, and the last tick of the clock below.
-    package var epoch: Int64
+    package var epoch: Epoch
     package var clock: Int64?
     /// Per vnode the number of its former worker.
     package var owners: [Int32]
     /// The files of each former worker, the newest first.
     package var files: [[String]]
     /// Per sink where its last batch began and ended, as far as that is not after `epoch`.
-    package var cuts: [RelationID: [Int64]]
+    package var cuts: [RelationID: [Epoch]]
     /// nil if the main lane takes everything.
     package var only: SnapshotRows?
     /// The nodes that were spread when it was written (``StateMove``), in order. nil for none.
@@ -62,7 +63,7 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     var name: String { files.first?.first ?? "" }
 
     package init(
-        epoch: Int64, clock: Int64?, owners: [Int32], files: [[String]], cuts: [RelationID: [Int64]] = [:]
+        epoch: Epoch, clock: Int64?, owners: [Int32], files: [[String]], cuts: [RelationID: [Epoch]] = [:]
     ) {
         (self.epoch, self.clock, self.owners) = (epoch, clock, owners)
         (self.files, self.cuts) = (files, cuts)

@@ -1,5 +1,6 @@
 internal import Dataflow
 internal import Glibc
+package import Log
 
 /// The files of snapshots, in a folder or a bucket. All work on them is done on one thread of its own.
 ///
@@ -60,7 +61,7 @@ package actor SnapshotStore {
     }
 
     /// Writes the texts that belong to a snapshot, as carefully as the state.
-    package func write(_ text: String, origin: String? = nil, run: String, epoch: Int64) async throws(SnapshotError) {
+    package func write(_ text: String, origin: String? = nil, run: String, epoch: Epoch) async throws(SnapshotError) {
         try makeFolder()
         let owner = SnapshotFile.Owner(run: run, epoch: epoch, worker: -1)
         let writer = try SnapshotFileWriter(path: path(owner.file), owner: owner, packs: false)
@@ -151,7 +152,7 @@ package actor SnapshotStore {
     }
 
     /// A text that belongs to a snapshot.
-    package func text(_ kind: Text = .content, run: String, epoch: Int64) async throws(SnapshotError) -> String {
+    package func text(_ kind: Text = .content, run: String, epoch: Epoch) async throws(SnapshotError) -> String {
         let file = try await open(SnapshotFile.Owner(run: run, epoch: epoch, worker: -1).file)
         try file.checkName()
         guard let row = try file.rows(of: kind.rawValue).first, row.count == 1,
@@ -199,13 +200,13 @@ package actor SnapshotStore {
 
     /// Deletes those of `files` that are of snapshots, unless their name begins with a higher number than `last`.
     /// Returns how many were deleted.
-    package func collect(_ files: Set<String>, upTo last: Int64) async throws(SnapshotError) -> Int {
+    package func collect(_ files: Set<String>, upTo last: Term) async throws(SnapshotError) -> Int {
         try await delete(
             files.filter { name in
                 let isOurs =
                     name.hasSuffix(Self.ending) || name.hasSuffix(Self.ending + SnapshotFileWriter.hiddenEnding)
                 guard isOurs, let number = Int64(name.prefix { $0 != "-" }) else { return false }
-                return number <= last
+                return Term(number) <= last
             })
     }
 

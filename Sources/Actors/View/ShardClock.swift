@@ -1,11 +1,13 @@
+internal import Log
+
 /// The epoch of a lane's shards. Only shards that have changed lately are told when it moves on, so an epoch costs
 /// nothing for the others.
 // SAFETY: a lane and its shards share one thread, and nobody else has it.
 final class ShardClock: @unchecked Sendable {
     /// The epoch of arriving rows.
-    private(set) var epoch: Int64 = ViewShard.replayEpoch
+    private(set) var epoch: Epoch = ViewShard.replayEpoch
     /// Versions below this will never be read again.
-    private(set) var forgetBefore: Int64 = .min
+    private(set) var forgetBefore: Epoch = .min
     /// The shards that keep changes.
     private var changed: [ObjectIdentifier: Weak] = [:]
 
@@ -13,7 +15,7 @@ final class ShardClock: @unchecked Sendable {
         weak var shard: ViewShard?
     }
 
-    func begin(epoch: Int64, forgetBefore: Int64) {
+    func begin(epoch: Epoch, forgetBefore: Epoch) {
         (self.epoch, self.forgetBefore) = (epoch, forgetBefore)
         changed = changed.filter { $0.value.shard?.assumeIsolated { $0.catchUp() } == true }
     }

@@ -1,5 +1,6 @@
 package import Dataflow
 internal import Glibc
+package import Log
 
 extension ViewShard {
     /// How many slots are read before the worker checks for other work: about a millisecond.
@@ -16,7 +17,7 @@ extension ViewShard {
     /// The worker does other work between two parts of the rows. If a part takes long, the query begins again on a
     /// thread of its own, because all other reads would wait for it.
     package func rows(
-        asOf epoch: Int64, _ fragment: QueryFragment, in room: MemoryBudget.Share
+        asOf epoch: Epoch, _ fragment: QueryFragment, in room: MemoryBudget.Share
     ) async throws(QueryError) -> [Delta]? {
         pin(epoch)
         defer { unpin(epoch) }
@@ -48,7 +49,7 @@ extension ViewShard {
 
     /// Takes the rows from the shard part by part, and runs the fragment over them on the caller's thread.
     fileprivate nonisolated func scan(
-        asOf epoch: Int64, _ fragment: QueryFragment, in room: MemoryBudget.Share,
+        asOf epoch: Epoch, _ fragment: QueryFragment, in room: MemoryBudget.Share,
         beforePart: () -> Void, isOver: @escaping () -> Bool
     ) async throws(QueryError) -> [Delta]? {
         var runner = try FragmentRunner(fragment, in: room, isCancelled: isOver)
@@ -87,7 +88,7 @@ private actor SlowScan {
     deinit { executor.stop() }
 
     func rows(
-        of shard: ViewShard, asOf epoch: Int64, _ fragment: QueryFragment, in room: MemoryBudget.Share
+        of shard: ViewShard, asOf epoch: Epoch, _ fragment: QueryFragment, in room: MemoryBudget.Share
     ) async throws(QueryError) -> [Delta]? {
         // This affects only the calling thread.
         _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Self.niceness)

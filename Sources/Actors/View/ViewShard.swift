@@ -1,4 +1,5 @@
 package import Dataflow
+package import Log
 
 /// The rows of a view that one worker holds, versioned by epoch. It can also hold the dead letters of a table or view,
 /// or the changes that a sink has not written.
@@ -12,14 +13,14 @@ package actor ViewShard {
     private var table: ViewTable
     private var clock: ShardClock = ShardClock()
     /// Versions below this are not kept.
-    private var forgotten: Int64 = .min
+    private var forgotten: Epoch = .min
     /// Set if the view is no longer kept up to date: the only epoch that can still be read, if there is one.
-    private var last: (epoch: Int64?, Void)?
+    private var last: (epoch: Epoch?, Void)?
     /// Up to this epoch the relation was not here, or it had other rows in another shard.
-    private var absentUpTo: Int64 = .min
+    private var absentUpTo: Epoch = .min
 
     /// Replayed rows that no query can ask for get epoch numbers from here on, far below those of real epochs.
-    package static let replayEpoch: Int64 = -(1 << 40)
+    package static let replayEpoch: Epoch = Epoch(-(1 << 40))
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
@@ -41,39 +42,39 @@ package actor ViewShard {
     func catchUp() -> Bool {
         let forget = min(clock.forgetBefore, pinned.min() ?? .max)
         forgotten = max(forgotten, forget)
-        table.forget(before: forget)
+        table.forget(before: forget.rawValue)
         return table.hasHistory
     }
 
     func apply(_ delta: Delta) {
         if !table.hasHistory { clock.note(self) }
-        table.apply(delta, epoch: clock.epoch)
+        table.apply(delta, epoch: clock.epoch.rawValue)
         given?.apply(delta, epoch: .min)
         given?.forget(before: .min)
         firstOffsets = nil
     }
 
     /// The shard's consolidated rows at a finished epoch. nil if that epoch was forgotten.
-    package func rows(asOf epoch: Int64) -> [Delta]? { keeps(epoch) ? table.rows(asOf: epoch) : nil }
+    package func rows(asOf epoch: Epoch) -> [Delta]? { keeps(epoch) ? table.rows(asOf: epoch.rawValue) : nil }
 
     /// The same for operators that read the view from the next epoch on. They may be as new as the view itself.
-    func seed(asOf epoch: Int64) -> [Delta]? { hasChanges(after: epoch) ? table.rows(asOf: epoch) : nil }
+    func seed(asOf epoch: Epoch) -> [Delta]? { hasChanges(after: epoch) ? table.rows(asOf: epoch.rawValue) : nil }
 
     /// The relation has only just come: queries at this epoch or an earlier one may not see its rows.
-    func begin(after epoch: Int64) { absentUpTo = epoch }
+    func begin(after epoch: Epoch) { absentUpTo = epoch }
 
-    private func keeps(_ epoch: Int64) -> Bool { epoch > absentUpTo && hasChanges(after: epoch) }
+    private func keeps(_ epoch: Epoch) -> Bool { epoch > absentUpTo && hasChanges(after: epoch) }
 
-    private func hasChanges(after epoch: Int64) -> Bool {
+    private func hasChanges(after epoch: Epoch) -> Bool {
         if let last { return last.epoch == epoch }
         return epoch >= forgotten
     }
 
     /// Goes back to the rows of an epoch, or to none. This cannot be undone.
-    func restore(to epoch: Int64?) {
+    func restore(to epoch: Epoch?) {
         if let last, last.epoch == epoch { return }
         last = (epoch, ())
-        table.restore(to: epoch)
+        table.restore(to: epoch?.rawValue)
     }
 
     /// Whether the rows had to make room for other views.
@@ -110,7 +111,7 @@ package actor ViewShard {
     }
 
     /// Before the first epoch: what a snapshot has are the rows at the end of this one.
-    func resume(at epoch: Int64) { forgotten = epoch }
+    func resume(at epoch: Epoch) { forgotten = epoch }
 
     /// The changes that a sink has not written, as a table of a snapshot: each row with the epoch of its change.
     nonisolated func changeTable(_ name: String, place: StatePlace) -> StateTable {
@@ -121,7 +122,7 @@ package actor ViewShard {
                     for var delta in changes {
                         delta.columns.append(
                             Column(type: .bigint, count: delta.count) { (out: UnsafeMutableBufferPointer<Int64>) in
-                                out.initialize(repeating: epoch)
+                                out.initialize(repeating: epoch.rawValue)
                             })
                         body(0, delta)
                     }
@@ -138,15 +139,15 @@ package actor ViewShard {
     ///
     /// A batch may begin and end between any two of these, on one worker sooner than on another. Rows of a replay are
     /// newer than what was taken, whatever their numbers are.
-    private var changes: [(epoch: Int64, changes: [Delta])] {
-        var (parts, first): ([(epoch: Int64, changes: [Delta])], Int64) = ([], .min)
+    private var changes: [(epoch: Epoch, changes: [Delta])] {
+        var (parts, first): ([(epoch: Epoch, changes: [Delta])], Epoch) = ([], .min)
         if let taken {
-            parts.append((taken.upTo, taken.table.backlog(asOf: taken.upTo)))
+            parts.append((taken.upTo, taken.table.backlog(asOf: taken.upTo.rawValue)))
             first = taken.upTo + 1
         }
-        parts.append((max(forgotten, first), table.backlog(asOf: forgotten)))
-        for epoch in table.epochs(after: forgotten) {
-            parts.append((max(epoch, first), table.changes(from: epoch - 1, to: epoch)))
+        parts.append((max(forgotten, first), table.backlog(asOf: forgotten.rawValue)))
+        for epoch in table.epochs(after: forgotten.rawValue) {
+            parts.append((max(Epoch(epoch), first), table.changes(from: epoch - 1, to: epoch)))
         }
         return parts
     }
@@ -154,7 +155,7 @@ package actor ViewShard {
     // MARK: Changes of a sink
 
     /// Changes that a sink has taken: those up to an epoch. They are older than all in `table`.
-    private var taken: (table: ViewTable, upTo: Int64)?
+    private var taken: (table: ViewTable, upTo: Epoch)?
 
     /// All rows that an input has given, if the sink is to leave it.
     private var given: ViewTable?
@@ -164,7 +165,7 @@ package actor ViewShard {
 
     /// The changes go on with another input, in another lane.
     func leaveInput() {
-        for delta in given?.backlog(asOf: .max) ?? [] { table.apply(delta.negated(), epoch: clock.epoch) }
+        for delta in given?.backlog(asOf: .max) ?? [] { table.apply(delta.negated(), epoch: clock.epoch.rawValue) }
         given = nil
         forgetVersions()
     }
@@ -176,34 +177,34 @@ package actor ViewShard {
     ///
     /// It is kept until later changes are requested. So after a failure, the same changes can be requested again, or
     /// more.
-    package func take(after epoch: Int64, upTo end: Int64) -> [Delta]? {
+    package func take(after epoch: Epoch, upTo end: Epoch) -> [Delta]? {
         if let taken, epoch < taken.upTo {
-            if end == taken.upTo { return taken.table.backlog(asOf: end) }
+            if end == taken.upTo { return taken.table.backlog(asOf: end.rawValue) }
             guard end >= forgotten else { return nil }
-            putBack(taken.table.backlog(asOf: taken.upTo), epoch: taken.upTo)
+            putBack(taken.table.backlog(asOf: taken.upTo.rawValue), epoch: taken.upTo)
         }
         taken = nil
         guard epoch < end else { return [] }
         guard end >= forgotten else { return nil }
         cut(upTo: end)
-        return taken?.table.backlog(asOf: end)
+        return taken?.table.backlog(asOf: end.rawValue)
     }
 
     /// Adds older changes back to the later ones.
-    private func putBack(_ changes: [Delta], epoch: Int64) {
+    private func putBack(_ changes: [Delta], epoch: Epoch) {
         let whole = ViewTable(types: table.types, key: table.key, in: table.home)
-        for delta in changes { whole.apply(delta, epoch: epoch) }
+        for delta in changes { whole.apply(delta, epoch: epoch.rawValue) }
         let settled = max(epoch, forgotten)
-        for delta in table.backlog(asOf: settled) { whole.apply(delta, epoch: settled) }
-        table.copyChanges(after: settled, to: whole)
+        for delta in table.backlog(asOf: settled.rawValue) { whole.apply(delta, epoch: settled.rawValue) }
+        table.copyChanges(after: settled.rawValue, to: whole)
         table = whole
     }
 
     /// Separates the changes up to an epoch from later ones.
-    func cut(upTo end: Int64) {
+    func cut(upTo end: Epoch) {
         let newer = ViewTable(types: table.types, key: table.key, in: table.home)
-        table.copyChanges(after: end, to: newer)
-        table.forget(before: end)
+        table.copyChanges(after: end.rawValue, to: newer)
+        table.forget(before: end.rawValue)
         taken = (table, end)
         table = newer
     }
@@ -238,35 +239,35 @@ package actor ViewShard {
     // MARK: Queries
 
     /// The epoch of each query that is reading. The driver knows only those that were asked on its own node.
-    private var pinned: [Int64] = []
+    private var pinned: [Epoch] = []
     /// How many of these queries have a thread of their own.
     var slowScans = 0
 
     /// An epoch that can still be read stays so until it is unpinned.
-    func pin(_ epoch: Int64) { pinned.append(epoch) }
+    func pin(_ epoch: Epoch) { pinned.append(epoch) }
 
-    func unpin(_ epoch: Int64) {
+    func unpin(_ epoch: Epoch) {
         if let index = pinned.firstIndex(of: epoch) { pinned.remove(at: index) }
     }
 
     /// The rows with a key, and maybe some others. nil if the epoch was forgotten, or if this is not the view's key.
-    package func rows(asOf epoch: Int64, key: [Datum], types: [DataType]) -> [Delta]? {
+    package func rows(asOf epoch: Epoch, key: [Datum], types: [DataType]) -> [Delta]? {
         guard keeps(epoch), table.findsByKey, key.count == types.count, types == table.key.map({ table.types[$0] })
         else { return nil }
         let values = zip(key, table.key).map { Column.repeating($0, type: table.types[$1], count: 1) }
-        return table.rows(asOf: epoch, key: values)
+        return table.rows(asOf: epoch.rawValue, key: values)
     }
 
     /// The rows in some slots, or the row whose key the fragment names. nil if the epoch was forgotten. Parts fit
     /// together only if they have the same layout.
     func part(
-        _ slots: Range<Int32>, asOf epoch: Int64, for fragment: QueryFragment
+        _ slots: Range<Int32>, asOf epoch: Epoch, for fragment: QueryFragment
     ) -> (rows: [Delta], layout: Int, isLast: Bool)? {
         guard keeps(epoch) else { return nil }
         if table.findsByKey, let key = fragment.values(of: table.key) {
-            return (table.rows(asOf: epoch, key: key), table.layout, true)
+            return (table.rows(asOf: epoch.rawValue, key: key), table.layout, true)
         }
-        let rows = table.rows(asOf: epoch, slots: slots, needed: fragment.needed)
+        let rows = table.rows(asOf: epoch.rawValue, slots: slots, needed: fragment.needed)
         return (rows, table.layout, slots.upperBound >= table.slotEnd)
     }
 

@@ -1,5 +1,6 @@
 internal import Actors
 internal import Dataflow
+internal import Log
 internal import Reading
 
 /// Posts each batch of a sink to a server, at least once. Requests have about the configured number of rows, and are
@@ -17,7 +18,7 @@ actor HTTPSink: SinkTarget {
     /// Where further headers are.
     private let headers: String?
     /// The batch that is on its way, and how many of its slices have arrived.
-    private var begun: (epoch: Int64, slices: Int) = (0, 0)
+    private var begun: (epoch: Epoch, slices: Int) = (0, 0)
     /// The server has asked not to come back before this.
     private var notBefore: ContinuousClock.Instant?
 

@@ -1,6 +1,6 @@
 package import Actors
 internal import Dataflow
-internal import Log
+package import Log
 package import Reading
 
 /// Appends each batch of a sink to a Kafka topic, exactly once or at least once.
@@ -25,7 +25,7 @@ package actor KafkaSink: SinkTarget {
 
     /// How much of the batch that ends with an epoch has arrived.
     private struct Progress {
-        var epoch: Int64
+        var epoch: Epoch
         /// Into how many its rows are cut.
         var slices: Int
         var arrived: Int
@@ -172,17 +172,17 @@ package struct KafkaSinkNote: Equatable {
 
 /// What a transaction says in the topic of marks: of the batch that ends with an epoch, so many slices have arrived.
 package struct KafkaSinkMark: Equatable {
-    package var epoch: Int64
+    package var epoch: Epoch
     package var arrived: Int
 
     package var text: String { "\(epoch) \(arrived)" }
 
-    package init(epoch: Int64, arrived: Int) { (self.epoch, self.arrived) = (epoch, arrived) }
+    package init(epoch: Epoch, arrived: Int) { (self.epoch, self.arrived) = (epoch, arrived) }
 
     /// nil for bytes that are none.
     package init?(_ bytes: [UInt8]) {
         let fields = String(decoding: bytes, as: UTF8.self).split(separator: " ")
         guard fields.count == 2, let epoch = Int64(fields[0]), let arrived = Int(fields[1]) else { return nil }
-        self.init(epoch: epoch, arrived: arrived)
+        self.init(epoch: Epoch(epoch), arrived: arrived)
     }
 }

@@ -1,5 +1,6 @@
 package import Cluster
 internal import Dataflow
+package import Log
 
 /// A worker of a node, in one life of that node.
 package struct WorkerID: Hashable, Comparable, Sendable, Codable, CustomStringConvertible {
@@ -21,11 +22,11 @@ package struct WorkerID: Hashable, Comparable, Sendable, Codable, CustomStringCo
 /// Where the state of a generation begins.
 package struct StartingPoint: Hashable, Sendable, Codable {
     /// The epoch that every worker goes back to. 0 is the beginning of the log.
-    package var epoch: Int64
+    package var epoch: Epoch
     /// The snapshot with the state at that epoch. nil means to replay from the views' start.
     package var snapshot: String?
 
-    package init(epoch: Int64, snapshot: String?) {
+    package init(epoch: Epoch, snapshot: String?) {
         self.epoch = epoch
         self.snapshot = snapshot
     }
@@ -37,7 +38,7 @@ package struct StartingPoint: Hashable, Sendable, Codable {
 /// Who owns what in one generation: vnodes and connector tasks.
 package struct Assignment: Hashable, Sendable, Codable {
     /// Counts from 1. 0 means that nothing has been assigned.
-    package var generation: Int64
+    package var generation: Generation
     /// The workers of all nodes that take part, in ascending order, including workers that own nothing.
     package var workers: [WorkerID]
     /// The owner of each of the 256 vnodes, as an index into ``workers``.
@@ -59,7 +60,7 @@ package struct Assignment: Hashable, Sendable, Codable {
     package static let vnodes = VNode.count
 
     package init(
-        generation: Int64, workers: [WorkerID], owners: [Int], tasks: [TaskPlacement] = [],
+        generation: Generation, workers: [WorkerID], owners: [Int], tasks: [TaskPlacement] = [],
         start: StartingPoint = .beginning
     ) {
         self.generation = generation

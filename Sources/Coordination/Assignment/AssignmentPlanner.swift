@@ -1,4 +1,5 @@
 package import Cluster
+internal import Log
 
 /// Plans the next assignment: equal shares for all workers, with as few moves as possible.
 package enum AssignmentPlanner {

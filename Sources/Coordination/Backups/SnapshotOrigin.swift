@@ -104,7 +104,8 @@ package struct SnapshotOrigin: Sendable {
         }
         return Founding(
             cut: try LogCut(
-                beginningAt: offsets, with: records, writers: [PlatformTopic.prefix + "coordinator": manifest.term]),
+                beginningAt: offsets, with: records,
+                writers: [PlatformTopic.prefix + "coordinator": manifest.term.rawValue]),
             emptied: emptied.map(\.name).sorted(), lacking: lacking.map(\.name).sorted(),
             stopped: (Array(state.holdableSinks.values) + state.holdableSources.values).sorted())
     }

@@ -22,7 +22,7 @@ extension StartCheck {
         time = max(WallClock.microseconds - time, 0)
         let writer = try await log.openWriter(PlatformTopic.prefix + "coordinator")
         record.epoch += time / 100 + 1_000_000
-        record.term = writer.epoch
+        record.term = Term(writer.epoch)
         var records = RecordSet()
         records.append(value: try ControlCodec.encode(record))
         // It does not follow the earlier ones, so these go.

@@ -73,7 +73,7 @@ package struct StartCheck: Sendable {
     }
 
     /// The log's last epoch. 0 before the first.
-    package var epoch: Int64 { last?.record.epoch ?? 0 }
+    package var epoch: Epoch { last?.record.epoch ?? 0 }
 
     /// The snapshots that the log keeps, the newest last.
     package var snapshots: [SnapshotManifest] { state.snapshots }
@@ -95,8 +95,8 @@ package struct StartCheck: Sendable {
     /// - Parameter contents: by epoch, the text of each snapshot whose files are all whole, or else what is wrong.
     /// - Throws: if no node would start.
     package func start(
-        _ contents: [Int64: Result<String, CoordinationError>]
-    ) throws(CoordinationError) -> (epoch: Int64?, lack: String?) {
+        _ contents: [Epoch: Result<String, CoordinationError>]
+    ) throws(CoordinationError) -> (epoch: Epoch?, lack: String?) {
         var reason: String?
         for isComplete in state.hasCutTables ? [true, false] : [true] {
             for manifest in state.snapshots.reversed() {

@@ -1,4 +1,5 @@
 package import Cluster
+package import Log
 
 /// A decision about nodes, leadership or placement.
 ///
@@ -57,9 +58,9 @@ package enum ClusterRecord: Hashable, Sendable {
     package struct Admit: Hashable, Sendable, Codable {
         package var life: Incarnation
         package var author: Incarnation
-        package var term: Int64
+        package var term: Term
 
-        package init(life: Incarnation, author: Incarnation, term: Int64) {
+        package init(life: Incarnation, author: Incarnation, term: Term) {
             self.life = life
             self.author = author
             self.term = term
@@ -83,9 +84,9 @@ package enum ClusterRecord: Hashable, Sendable {
         package var reason: String
         package var author: Incarnation
         /// The coordinator's term. nil if an operator asked for it.
-        package var term: Int64?
+        package var term: Term?
 
-        package init(life: Incarnation, reason: String, author: Incarnation, term: Int64?) {
+        package init(life: Incarnation, reason: String, author: Incarnation, term: Term?) {
             self.life = life
             self.reason = reason
             self.author = author
@@ -95,13 +96,13 @@ package enum ClusterRecord: Hashable, Sendable {
 
     /// The author becomes coordinator.
     package struct Lead: Hashable, Sendable, Codable {
-        package var term: Int64
+        package var term: Term
         /// The term before this one.
-        package var after: Int64
+        package var after: Term
         package var author: Incarnation
         package var reason: String
 
-        package init(term: Int64, after: Int64, author: Incarnation, reason: String) {
+        package init(term: Term, after: Term, author: Incarnation, reason: String) {
             self.term = term
             self.after = after
             self.author = author
@@ -113,12 +114,12 @@ package enum ClusterRecord: Hashable, Sendable {
     package struct Assign: Hashable, Sendable, Codable {
         package var assignment: Assignment
         /// The generation before this one.
-        package var after: Int64
+        package var after: Generation
         package var author: Incarnation
-        package var term: Int64
+        package var term: Term
         package var reason: String
 
-        package init(assignment: Assignment, after: Int64, author: Incarnation, term: Int64, reason: String) {
+        package init(assignment: Assignment, after: Generation, author: Incarnation, term: Term, reason: String) {
             self.assignment = assignment
             self.after = after
             self.author = author
@@ -131,13 +132,13 @@ package enum ClusterRecord: Hashable, Sendable {
     package struct Place: Hashable, Sendable, Codable {
         /// In order of the task's name.
         package var tasks: [Assignment.TaskPlacement]
-        package var generation: Int64
+        package var generation: Generation
         package var author: Incarnation
-        package var term: Int64
+        package var term: Term
         package var reason: String
 
         package init(
-            tasks: [Assignment.TaskPlacement], generation: Int64, author: Incarnation, term: Int64, reason: String
+            tasks: [Assignment.TaskPlacement], generation: Generation, author: Incarnation, term: Term, reason: String
         ) {
             self.tasks = tasks
             self.generation = generation

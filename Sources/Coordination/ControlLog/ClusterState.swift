@@ -1,4 +1,5 @@
 package import Cluster
+package import Log
 
 /// The part of the control state about nodes, leadership and placement.
 package struct ClusterState: Hashable, Sendable, Codable {
@@ -29,7 +30,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
     /// The last life of each name that has no current one, in order of name.
     package private(set) var past: [NodeID] = []
     /// 0 before the first coordinator.
-    package private(set) var term: Int64 = 0
+    package private(set) var term: Term = 0
     /// The node that became coordinator in this term. Its life may have ended since.
     package private(set) var lead: NodeID?
     /// The node that is to lead next, if an operator asked for that.
@@ -45,7 +46,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
 
     package init() {}
 
-    package var generation: Int64 { assignment?.generation ?? 0 }
+    package var generation: Generation { assignment?.generation ?? 0 }
 
     package func life(_ incarnation: Incarnation) -> Life? { index(of: incarnation).map { lives[$0] } }
 
@@ -63,7 +64,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
     }
 
     /// Whether all nodes of a generation do. A node that never joins a cluster is alone in its generation.
-    func speaks(_ version: Int, in generation: Int64) -> Bool {
+    func speaks(_ version: Int, in generation: Generation) -> Bool {
         if lives.isEmpty { return past.isEmpty }
         return assignment?.generation == generation && assignment?.nodes.allSatisfy { speaks(version, $0) } == true
     }
@@ -188,8 +189,8 @@ package struct ClusterState: Hashable, Sendable, Codable {
     // MARK: Leadership
 
     /// Why a record of this term and author does not count. nil if it does.
-    private func refusal(term: Int64, author: Incarnation) -> ControlState.Verdict? {
-        guard term == self.term else { return .stale(expected: term) }
+    private func refusal(term: Term, author: Incarnation) -> ControlState.Verdict? {
+        guard term == self.term else { return .stale(expected: term.rawValue) }
         guard lead?.incarnation == author else {
             return .rejected("its author, life \(author), does not lead term \(term)")
         }
@@ -197,7 +198,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
     }
 
     private mutating func lead(_ record: ClusterRecord.Lead) -> ControlState.Verdict {
-        guard record.after == term, record.term == term + 1 else { return .stale(expected: record.after) }
+        guard record.after == term, record.term == term + 1 else { return .stale(expected: record.after.rawValue) }
         guard let index = index(of: record.author) else {
             return .rejected("life \(record.author) is not current")
         }
@@ -212,7 +213,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
     private mutating func assign(_ assign: ClusterRecord.Assign) -> ControlState.Verdict {
         if let refusal = refusal(term: assign.term, author: assign.author) { return refusal }
         guard assign.after == generation, assign.assignment.generation == generation + 1 else {
-            return .stale(expected: assign.after)
+            return .stale(expected: assign.after.rawValue)
         }
         if let flaw = assign.assignment.flaw { return .rejected(flaw) }
         for worker in assign.assignment.workers {
@@ -233,7 +234,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
     private mutating func place(_ place: ClusterRecord.Place) -> ControlState.Verdict {
         if let refusal = refusal(term: place.term, author: place.author) { return refusal }
         guard var placed = assignment, placed.generation == place.generation else {
-            return .stale(expected: place.generation)
+            return .stale(expected: place.generation.rawValue)
         }
         guard placed.tasks != place.tasks else { return .rejected("the tasks run there already") }
         placed.tasks = place.tasks
@@ -278,6 +279,8 @@ package struct StateHash: Hashable, Sendable {
     package init(_ value: UInt64 = 0) {
         self.value = value
     }
+
+    package mutating func mix<Kind>(_ serial: Serial<Kind>) { mix(serial.rawValue) }
 
     package mutating func mix(_ number: Int64) {
         var next = value ^ UInt64(bitPattern: number)

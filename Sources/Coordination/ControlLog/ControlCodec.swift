@@ -2,7 +2,7 @@ internal import Actors
 internal import Cluster
 internal import Dataflow
 internal import FoundationEssentials
-internal import Log
+package import Log
 
 /// Encodes records of the control log and the epoch log as JSON with sorted keys:
 /// `{"version":1,"kind":"deploy","body":{…}}`.
@@ -164,11 +164,11 @@ package enum ControlCodec {
     static let laterRelease = "run the release that wrote them, or a later one"
 
     /// A sign of the coordinator of a term, in a topic of its own.
-    package static func encodeSign(term: Int64) -> [UInt8] { Array("{\"term\":\(term)}".utf8) }
+    package static func encodeSign(term: Term) -> [UInt8] { Array("{\"term\":\(term)}".utf8) }
 
     /// nil if the record is no sign.
-    package static func decodeSign(_ bytes: [UInt8]) -> Int64? {
-        struct Sign: Codable { var term: Int64 }
+    package static func decodeSign(_ bytes: [UInt8]) -> Term? {
+        struct Sign: Codable { var term: Term }
         do {
             return try decoder.decode(Sign.self, from: Data(bytes)).term
         } catch {
@@ -177,11 +177,11 @@ package enum ControlCodec {
     }
 
     /// A question to the coordinator of a term, in the same topic.
-    package static func encodeQuestion(term: Int64) -> [UInt8] { Array("{\"asked\":\(term)}".utf8) }
+    package static func encodeQuestion(term: Term) -> [UInt8] { Array("{\"asked\":\(term)}".utf8) }
 
     /// nil if the record is no question.
-    package static func decodeQuestion(_ bytes: [UInt8]) -> Int64? {
-        struct Question: Codable { var asked: Int64 }
+    package static func decodeQuestion(_ bytes: [UInt8]) -> Term? {
+        struct Question: Codable { var asked: Term }
         do {
             return try decoder.decode(Question.self, from: Data(bytes)).asked
         } catch {

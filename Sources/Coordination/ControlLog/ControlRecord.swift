@@ -68,10 +68,10 @@ package enum ControlRecord: Hashable, Sendable {
         /// Each view's place in the order of creation. It tells views apart whose ids have no number.
         package var views: [RelationID: Int64]
         /// The last epoch with correct rows. nil if there is none.
-        package var epoch: Int64?
+        package var epoch: Epoch?
         package var reason: String
 
-        package init(views: [RelationID: Int64], epoch: Int64?, reason: String, author: Incarnation? = nil) {
+        package init(views: [RelationID: Int64], epoch: Epoch?, reason: String, author: Incarnation? = nil) {
             self.author = author
             self.views = views
             self.epoch = epoch

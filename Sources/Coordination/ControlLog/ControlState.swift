@@ -88,7 +88,7 @@ package struct ControlState: Sendable {
     /// Why a view is no longer kept up to date.
     package struct Suspension: Hashable, Sendable, Codable {
         /// The last epoch with correct rows. nil if there is none.
-        package var epoch: Int64?
+        package var epoch: Epoch?
         package var reason: String
     }
 
@@ -526,7 +526,7 @@ package struct ControlState: Sendable {
             guard readsSnapshots else { return .rejected("a node runs a build that cannot begin from snapshots") }
             // Nobody counts on what an earlier driver was still writing: its files may be gone.
             if let newest = snapshots.last, made.epoch <= newest.epoch || made.term < newest.term {
-                return .stale(expected: made.epoch)
+                return .stale(expected: made.epoch.rawValue)
             }
             guard made.files.first == made.epoch, Frontier(token: made.frontier) != nil else {
                 return .rejected("it names no files or no frontier")

@@ -1,4 +1,5 @@
 package import Cluster
+package import Log
 
 /// Everything that one process decides about its place in a cluster: life, membership, the fence around generations,
 /// and coordination. It is one value without I/O. The shell reads logs and sockets, passes on what it finds, and
@@ -14,11 +15,11 @@ package struct ClusterNode: Sendable {
         case accepted(ClusterRecord)
         /// The control log was read up to the end that it had at `began`. `committed` is the newest epoch that queries
         /// see on this node.
-        case read(began: Instant, committed: Int64)
+        case read(began: Instant, committed: Epoch)
         /// A sign of life from the coordinator of this term was read.
-        case signed(term: Int64)
+        case signed(term: Term)
         /// A question was read: is the coordinator of this term still there?
-        case asked(term: Int64)
+        case asked(term: Term)
         case membership(MembershipMessage)
         /// One of this node's membership messages could not be delivered.
         case undeliverable(sequence: UInt32)
@@ -27,7 +28,7 @@ package struct ClusterNode: Sendable {
         /// The connector tasks that the catalog needs.
         case tasks([String])
         /// This node drives the generation and cannot continue it, for this reason. A new generation is needed.
-        case broke(generation: Int64, reason: String)
+        case broke(generation: Generation, reason: String)
         /// This node drives a generation, and one of its nodes does not answer, although gossip considers it alive.
         case unreported(NodeID)
         /// The move that the last assignment asked for is prepared. That record was not appended.
@@ -47,9 +48,9 @@ package struct ClusterNode: Sendable {
         /// Delete the control log's records below this offset. A folded state that was read back replaces them.
         case trim(below: Int64)
         /// Append the coordinator's sign of life for this term.
-        case appendSign(term: Int64)
+        case appendSign(term: Term)
         /// Append the question whether the coordinator of this term is still there.
-        case appendQuestion(term: Int64)
+        case appendQuestion(term: Term)
         /// Read the control log now, because a peer knows more.
         case readLog
         case gossip(MembershipMessage, to: NodeID)
@@ -153,11 +154,11 @@ package struct ClusterNode: Sendable {
     }
 
     private mutating func read(
-        began: Instant, committed: Int64, _ turn: inout Turn, using rng: inout some RandomNumberGenerator
+        began: Instant, committed: Epoch, _ turn: inout Turn, using rng: inout some RandomNumberGenerator
     ) {
         live(.folded(began: began), &turn, using: &rng)
         list(&turn, using: &rng)
-        vitals.committedEpoch = committed
+        vitals.committedEpoch = committed.rawValue
         vitals.controlVersion = turn.fold.version
         suggest(.vitals(vitals), &turn, using: &rng)
         if let lead = turn.cluster.lead?.incarnation, authors.contains(lead) {

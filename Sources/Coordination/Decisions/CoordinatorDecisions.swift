@@ -1,4 +1,5 @@
 package import Cluster
+package import Log
 
 /// The coordinator's decisions, and when a node proposes itself as coordinator. It is a value without I/O.
 ///
@@ -19,9 +20,9 @@ package struct CoordinatorDecisions: Sendable {
         /// An accepted record changed the control state. `author` appended it.
         case accepted(author: Incarnation?)
         /// A sign of life from the coordinator of this term was read.
-        case signed(term: Int64)
+        case signed(term: Term)
         /// A question was read: is the coordinator of this term still there?
-        case asked(term: Int64)
+        case asked(term: Term)
         /// Membership, the tasks or the control state may have changed, or the deadline has come.
         case look
         /// An assignment was held back, and may now be decided again at once.
@@ -30,15 +31,15 @@ package struct CoordinatorDecisions: Sendable {
         /// alive.
         case unreported(NodeID)
         /// The nodes of this generation must go back to the recorded state in a new generation, for this reason.
-        case restart(generation: Int64, reason: String)
+        case restart(generation: Generation, reason: String)
     }
 
     package enum Effect: Sendable, Equatable {
         case append(ClusterRecord)
         /// Append the coordinator's sign of life for this term.
-        case sign(term: Int64)
+        case sign(term: Term)
         /// Append the question whether the coordinator of this term is still there.
-        case ask(term: Int64)
+        case ask(term: Term)
         /// Append the control state as a record that other nodes can start from.
         case appendFold
         /// The control log's records below this offset are no longer needed.
@@ -155,7 +156,7 @@ package struct CoordinatorDecisions: Sendable {
     private var firstChange: Instant?
     private var lastChange: Instant?
     private var lastCandidates: [NodeID] = []
-    private var restart: (generation: Int64, reason: String) = (0, "")
+    private var restart: (generation: Generation, reason: String) = (0, "")
     /// The last offset below which it asked to trim the control log.
     private var trimmed: Int64 = 0
 
@@ -166,12 +167,12 @@ package struct CoordinatorDecisions: Sendable {
     }
 
     private enum Key: Hashable, Sendable {
-        case lead(after: Int64)
+        case lead(after: Term)
         case admit(Incarnation)
         case remove(Incarnation)
-        case assign(after: Int64)
-        case place(generation: Int64)
-        case move(after: Int64)
+        case assign(after: Generation)
+        case place(generation: Generation)
+        case move(after: Term)
         case fold(after: Int64?)
         case probe(Incarnation)
         case ask(after: Instant)
@@ -295,7 +296,7 @@ package struct CoordinatorDecisions: Sendable {
     }
 
     /// Asks again if a question was lost.
-    private mutating func ask(_ term: Int64, now: Instant, into effects: inout [Effect]) {
+    private mutating func ask(_ term: Term, now: Instant, into effects: inout [Effect]) {
         guard now - lastSign >= settings.askInterval else { return wake(at: lastSign + settings.askInterval) }
         guard !waiting.contains(where: { $0.record == .ask(after: lastSign) }) else { return }
         waiting.append(Waiting(record: .ask(after: lastSign), retry: now + settings.appendTimeout))

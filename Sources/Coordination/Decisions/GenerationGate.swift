@@ -1,4 +1,5 @@
 package import Cluster
+package import Log
 
 /// The fence at every receiver: decides what happens to messages that carry a generation.
 ///
@@ -14,7 +15,7 @@ package struct GenerationGate: Sendable, Equatable {
     }
 
     /// 0 before the first.
-    package private(set) var generation: Int64 = 0
+    package private(set) var generation: Generation = 0
     /// The node that commands the generation's workers. nil while this node takes part in none.
     package private(set) var driver: NodeID?
     private var members: [NodeID] = []
@@ -37,13 +38,13 @@ package struct GenerationGate: Sendable, Equatable {
 
     /// Judges a message between two nodes that take part. ``RemoteExchange`` does the same for a stream and each of its
     /// frames.
-    package func judge(_ generation: Int64, from sender: NodeID) -> Verdict {
+    package func judge(_ generation: Generation, from sender: NodeID) -> Verdict {
         if generation > self.generation { return .ahead }
         return generation == self.generation && members.contains(sender) ? .accepted : .refused
     }
 
     /// Judges a command. Only the driver may give commands.
-    package func judge(_ generation: Int64, commandOf sender: NodeID) -> Verdict {
+    package func judge(_ generation: Generation, commandOf sender: NodeID) -> Verdict {
         if generation > self.generation { return .ahead }
         return generation == self.generation && sender == driver ? .accepted : .refused
     }

@@ -1,4 +1,5 @@
 package import Cluster
+package import Log
 
 /// How one process becomes a node, stays one and stops being one. It is a value without I/O.
 ///
@@ -64,7 +65,7 @@ package struct NodeLife: Sendable {
     package let settings: Settings
     package private(set) var phase: Phase
     /// The newest generation that this life has read back. 0 before the first.
-    package private(set) var generation: Int64 = 0
+    package private(set) var generation: Generation = 0
     /// When this node last knew the log up to its end, by its own clock.
     package private(set) var lastRead: Instant?
     private var rejoinDelay: Int64

@@ -15,7 +15,7 @@ struct Course: Sendable {
     /// nil to begin with the log.
     var baseline: SnapshotManifest?
     /// Where batches began and ended, as far as that is not after the baseline.
-    var cuts: [RelationID: [Int64]] = [:]
+    var cuts: [RelationID: [Epoch]] = [:]
     /// The later ones that the lane has still to reach.
     var stops: [EpochDriver.Stop] = []
     var departure: Departure?

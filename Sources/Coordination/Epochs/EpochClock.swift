@@ -31,14 +31,14 @@ package struct EpochClock: Sendable, Equatable {
 
     package enum Effect: Sendable, Equatable {
         /// Begin this epoch. Partitions in `limited` have more input than it takes.
-        case begin(epoch: Int64, frontier: Frontier, limited: Set<TopicPartition>)
+        case begin(epoch: Epoch, frontier: Frontier, limited: Set<TopicPartition>)
         /// Ask again at this time (microseconds since 1970), unless something happens first.
         case wake(at: Int64)
     }
 
     package let limits: Limits
     /// The last epoch that began, and what it covers. 0 before the first.
-    package private(set) var epoch: Int64
+    package private(set) var epoch: Epoch
     package private(set) var frontier: Frontier
     package private(set) var isRunning = false
     /// Records of a partition that the next epoch takes at most, so that none takes long.
@@ -48,7 +48,7 @@ package struct EpochClock: Sendable, Equatable {
     /// The average payload bytes of a record in each partition, in the last epoch that read any.
     private var recordBytes: [TopicPartition: Int64] = [:]
 
-    package init(limits: Limits, epoch: Int64, frontier: Frontier) {
+    package init(limits: Limits, epoch: Epoch, frontier: Frontier) {
         self.limits = limits
         self.epoch = epoch
         self.frontier = frontier

@@ -7,7 +7,7 @@ internal import Log
 extension EpochDriver {
     /// A snapshot that a relation's lane could not begin with, and why.
     struct Misfit: Sendable {
-        var epoch: Int64
+        var epoch: Epoch
         var reason: String
     }
 

@@ -22,18 +22,18 @@ extension EpochDriver {
 
     /// An epoch at which the changes for sinks are cut.
     struct Stop: Sendable {
-        var epoch: Int64
+        var epoch: Epoch
         var frontier: Frontier
         /// The last tick below the frontier.
         var clock: Int64?
         var sinks: [RelationID]
 
         /// See ``StepPlan/cuts``.
-        var cuts: [RelationID: Int64] { Dictionary(sinks.map { ($0, epoch) }) { $1 } }
+        var cuts: [RelationID: Epoch] { Dictionary(sinks.map { ($0, epoch) }) { $1 } }
 
         /// The stops in order of their epochs.
         static func all(_ sinks: [RelationID: SinkRecord]) -> [Stop] {
-            var stops: [Int64: Stop] = [:]
+            var stops: [Epoch: Stop] = [:]
             for (name, record) in sinks.sorted(by: { $0.key < $1.key }) {
                 for point in [record.from, record.to] {
                     guard let point, let frontier = Frontier(token: point.frontier) else { continue }

@@ -1,6 +1,7 @@
 package import Actors
 internal import Cluster
 internal import Dataflow
+package import Log
 
 /// What the driver knows of its generation's sinks.
 package struct SinkRoster: Sendable {
@@ -13,10 +14,10 @@ package struct SinkRoster: Sendable {
         case opening
         case resting(last: SinkRecord?)
         /// With the epoch from which the main lane has it.
-        case running(since: Int64)
+        case running(since: Epoch)
         case stopping
         /// Until it is built again. Without an epoch, what it has written is not known.
-        case failed(String, since: Int64?)
+        case failed(String, since: Epoch?)
     }
 
     /// Why a sink's task is over.
@@ -33,8 +34,6 @@ package struct SinkRoster: Sendable {
     package fileprivate(set) var sinks: [SinkDefinition] = []
     /// Sinks that begin once a snapshot has them.
     package fileprivate(set) var awaitingSnapshot: Set<Int64> = []
-    /// Sinks whose last batch could not be read. No snapshot has them, because it would not know what they have written.
-    fileprivate(set) var unreadable: Set<RelationID> = []
     /// The versions of the catalog, the control state and the active relations at the last review, or nil if the next
     /// event must be followed by one.
     fileprivate var reviewed: [Int64]?
@@ -53,11 +52,6 @@ extension EpochDriver {
         roster.read(fold)
         var written = opening.sinks
         for sink in roster.sinks {
-            if let reason = opening.unreadableSinks[sink.id] {
-                roster.states[sink.id] = .failed(reason, since: nil)
-                roster.unreadable.insert(sink.relation)
-                continue
-            }
             let state = state(after: opening.sinks[sink.relation], reached: opening.last?.epoch ?? 0)
             roster.states[sink.id] = state
             written[sink.relation] = if case .resting(let last) = state { sink.written(last) } else { nil }
@@ -66,7 +60,7 @@ extension EpochDriver {
     }
 
     /// A batch beyond the epochs is that of a later driver, or of another log.
-    private func state(after last: SinkRecord?, reached epoch: Int64) -> SinkRoster.State {
+    private func state(after last: SinkRecord?, reached epoch: Epoch) -> SinkRoster.State {
         guard let end = last?.to.epoch, end > epoch else { return .resting(last: last) }
         return .failed("it has written epoch \(end), and the log's last one is \(epoch)", since: nil)
     }
@@ -98,7 +92,7 @@ extension EpochDriver {
     }
 
     /// The epoch from which the main lane has the sink with its present input.
-    private func since(_ sink: SinkDefinition) -> Int64? {
+    private func since(_ sink: SinkDefinition) -> Epoch? {
         changes.contains { $0.names.contains(sink.relation) } ? nil : activeSince[sink.relation]
     }
 

@@ -1,12 +1,12 @@
 internal import Actors
 internal import Dataflow
-internal import Log
+package import Log
 
 /// Snapshots of the main lane, while its epochs go on. The state at the end of an epoch's step is written in the
 /// background. It counts once the epoch is committed and the control log has the manifest.
 extension EpochDriver {
     /// The epoch of the snapshot that has begun already. The next later one answers a request that comes now.
-    package var begunSnapshot: Int64 { snapshots.epoch ?? .min }
+    package var begunSnapshot: Epoch { snapshots.epoch ?? .min }
 
     mutating func wantSnapshot(_ turn: inout Turn) {
         snapshots.isWanted = true
@@ -42,7 +42,7 @@ extension EpochDriver {
         let changing = Set(changes.flatMap(\.names))
         let without = turn.fold.catalog.ordered.filter { relation in
             changing.contains(relation.id) || activeSince[relation.id].map { $0 <= committed.epoch } != true
-                || lostReason(relation.id, turn.fold) != nil || roster.unreadable.contains(relation.id)
+                || lostReason(relation.id, turn.fold) != nil
         }
         let manifest = SnapshotManifest(
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,

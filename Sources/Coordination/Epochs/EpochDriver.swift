@@ -83,7 +83,7 @@ package struct EpochDriver: Sendable {
         case openSink(SinkDefinition)
         /// Write the changes of a sink that the main lane has since an epoch, with the log that was opened last. If it
         /// `nets`, all nodes can read the record of a netted batch. Answer: `sinkEnded`.
-        case runSink(SinkDefinition, since: Int64, nets: Bool)
+        case runSink(SinkDefinition, since: Epoch, nets: Bool)
 
         // These have no answer.
 
@@ -147,20 +147,18 @@ package struct EpochDriver: Sendable {
     /// What this node found when it became the writer of the epochs' topic.
     package struct Opening: Sendable {
         /// The number of its writer.
-        package var term: Int64
+        package var term: Term
         /// The newest valid epoch. nil before the first.
         package var last: EpochRecord?
         /// The last tick below that epoch's frontier.
         package var clock: Int64?
         /// For each sink, the last batch that it wrote.
         package var sinks: [RelationID: SinkRecord]
-        /// Why that cannot be read, by ``SinkDefinition/id``. These sinks stay stopped.
-        package var unreadableSinks: [Int64: String] = [:]
         /// What the generation begins with. nil to replay everything.
         package var snapshot: SnapshotStart?
 
         package init(
-            term: Int64, last: EpochRecord?, clock: Int64?, sinks: [RelationID: SinkRecord] = [:],
+            term: Term, last: EpochRecord?, clock: Int64?, sinks: [RelationID: SinkRecord] = [:],
             snapshot: SnapshotStart? = nil
         ) {
             self.snapshot = snapshot
@@ -178,9 +176,9 @@ package struct EpochDriver: Sendable {
         /// Partitions that grow by the clock alone.
         package var paced: Set<TopicPartition>
         /// The oldest epoch that a query is reading now.
-        package var pinned: Int64?
+        package var pinned: Epoch?
 
-        package init(ends: [TopicPartition: Int64], paced: Set<TopicPartition> = [], pinned: Int64? = nil) {
+        package init(ends: [TopicPartition: Int64], paced: Set<TopicPartition> = [], pinned: Epoch? = nil) {
             self.ends = ends
             self.paced = paced
             self.pinned = pinned
@@ -207,12 +205,12 @@ package struct EpochDriver: Sendable {
 
     /// A committed epoch.
     package struct Committed: Sendable, Equatable {
-        package var epoch: Int64
+        package var epoch: Epoch
         package var frontier: Frontier
         /// The last tick below the frontier, in microseconds since 1970; nil before the first.
         package var clock: Int64?
 
-        package init(epoch: Int64 = 0, frontier: Frontier = Frontier(), clock: Int64? = nil) {
+        package init(epoch: Epoch = 0, frontier: Frontier = Frontier(), clock: Int64? = nil) {
             self.epoch = epoch
             self.frontier = frontier
             self.clock = clock
@@ -248,8 +246,8 @@ package struct EpochDriver: Sendable {
     }
 
     package let settings: Settings
-    package let generation: Int64
-    private(set) var term: Int64 = 0
+    package let generation: Generation
+    private(set) var term: Term = 0
     var phase = Phase.resting
 
     // Progress.
@@ -267,9 +265,9 @@ package struct EpochDriver: Sendable {
     var reached = Frontier()
     /// The ends at the last look.
     var ends: [TopicPartition: Int64] = [:]
-    private var pinned: Int64?
+    private var pinned: Epoch?
     /// When epochs were committed, oldest first.
-    private var history: [(epoch: Int64, time: Instant)] = []
+    private var history: [(epoch: Epoch, time: Instant)] = []
 
     // The graph, and the changes that wait for it.
     /// What the generation began with. nil before.
@@ -283,12 +281,12 @@ package struct EpochDriver: Sendable {
     /// The operators in the main lane.
     var nodes: Set<OperatorID> = []
     /// Relations with operators in the main lane, and the epoch from which their rows are correct.
-    var activeSince: [RelationID: Int64] = [:] {
+    var activeSince: [RelationID: Epoch] = [:] {
         didSet { activeVersion += 1 }
     }
     private(set) var activeVersion: Int64 = 0
     /// The first epoch of the relations that came last.
-    var lastActivation: Int64 = .min
+    var lastActivation: Epoch = .min
     /// Whether all workers can follow a ``Course``.
     private(set) var resumesBuilds: Bool = false
     /// Whether all workers can leave operators out of an epoch that nothing reaches.
@@ -321,7 +319,7 @@ package struct EpochDriver: Sendable {
     /// What the generation began with, if it was a snapshot.
     private(set) var origin: SnapshotStart?
     /// The epochs of the newer snapshots that it could not begin with.
-    private(set) var passedOver: Set<Int64> = []
+    private(set) var passedOver: Set<Epoch> = []
     var snapshots = SnapshotClock()
     /// Nodes in the main lane whose state has moved: see ``StateMove``.
     var spread: Set<OperatorID> = []
@@ -341,7 +339,7 @@ package struct EpochDriver: Sendable {
     private var tries: [NodeID: Int64] = [:]
 
     /// - Parameter pending: changes that an earlier generation left unfinished.
-    package init(generation: Int64, settings: Settings, pending: Set<Int64> = []) {
+    package init(generation: Generation, settings: Settings, pending: Set<Int64> = []) {
         self.generation = generation
         self.settings = settings
         self.pending = pending
@@ -577,7 +575,7 @@ package struct EpochDriver: Sendable {
     }
 
     /// Versions below this are never read again.
-    private var forgetLimit: Int64 {
+    private var forgetLimit: Epoch {
         min(committed.epoch, pinned ?? .max, history.first?.epoch ?? .max)
     }
 

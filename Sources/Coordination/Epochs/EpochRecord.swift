@@ -5,20 +5,20 @@ package import Log
 ///
 /// It is durable before any answer at *e* is given. For a virtual topic, only this record fixes the end.
 package struct EpochRecord: Hashable, Sendable, Codable {
-    package var epoch: Int64
+    package var epoch: Epoch
     package var frontier: Frontier
     /// The control version of the epoch's graph.
     package var controlVersion: Int64
     /// The assignment of vnodes to workers. 1 as long as there is one node.
-    package var generation: Int64
+    package var generation: Generation
     /// The number of the coordinator's writer in the log. A record with a lower term than an earlier one does not
     /// count.
-    package var term: Int64
+    package var term: Term
     /// Relations that are being built. After a restart they are built aside again, so that they do not hold up others.
     /// nil if there are none.
     package var building: [RelationID]?
 
-    package init(epoch: Int64, frontier: Frontier, controlVersion: Int64, generation: Int64, term: Int64) {
+    package init(epoch: Epoch, frontier: Frontier, controlVersion: Int64, generation: Generation, term: Term) {
         self.epoch = epoch
         self.frontier = frontier
         self.controlVersion = controlVersion
@@ -46,10 +46,10 @@ extension EpochRecord {
                 forKey: .frontier, in: values, debugDescription: "not a frontier: \(token)")
         }
         self.init(
-            epoch: try values.decode(Int64.self, forKey: .epoch), frontier: frontier,
+            epoch: try values.decode(Epoch.self, forKey: .epoch), frontier: frontier,
             controlVersion: try values.decode(Int64.self, forKey: .controlVersion),
-            generation: try values.decode(Int64.self, forKey: .generation),
-            term: try values.decode(Int64.self, forKey: .term))
+            generation: try values.decode(Generation.self, forKey: .generation),
+            term: try values.decode(Term.self, forKey: .term))
         building = try values.decodeIfPresent([RelationID].self, forKey: .building)
     }
 

@@ -72,7 +72,7 @@ internal import Log
     }
 
     private func decide(_ request: DriverRequest) async throws(CoordinationError) -> Int64 {
-        if request == .snapshot { return try await snapshots.make() }
+        if request == .snapshot { return try await snapshots.make().rawValue }
         guard generation.leads else { throw served.catchingUp }
         switch request {
         case .change(let change): return try await decide(change)

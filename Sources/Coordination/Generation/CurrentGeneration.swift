@@ -23,7 +23,7 @@ internal import Synchronization
     var epochWriter: (any LogWriter)?
     private var driver: EpochDriver
     /// The newest generation that was broken off, and why.
-    private nonisolated let broken = Mutex<(generation: Int64, reason: String)>((0, ""))
+    private nonisolated let broken = Mutex<(generation: Generation, reason: String)>((0, ""))
     /// Rings when there may be something to do between two epochs.
     nonisolated let bell = Doorbell()
     /// Rings when this node's part in a generation may be over, or when another one may begin.
@@ -61,7 +61,7 @@ internal import Synchronization
     func stop(topic: String, _ source: StoppedSource) { tell(.stopped(topic: topic, source)) }
 
     /// Ends a generation of a cluster, from any thread. Once an edge has broken, its results may be incomplete.
-    nonisolated func breakOff(_ generation: Int64, _ reason: String) {
+    nonisolated func breakOff(_ generation: Generation, _ reason: String) {
         broken.withLock { broken in
             if generation > broken.generation { broken = (generation, reason) }
         }
@@ -159,7 +159,7 @@ internal import Synchronization
     /// This node's part in a generation, for a call from another node.
     ///
     /// - Throws: `superseded` if this node takes part in another generation.
-    func part(_ generation: Int64) throws(CoordinationError) -> Part {
+    func part(_ generation: Generation) throws(CoordinationError) -> Part {
         guard let part, part.generation == generation, seat.gate?.generation == generation else {
             // The log may already hold what the caller knows.
             control.bell.ring()
@@ -173,13 +173,13 @@ internal import Synchronization
     }
 
     /// The same for a call that changes something. Only the driver may make it.
-    func part(_ generation: Int64, drivenBy caller: NodeID?) throws(CoordinationError) -> Part {
+    func part(_ generation: Generation, drivenBy caller: NodeID?) throws(CoordinationError) -> Part {
         let part = try part(generation)
         try checkCommand(of: caller, generation)
         return part
     }
 
-    func checkCommand(of caller: NodeID?, _ generation: Int64) throws(CoordinationError) {
+    func checkCommand(of caller: NodeID?, _ generation: Generation) throws(CoordinationError) {
         if let caller, seat.gate?.judge(generation, commandOf: caller) == .accepted { return }
         control.bell.ring()
         throw CoordinationError(

@@ -8,10 +8,10 @@ internal import Log
 /// It is empty on nodes that do not drive.
 struct EpochProgress: Sendable, SourceFaults {
     /// The number of the epochs' writer.
-    let term: Int64
+    let term: Term
     let committed: EpochDriver.Committed
     /// The last epoch that began, and what it covers.
-    let begun: (epoch: Int64, frontier: Frontier)
+    let begun: (epoch: Epoch, frontier: Frontier)
     /// The last epoch that earlier generations recorded. nil if there is none, or before it is known.
     let inherited: EpochRecord?
     /// Whether the generation covers everything that the log held when it began.
@@ -19,7 +19,7 @@ struct EpochProgress: Sendable, SourceFaults {
     /// Versions of the catalog that have not taken effect.
     let pending: Set<Int64>
     /// Relations in the main lane, and the epoch from which their rows are correct.
-    let activeSince: [RelationID: Int64]
+    let activeSince: [RelationID: Epoch]
     let failedBuilds: [RelationID: String]
     let sinks: SinkRoster
 
@@ -33,7 +33,7 @@ struct EpochProgress: Sendable, SourceFaults {
     /// What the snapshot covers that the generation began with.
     let restored: Frontier
     /// The epoch of the snapshot that has begun already. The next later one answers a request that comes now.
-    let begunSnapshot: Int64
+    let begunSnapshot: Epoch
     /// Whether a file is damaged that the newest snapshot needs.
     let isSnapshotDamaged: Bool
 

@@ -23,7 +23,7 @@ internal import Synchronization
     /// The offset after the last epoch record.
     var epochsEnd: Int64 = 0
     /// The snapshot that this node cannot get at, and why. Then it can take part in no generation.
-    private nonisolated let resignation = Mutex<(epoch: Int64, error: CoordinationError)?>(nil)
+    private nonisolated let resignation = Mutex<(epoch: Epoch, error: CoordinationError)?>(nil)
     nonisolated let exchangeCounters = ExchangeCounters()
     nonisolated let formerWorkers = FormerWorkers()
     /// When this node's part in the generation began, and how many microseconds it took to catch up. The latter is
@@ -31,7 +31,7 @@ internal import Synchronization
     private(set) var began = Instant(microseconds: 0)
     var recovery: Int64?
     /// Why a generation has ended, and which one.
-    private(set) var lastEnd: (generation: Int64, reason: String)?
+    private(set) var lastEnd: (generation: Generation, reason: String)?
     /// The generation has failed for a reason that the next one avoids: a damaged snapshot, or a view that is suspended now.
     var mayBeginAgain = false
     /// Workers that read a snapshot before this node takes part.

@@ -1,7 +1,7 @@
 internal import Actors
 internal import Cluster
 package import Dataflow
-internal import Log
+package import Log
 
 /// A node's *part* in one generation: its workers, their edges to other nodes, and whether the node drives the epochs.
 struct Part: Sendable {
@@ -15,7 +15,7 @@ struct Part: Sendable {
     /// The edges to workers of other nodes.
     let exchange: RemoteExchange?
 
-    var generation: Int64 { placement.generation }
+    var generation: Generation { placement.generation }
 
     var remotes: [RemoteMember] { group.members.compactMap { $0 as? RemoteMember } }
 }
@@ -25,12 +25,12 @@ struct Part: Sendable {
 /// It stays while a new generation catches up. So reads go on, and never go back in time.
 struct Serving: Sendable {
     var group: WorkerGroup
-    var epoch: Int64
+    var epoch: Epoch
     var frontier: Frontier
     /// The last tick below the frontier, in microseconds since 1970; nil before the first.
     var clock: Int64?
     /// The epoch from which each relation's rows are correct.
-    var activeSince: [RelationID: Int64]
+    var activeSince: [RelationID: Epoch]
     /// For views that are no longer kept up to date, the last epoch with correct rows.
     var stale: [RelationID: CommitNotice.Stale]
     /// The control version that the driver knew, and the changes up to it whose names have not switched yet.
@@ -48,14 +48,14 @@ struct Serving: Sendable {
 
 /// The driver's news to the other nodes when an epoch is committed, or during a replay.
 package struct CommitNotice: Sendable, Codable, Hashable {
-    package var generation: Int64
+    package var generation: Generation
     /// The control version that the ids in `activeSince` belong to.
     package var controlVersion: Int64
-    package var epoch: Int64
+    package var epoch: Epoch
     /// As a token.
     package var frontier: String
     package var clock: Int64?
-    package var activeSince: [RelationID: Int64]
+    package var activeSince: [RelationID: Epoch]
     /// Changes whenever `activeSince` does, within a generation.
     package var activeVersion: Int64?
     /// Set if `activeSince` is left out, because the receiver has been told that version.
@@ -72,15 +72,15 @@ package struct CommitNotice: Sendable, Codable, Hashable {
 
     /// The last epoch in which a view's rows are correct.
     package struct Stale: Sendable, Codable, Hashable {
-        package var epoch: Int64
+        package var epoch: Epoch
         /// As a token.
         package var frontier: String
         package var clock: Int64?
     }
 
     package init(
-        generation: Int64, controlVersion: Int64, epoch: Int64, frontier: String, clock: Int64?,
-        activeSince: [RelationID: Int64], isReady: Bool, replay: Progress, builds: [RelationID: Progress],
+        generation: Generation, controlVersion: Int64, epoch: Epoch, frontier: String, clock: Int64?,
+        activeSince: [RelationID: Epoch], isReady: Bool, replay: Progress, builds: [RelationID: Progress],
         stale: [RelationID: Stale]? = nil
     ) {
         self.generation = generation

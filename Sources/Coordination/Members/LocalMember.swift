@@ -1,5 +1,6 @@
 package import Actors
 package import Dataflow
+package import Log
 
 /// This node's workers in one generation.
 package actor LocalMember: Member {
@@ -8,7 +9,7 @@ package actor LocalMember: Member {
     nonisolated let snapshots: SnapshotStore?
     private nonisolated let memory: MemoryBudget
     /// Ends this node, because it cannot get at the snapshot of an epoch.
-    nonisolated let resign: @Sendable (_ epoch: Int64, CoordinationError) -> Void
+    nonisolated let resign: @Sendable (_ epoch: Epoch, CoordinationError) -> Void
     /// Of the main lane, per worker of this node.
     var shards: [ShardSet]
     /// Of lanes that build aside.
@@ -16,7 +17,7 @@ package actor LocalMember: Member {
 
     package init(
         _ pool: WorkerPool, memory: MemoryBudget = MemoryBudget(), snapshots: SnapshotStore? = nil,
-        resign: @escaping @Sendable (Int64, CoordinationError) -> Void = { _, _ in }
+        resign: @escaping @Sendable (Epoch, CoordinationError) -> Void = { _, _ in }
     ) {
         self.resign = resign
         self.memory = memory
@@ -34,7 +35,7 @@ package actor LocalMember: Member {
     }
 
     package func rows(
-        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64
+        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch
     ) async throws(CoordinationError) -> [Delta] {
         var rows: [Delta] = []
         // A view that was just dropped has no shards. That must not look like a view without rows.
@@ -53,7 +54,7 @@ package actor LocalMember: Member {
         return rows
     }
 
-    func rows(of view: RelationID, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
+    func rows(of view: RelationID, asOf epoch: Epoch, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
         guard pool.local.contains(key.worker), let shard = shards[key.worker - pool.local.lowerBound].views[view] else {
             throw Self.dropped(view)
         }
@@ -68,7 +69,7 @@ package actor LocalMember: Member {
     }
 
     package func changes(
-        of sink: RelationID, after epoch: Int64, upTo end: Int64
+        of sink: RelationID, after epoch: Epoch, upTo end: Epoch
     ) async throws(CoordinationError) -> [Delta] {
         var changes: [Delta] = []
         for shard in shards.compactMap({ $0.shard(.sinks, of: sink) }) {
@@ -81,7 +82,7 @@ package actor LocalMember: Member {
     }
 
     package func rows(
-        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64, through fragment: QueryFragment
+        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch, through fragment: QueryFragment
     ) async throws(CoordinationError) -> FragmentRows {
         let found = shards.compactMap { $0.shard(kind, of: name) }
         guard kind != .views || found.count == shards.count else { throw Self.dropped(name) }
@@ -115,7 +116,7 @@ package actor LocalMember: Member {
     }
 
     /// Why shards do not have the rows of an epoch.
-    private static func missing(_ name: RelationID, _ epoch: Int64, in shards: [ViewShard]) async -> CoordinationError {
+    private static func missing(_ name: RelationID, _ epoch: Epoch, in shards: [ViewShard]) async -> CoordinationError {
         for shard in shards where await shard.isReleased {
             return CoordinationError(.notReady, "the last rows of \"\(name.label)\" had to make room for other views")
         }
@@ -145,7 +146,7 @@ package actor LocalMember: Member {
 extension ViewShard {
     /// The fragment's result for the shard's rows, or the query's error. nil if the epoch was forgotten.
     fileprivate nonisolated func found(
-        asOf epoch: Int64, _ fragment: QueryFragment, _ room: MemoryBudget.Share
+        asOf epoch: Epoch, _ fragment: QueryFragment, _ room: MemoryBudget.Share
     ) async -> Result<[Delta]?, QueryError> {
         do throws(QueryError) {
             return .success(try await rows(asOf: epoch, fragment, in: room))

@@ -1,5 +1,6 @@
 package import Actors
 package import Dataflow
+internal import Log
 
 /// A node's part in one generation, as the driver sees it: workers that it can command.
 ///
@@ -8,16 +9,16 @@ package import Dataflow
 protocol Member: Sendable {
     func perform<Command: MemberCommand>(_ command: Command) async throws(CoordinationError) -> Command.Answer
     /// The rows that the node's shards of a relation hold at an epoch, consolidated per worker.
-    func rows(_ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64) async throws(CoordinationError) -> [Delta]
+    func rows(_ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch) async throws(CoordinationError) -> [Delta]
     /// The net change of a sink's input between two epochs, from the node's workers. See
     /// ``ViewShard/take(after:upTo:)``.
-    func changes(of sink: RelationID, after epoch: Int64, upTo end: Int64) async throws(CoordinationError) -> [Delta]
+    func changes(of sink: RelationID, after epoch: Epoch, upTo end: Epoch) async throws(CoordinationError) -> [Delta]
     /// Runs a query's fragment on these rows, where they are. An error of the query is returned as its answer.
     func rows(
-        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64, through fragment: QueryFragment
+        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch, through fragment: QueryFragment
     ) async throws(CoordinationError) -> FragmentRows
     /// The rows of a view that have a key, and maybe others.
-    func rows(of view: RelationID, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta]
+    func rows(of view: RelationID, asOf epoch: Epoch, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta]
     func facts() async throws(CoordinationError) -> MemberFacts
 }
 

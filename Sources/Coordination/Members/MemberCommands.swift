@@ -2,6 +2,7 @@ package import Actors
 internal import Cluster
 package import Dataflow
 internal import Distributed
+package import Log
 
 /// A command of a generation's driver to its members. The driver calls `group.perform(command)`.
 ///
@@ -12,7 +13,7 @@ protocol MemberCommand: Sendable {
     /// Makes this node's workers do it.
     func perform(by member: isolated LocalMember) async throws(CoordinationError) -> Answer
     /// Calls the method of another node.
-    func call(_ port: MemberPort, _ generation: Int64) async throws -> Answer
+    func call(_ port: MemberPort, _ generation: Generation) async throws -> Answer
     /// How long another node may take.
     static var limit: Duration { get }
 }
@@ -56,11 +57,11 @@ struct OpenLane: MemberCommand {
 
     func perform(by member: isolated LocalMember) async { await member.pool.openLane(lane) }
 
-    func call(_ port: MemberPort, _ generation: Int64) async throws { try await port.openLane(generation, lane) }
+    func call(_ port: MemberPort, _ generation: Generation) async throws { try await port.openLane(generation, lane) }
 }
 
 extension MemberPort {
-    package distributed func openLane(_ generation: Int64, _ lane: LaneID) async throws {
+    package distributed func openLane(_ generation: Generation, _ lane: LaneID) async throws {
         try await perform(OpenLane(lane: lane), generation)
     }
 }
@@ -74,11 +75,11 @@ struct CloseLane: MemberCommand {
         member.aside[lane] = nil
     }
 
-    func call(_ port: MemberPort, _ generation: Int64) async throws { try await port.closeLane(generation, lane) }
+    func call(_ port: MemberPort, _ generation: Generation) async throws { try await port.closeLane(generation, lane) }
 }
 
 extension MemberPort {
-    package distributed func closeLane(_ generation: Int64, _ lane: LaneID) async throws {
+    package distributed func closeLane(_ generation: Generation, _ lane: LaneID) async throws {
         try await perform(CloseLane(lane: lane), generation)
     }
 }
@@ -95,14 +96,14 @@ struct AdoptLane: MemberCommand {
         member.merge(member.aside.removeValue(forKey: lane) ?? [])
     }
 
-    func call(_ port: MemberPort, _ generation: Int64) async throws {
+    func call(_ port: MemberPort, _ generation: Generation) async throws {
         try await port.adopt(generation, nodes, tables: tables, from: lane)
     }
 }
 
 extension MemberPort {
     package distributed func adopt(
-        _ generation: Int64, _ nodes: Set<OperatorID>, tables: Set<RelationID>, from lane: LaneID
+        _ generation: Generation, _ nodes: Set<OperatorID>, tables: Set<RelationID>, from lane: LaneID
     ) async throws {
         try await perform(AdoptLane(lane: lane, nodes: nodes, tables: tables), generation)
     }
@@ -123,7 +124,7 @@ struct OpenTopic: MemberCommand {
         }
     }
 
-    func call(_ port: MemberPort, _ generation: Int64) async throws {
+    func call(_ port: MemberPort, _ generation: Generation) async throws {
         try await port.openTopic(generation, topic, opening, marks: [:])
     }
 }
@@ -131,7 +132,7 @@ struct OpenTopic: MemberCommand {
 extension MemberPort {
     /// - Parameter marks: builds up to wire version 6 send how far files were read. Only the driver ever needed that.
     package distributed func openTopic(
-        _ generation: Int64, _ topic: String, _ opening: TopicOpening, marks: [Int: [String: UInt64]]
+        _ generation: Generation, _ topic: String, _ opening: TopicOpening, marks: [Int: [String: UInt64]]
     ) async throws {
         try await perform(OpenTopic(topic: topic, opening: opening), generation)
     }
@@ -142,11 +143,13 @@ struct CloseTopic: MemberCommand {
 
     func perform(by member: isolated LocalMember) async { await member.pool.connectors.close(topic) }
 
-    func call(_ port: MemberPort, _ generation: Int64) async throws { try await port.closeTopic(generation, topic) }
+    func call(_ port: MemberPort, _ generation: Generation) async throws {
+        try await port.closeTopic(generation, topic)
+    }
 }
 
 extension MemberPort {
-    package distributed func closeTopic(_ generation: Int64, _ topic: String) async throws {
+    package distributed func closeTopic(_ generation: Generation, _ topic: String) async throws {
         try await perform(CloseTopic(topic: topic), generation)
     }
 }
@@ -167,13 +170,13 @@ struct InstallNodes: MemberCommand {
         if lane == .main { member.merge(made) } else { member.aside[lane] = made }
     }
 
-    func call(_ port: MemberPort, _ generation: Int64) async throws {
+    func call(_ port: MemberPort, _ generation: Generation) async throws {
         try await port.install(generation, setup, into: lane)
     }
 }
 
 extension MemberPort {
-    package distributed func install(_ generation: Int64, _ setup: LaneSetup, into lane: LaneID) async throws {
+    package distributed func install(_ generation: Generation, _ setup: LaneSetup, into lane: LaneID) async throws {
         try await perform(InstallNodes(setup: setup, lane: lane), generation)
     }
 }
@@ -188,13 +191,14 @@ struct RemoveNodes: MemberCommand {
         for index in member.shards.indices { member.shards[index].remove(names) }
     }
 
-    func call(_ port: MemberPort, _ generation: Int64) async throws {
+    func call(_ port: MemberPort, _ generation: Generation) async throws {
         try await port.remove(generation, names, nodes: nodes)
     }
 }
 
 extension MemberPort {
-    package distributed func remove(_ generation: Int64, _ names: Set<RelationID>, nodes: Set<OperatorID>) async throws
+    package distributed func remove(_ generation: Generation, _ names: Set<RelationID>, nodes: Set<OperatorID>)
+        async throws
     {
         try await perform(RemoveNodes(names: names, nodes: nodes), generation)
     }
@@ -217,13 +221,13 @@ struct RunStep: MemberCommand {
         }
     }
 
-    func call(_ port: MemberPort, _ generation: Int64) async throws -> [StepReport] {
+    func call(_ port: MemberPort, _ generation: Generation) async throws -> [StepReport] {
         try await port.run(generation, plan)
     }
 }
 
 extension MemberPort {
-    package distributed func run(_ generation: Int64, _ plan: StepPlan) async throws -> [StepReport] {
+    package distributed func run(_ generation: Generation, _ plan: StepPlan) async throws -> [StepReport] {
         try await perform(RunStep(plan: plan), generation)
     }
 }
@@ -258,11 +262,11 @@ struct RestoreLane: MemberCommand {
         }
     }
 
-    func call(_ port: MemberPort, _ generation: Int64) async throws { try await port.restore(generation, source) }
+    func call(_ port: MemberPort, _ generation: Generation) async throws { try await port.restore(generation, source) }
 }
 
 extension MemberPort {
-    package distributed func restore(_ generation: Int64, _ source: SnapshotSource) async throws {
+    package distributed func restore(_ generation: Generation, _ source: SnapshotSource) async throws {
         try await perform(RestoreLane(source: source), generation)
     }
 }
@@ -270,7 +274,7 @@ extension MemberPort {
 /// Writes what the workers put out since the step before, while they go on. `run` begins the files' names.
 struct WriteSnapshot: MemberCommand {
     let run: String
-    let epoch: Int64
+    let epoch: Epoch
 
     /// It may be all that the node keeps.
     static let limit = RunStep.limit
@@ -287,14 +291,14 @@ struct WriteSnapshot: MemberCommand {
         }
     }
 
-    func call(_ port: MemberPort, _ generation: Int64) async throws -> [SnapshotPart] {
+    func call(_ port: MemberPort, _ generation: Generation) async throws -> [SnapshotPart] {
         try await port.writeSnapshot(generation, run: run, epoch: epoch)
     }
 }
 
 extension MemberPort {
     package distributed func writeSnapshot(
-        _ generation: Int64, run: String, epoch: Int64
+        _ generation: Generation, run: String, epoch: Epoch
     ) async throws -> [SnapshotPart] {
         try await perform(WriteSnapshot(run: run, epoch: epoch), generation)
     }

@@ -1,5 +1,6 @@
 package import Cluster
 package import Distributed
+package import Log
 
 /// The calls that nodes make to each other. Every node has one such actor, named ``MemberPort/name``.
 ///
@@ -58,10 +59,10 @@ package distributed actor MemberPort {
     // MARK: Calls from the driver
 
     /// Returns when the node takes part in the generation and accepts edges from the other nodes.
-    package distributed func begin(_ generation: Int64) async throws { _ = try await part(generation) }
+    package distributed func begin(_ generation: Generation) async throws { _ = try await part(generation) }
 
     /// Opens the node's edges to the others. All nodes have begun by then.
-    package distributed func connect(_ generation: Int64) async throws {
+    package distributed func connect(_ generation: Generation) async throws {
         try await generations.openEdges(of: try await part(generation))
     }
 
@@ -76,17 +77,17 @@ package distributed actor MemberPort {
     }
 
     /// Does what the generation's driver commands (``MemberCommand``).
-    func perform<Command: MemberCommand>(_ command: Command, _ generation: Int64) async throws -> Command.Answer {
+    func perform<Command: MemberCommand>(_ command: Command, _ generation: Generation) async throws -> Command.Answer {
         try await part(generation).member.perform(command)
     }
 
-    private func part(_ generation: Int64) async throws(CoordinationError) -> Part {
+    private func part(_ generation: Generation) async throws(CoordinationError) -> Part {
         try await current.part(generation, drivenBy: ClusterActorSystem.caller)
     }
 
     // MARK: Calls from any node
 
-    package distributed func facts(_ generation: Int64) async throws -> MemberFacts {
+    package distributed func facts(_ generation: Generation) async throws -> MemberFacts {
         try await current.part(generation).member.facts()
     }
 

@@ -1,6 +1,7 @@
 package import Actors
 package import Cluster
 internal import Dataflow
+package import Log
 internal import Synchronization
 
 /// The exchange edges between this node's workers and those of the generation's other nodes. Each ordered pair of
@@ -13,11 +14,11 @@ internal import Synchronization
 package final class RemoteExchange: ExchangeLink {
     /// Identifies a stream by its generation and workers. So no stream of another generation can be mistaken for it.
     package struct Edge: Hashable, Sendable {
-        package var generation: Int64
+        package var generation: Generation
         package var sender: Int
         package var receiver: Int
 
-        package init(generation: Int64, sender: Int, receiver: Int) {
+        package init(generation: Generation, sender: Int, receiver: Int) {
             self.generation = generation
             self.sender = sender
             self.receiver = receiver
@@ -28,7 +29,7 @@ package final class RemoteExchange: ExchangeLink {
 
         package init?(_ bytes: [UInt8]) {
             let parts = String(decoding: bytes, as: UTF8.self).split(separator: " ")
-            guard parts.count == 3, let generation = Int64(parts[0]), let sender = Int(parts[1]),
+            guard parts.count == 3, let generation = Generation(parsing: parts[0]), let sender = Int(parts[1]),
                 let receiver = Int(parts[2])
             else { return nil }
             self.init(generation: generation, sender: sender, receiver: receiver)

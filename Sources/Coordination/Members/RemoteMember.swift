@@ -1,11 +1,12 @@
 internal import Actors
 internal import Cluster
 internal import Dataflow
+internal import Log
 
 /// The workers of another node in one generation.
 struct RemoteMember: Member {
     let node: NodeID
-    let generation: Int64
+    let generation: Generation
     let seat: ClusterSeat
 
     /// How long a change between two steps, or a read, may take.
@@ -34,16 +35,16 @@ struct RemoteMember: Member {
         try await call(within: Command.limit) { try await command.call($0, generation) }
     }
 
-    func rows(_ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64) async throws(CoordinationError) -> [Delta]
+    func rows(_ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch) async throws(CoordinationError) -> [Delta]
     {
         try await rows(RowsRequest(generation: generation, kind: kind, name: name, epoch: epoch))
     }
 
-    func changes(of sink: RelationID, after epoch: Int64, upTo end: Int64) async throws(CoordinationError) -> [Delta] {
+    func changes(of sink: RelationID, after epoch: Epoch, upTo end: Epoch) async throws(CoordinationError) -> [Delta] {
         try await rows(RowsRequest(generation: generation, kind: .sinks, name: sink, epoch: end, after: epoch))
     }
 
-    func rows(of view: RelationID, asOf epoch: Int64, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
+    func rows(of view: RelationID, asOf epoch: Epoch, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
         var request = RowsRequest(generation: generation, kind: .views, name: view, epoch: epoch)
         request.key = key
         return try await rows(request)
@@ -59,7 +60,7 @@ struct RemoteMember: Member {
     }
 
     func rows(
-        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64, through fragment: QueryFragment
+        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch, through fragment: QueryFragment
     ) async throws(CoordinationError) -> FragmentRows {
         let request = FragmentRequest(
             generation: generation, shards: kind, name: name, epoch: epoch, fragment: fragment)

@@ -1,16 +1,17 @@
 package import Actors
 internal import Cluster
 package import Dataflow
+package import Log
 
 /// Asks another node over a data connection for a relation's rows in its shards at an epoch, or for the changes that a
 /// sink has not written. The request is CBOR. The answer is the bytes of deltas (`DeltaCodec`), one after the other.
 package struct RowsRequest: Sendable, Hashable, Codable {
-    package var generation: Int64
+    package var generation: Generation
     package var kind: ShardSet.Kind
     package var name: RelationID
-    package var epoch: Int64
+    package var epoch: Epoch
     /// For a sink: send the changes after this epoch.
-    package var after: Int64?
+    package var after: Epoch?
     /// For a look-up. An earlier release ignores it and sends all rows.
     package var key: Key?
 
@@ -21,7 +22,7 @@ package struct RowsRequest: Sendable, Hashable, Codable {
         var values: [Datum]
     }
 
-    package init(generation: Int64, kind: ShardSet.Kind, name: RelationID, epoch: Int64, after: Int64? = nil) {
+    package init(generation: Generation, kind: ShardSet.Kind, name: RelationID, epoch: Epoch, after: Epoch? = nil) {
         self.after = after
         self.generation = generation
         self.kind = kind
@@ -51,13 +52,14 @@ package struct RowsRequest: Sendable, Hashable, Codable {
 /// Asks for the result of a query's fragment on such rows. A node that does not understand the fragment in full refuses
 /// it. Then it is asked for the rows alone.
 package struct FragmentRequest: Sendable, Hashable, Codable {
-    package var generation: Int64
+    package var generation: Generation
     package var shards: ShardSet.Kind
     package var name: RelationID
-    package var epoch: Int64
+    package var epoch: Epoch
     package var fragment: QueryFragment
 
-    package init(generation: Int64, shards: ShardSet.Kind, name: RelationID, epoch: Int64, fragment: QueryFragment) {
+    package init(generation: Generation, shards: ShardSet.Kind, name: RelationID, epoch: Epoch, fragment: QueryFragment)
+    {
         self.generation = generation
         self.shards = shards
         self.name = name

@@ -1,4 +1,5 @@
 internal import Cluster
+internal import Log
 
 /// This node as a member of its cluster: the value that decides, and the effects that wait to be carried out.
 struct Seat {
@@ -9,8 +10,8 @@ struct Seat {
         case fold
         /// Delete the control log's records below this offset.
         case trim(below: Int64)
-        case sign(term: Int64)
-        case question(term: Int64)
+        case sign(term: Term)
+        case question(term: Term)
         /// A record of the next version. Nodes of this version skip it.
         case hint(String)
     }

@@ -1,5 +1,6 @@
 internal import Actors
 internal import Cluster
+internal import Log
 
 /// Keeps a node in its cluster: appends what the seat has decided, and reads the log back.
 @NodeActor struct SeatLoop {

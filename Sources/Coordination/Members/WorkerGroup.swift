@@ -1,5 +1,6 @@
 internal import Actors
 internal import Dataflow
+internal import Log
 
 /// All workers of one generation, on all nodes. The driver commands them.
 ///
@@ -20,14 +21,14 @@ struct WorkerGroup: Sendable {
         try await each { member async throws(CoordinationError) in try await member.perform(command) }
     }
 
-    func rows(_ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64) async throws(CoordinationError) -> [Delta]
+    func rows(_ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch) async throws(CoordinationError) -> [Delta]
     {
         try await each { member async throws(CoordinationError) in
             try await member.rows(kind, of: name, asOf: epoch)
         }.flatMap { $0 }
     }
 
-    func changes(of sink: RelationID, after epoch: Int64, upTo end: Int64) async throws(CoordinationError) -> [Delta] {
+    func changes(of sink: RelationID, after epoch: Epoch, upTo end: Epoch) async throws(CoordinationError) -> [Delta] {
         let parts = try await each { member async throws(CoordinationError) in
             try await member.changes(of: sink, after: epoch, upTo: end)
         }
@@ -35,7 +36,7 @@ struct WorkerGroup: Sendable {
     }
 
     func rows(
-        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Int64, through fragment: QueryFragment
+        _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch, through fragment: QueryFragment
     ) async throws(CoordinationError) -> FragmentRows {
         let parts = try await each { member async throws(CoordinationError) in
             try await member.rows(kind, of: name, asOf: epoch, through: fragment)

@@ -48,22 +48,12 @@ internal import Logging
 
     // MARK: Effects
 
-    /// Takes over all sinks, so that no earlier driver can continue. Returns the last batch of each, and why it cannot be
-    /// read for some.
-    func open() async throws(CoordinationError) -> (last: [RelationID: SinkRecord], unreadable: [Int64: String]) {
+    /// Takes over all sinks, so that no earlier driver can continue. Returns the last batch of each.
+    func open() async throws(CoordinationError) -> [RelationID: SinkRecord] {
         (logs, runs, due) = ([:], [:], [:])
         var records: [RelationID: SinkRecord] = [:]
-        var unreadable: [Int64: String] = [:]
-        for sink in state.sinks {
-            do throws(CoordinationError) {
-                records[sink.relation] = try await openLog(of: sink)
-            } catch {
-                guard [.log, .refused].contains(error.code), !Task.isCancelled else { throw error }
-                noteFailure(of: sink, error.message)
-                unreadable[sink.id] = "what it has written cannot be read: \(error.message)"
-            }
-        }
-        return (records, unreadable)
+        for sink in state.sinks { records[sink.relation] = try await openLog(of: sink) }
+        return records
     }
 
     private func openLog(of sink: SinkDefinition) async throws(CoordinationError) -> SinkRecord? {
@@ -94,7 +84,7 @@ internal import Logging
     /// From now on, ``stop(_:)`` ends the run that is about to begin.
     func expectRun(of sink: SinkDefinition) { runs[sink.id] = Run() }
 
-    func run(_ sink: SinkDefinition, since: Int64, nets: Bool, _ part: Part) async -> SinkRoster.Ending {
+    func run(_ sink: SinkDefinition, since: Epoch, nets: Bool, _ part: Part) async -> SinkRoster.Ending {
         defer { runs[sink.id] = nil }
         // A sink that came while the generation began has no open log yet.
         guard let run = runs[sink.id], let log = logs.removeValue(forKey: sink.id) else { return .stopped }
@@ -222,7 +212,7 @@ private struct CommittedChanges: SinkFeed {
     let sink: RelationID
     let input: Int64?
     /// The epoch from which the main lane has the sink.
-    let since: Int64
+    let since: Epoch
     let control: ControlLog
     let generation: CurrentGeneration
     let served: Served
@@ -242,12 +232,12 @@ private struct CommittedChanges: SinkFeed {
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock, input: input)
     }
 
-    func wait(after epoch: Int64) async {
+    func wait(after epoch: Epoch) async {
         while !Task.isCancelled, await generation.progress.committed.epoch <= epoch { await bell.wait() }
     }
 
     @NodeActor func changes(
-        after epoch: Int64, upTo end: SinkPoint?
+        after epoch: Epoch, upTo end: SinkPoint?
     ) async throws(ConnectorError) -> (upTo: SinkPoint, changes: [Delta]) {
         let point = if let end { end } else { try newest() }
         // Nothing is awaited before this, so the epoch stays readable until it is released.

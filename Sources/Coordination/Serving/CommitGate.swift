@@ -4,7 +4,7 @@ internal import Synchronization
 /// The newest committed epoch, and the tasks that wait for an epoch that covers a frontier.
 final class CommitGate: Sendable {
     struct Committed: Sendable {
-        var epoch: Int64
+        var epoch: Epoch
         var frontier: Frontier
     }
 

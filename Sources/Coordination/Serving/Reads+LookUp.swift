@@ -5,7 +5,7 @@ package import Log
 /// The answer to a ``LookUp``: one row or none.
 package struct FoundRow: Sendable {
     package var result: QueryResult
-    package var epoch: Int64
+    package var epoch: Epoch
     package var frontier: Frontier
 }
 

@@ -5,7 +5,7 @@ internal import Logging
 
 /// The rows of relations at one committed epoch.
 package struct ViewRead: Sendable {
-    package var epoch: Int64
+    package var epoch: Epoch
     package var frontier: Frontier
     /// The last tick of the clock below the frontier, in microseconds since 1970; nil if there has been none.
     package var clock: Int64?
@@ -181,7 +181,7 @@ package struct ViewRead: Sendable {
 
     private func rows(
         _ found: [(relation: RelationID, parts: [ShardPart])], _ fragments: [RelationID: QueryFragment],
-        _ failure: inout QueryError?, of group: WorkerGroup, asOf epoch: Int64
+        _ failure: inout QueryError?, of group: WorkerGroup, asOf epoch: Epoch
     ) async throws(CoordinationError) -> [RelationID: [Delta]] {
         var rows: [RelationID: [Delta]] = [:]
         let room = context.configuration.memory.share(.queries)

@@ -17,9 +17,9 @@ internal import Log
     /// On nodes that do not drive: the driver's newest notice.
     private(set) var notice: CommitNotice?
     /// This node's workers of earlier generations whose committed rows are still read, by generation.
-    private var retained: [Int64: (member: LocalMember, since: Instant)] = [:]
+    private var retained: [Generation: (member: LocalMember, since: Instant)] = [:]
     /// Epochs that reads are using, with their number.
-    private var pins: [Int64: Int] = [:]
+    private var pins: [Epoch: Int] = [:]
     private var stage = PipelineStatus.Phase.idle
     var throughput = Throughput()
     nonisolated let gate = CommitGate()
@@ -90,7 +90,7 @@ internal import Log
         self.notice = notice
         guard notice.isReady, let frontier = Frontier(token: notice.frontier) else { return }
         if let before = serving, notice.epoch > before.epoch {
-            throughput.committed(frontier, after: before.frontier, epochs: notice.epoch - before.epoch)
+            throughput.committed(frontier, after: before.frontier, epochs: before.epoch.distance(to: notice.epoch))
         }
         context.configuration.logFields.set(epoch: notice.epoch)
         serve(Serving(notice, frontier: frontier, in: group))
@@ -98,7 +98,7 @@ internal import Log
 
     /// The nodes that keep the rows of a generation that another node drives. nil unless it is the generation that was
     /// read back.
-    private func keepers(of generation: Int64) -> WorkerGroup? {
+    private func keepers(of generation: Generation) -> WorkerGroup? {
         // Nothing is accepted of a life that has ended, although its part may still be stopping.
         guard let assignment = seat.adopted, assignment.generation == generation else { return nil }
         if let part = self.generation.part {
@@ -119,12 +119,12 @@ internal import Log
     }
 
     /// The oldest epoch that a query is reading now.
-    var pinned: Int64? { pins.keys.min() }
+    var pinned: Epoch? { pins.keys.min() }
 
     /// Keeps a committed epoch's rows readable until it is released.
-    func pin(_ epoch: Int64) { pins[epoch, default: 0] += 1 }
+    func pin(_ epoch: Epoch) { pins[epoch, default: 0] += 1 }
 
-    func release(_ epoch: Int64) {
+    func release(_ epoch: Epoch) {
         if let count = pins[epoch] { pins[epoch] = count > 1 ? count - 1 : nil }
     }
 
@@ -211,7 +211,7 @@ internal import Log
         return await Self.encode(try await member.changes(of: request.name, after: after, upTo: request.epoch))
     }
 
-    private func member(of generation: Int64) throws(CoordinationError) -> LocalMember {
+    private func member(of generation: Generation) throws(CoordinationError) -> LocalMember {
         let current = self.generation.part.flatMap { $0.generation == generation ? $0.member : nil }
         guard let member = current ?? retained[generation]?.member else {
             throw CoordinationError(.superseded, "rows of generation \(generation) are no longer kept here")

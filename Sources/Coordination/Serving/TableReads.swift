@@ -208,7 +208,7 @@ internal import Logging
         var rows: [RelationID: [Delta]] = [:]
         for (table, name) in read.names {
             var found: [Delta] = []
-            for set in shards { found += await set.views[name]?.rows(asOf: read.step) ?? [] }
+            for set in shards { found += await set.views[name]?.rows(asOf: Epoch(read.step)) ?? [] }
             rows[table] = found
         }
         return (rows, read.reports)
@@ -225,9 +225,9 @@ internal import Logging
             read.position[partition] = end
         }
         let plan = StepPlan(
-            lane: read.lane, step: read.step, epoch: read.step, bounds: bounds,
+            lane: read.lane, step: read.step, epoch: Epoch(read.step), bounds: bounds,
             watermarks: read.reports.watermarks(state),
-            forgetBefore: read.step - 1)
+            forgetBefore: Epoch(read.step - 1))
         let reports: [StepReport]
         do throws(StepFailure) {
             reports = try await pool.run(plan)

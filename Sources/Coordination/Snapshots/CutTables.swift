@@ -60,7 +60,7 @@ extension ControlState {
     }
 
     /// The snapshots behind which these tables can read on, the newest last.
-    func snapshots(withRowsOf tables: Set<RelationID>) -> [(epoch: Int64, frontier: Frontier)] {
+    func snapshots(withRowsOf tables: Set<RelationID>) -> [(epoch: Epoch, frontier: Frontier)] {
         snapshots.compactMap { snapshot in
             let frontier = Frontier(token: snapshot.frontier) ?? Frontier()
             let hasAll = tables.allSatisfy { name in
@@ -109,7 +109,7 @@ extension LaneSetup {
     /// Lets those of the upsert tables whose first records are gone begin with the newest snapshot below `frontier`.
     /// Those to `avoid` come last. Returns one of the tables if there is no such snapshot.
     mutating func takeRows(
-        of tables: Set<RelationID>, in lane: LaneID, below frontier: Frontier, avoid: Set<Int64>, _ fold: ControlState
+        of tables: Set<RelationID>, in lane: LaneID, below frontier: Frontier, avoid: Set<Epoch>, _ fold: ControlState
     ) -> RelationID? {
         let tables = fold.cutUpsertTables(among: tables)
         guard !tables.isEmpty else { return nil }

@@ -1,12 +1,12 @@
 package import Actors
 internal import Cluster
 package import Dataflow
-internal import Log
+package import Log
 
 /// Relations that the newest snapshot lacks, such as suspended views, keep their state in the last one that has them.
 extension ControlState {
     /// The epochs of the snapshots that are no longer kept once `made` is. See ``SnapshotManifest/expired(_:last:retention:)``.
-    package func expiredSnapshots(after made: SnapshotManifest, last: Int?) -> [Int64] {
+    package func expiredSnapshots(after made: SnapshotManifest, last: Int?) -> [Epoch] {
         let needed = lastCopies(beside: made)
         return SnapshotManifest.expired(snapshots + [made], last: last, retention: retention).filter {
             needed[$0] == nil
@@ -16,8 +16,8 @@ extension ControlState {
     /// Relations that `newest` lacks, each under the epoch of the last snapshot that has it.
     ///
     /// Such a snapshot holds up all retentions. So if there is one, relations that can be computed again do not count.
-    func lastCopies(beside newest: SnapshotManifest) -> [Int64: Relation] {
-        var found: [Int64: Relation] = [:]
+    func lastCopies(beside newest: SnapshotManifest) -> [Epoch: Relation] {
+        var found: [Epoch: Relation] = [:]
         for relation in catalog.ordered.reversed() where !newest.has(relation) {
             guard let last = snapshots.last(where: { $0.input(of: relation) != nil }),
                 retention == nil || relation.history != nil || readsCutTable(relation.id)
@@ -28,7 +28,7 @@ extension ControlState {
     }
 
     /// A suspended view or sink of which nothing would be left without this snapshot.
-    func suspendedRelation(onlyIn epoch: Int64) -> Relation? {
+    func suspendedRelation(onlyIn epoch: Epoch) -> Relation? {
         let idle = idle
         return catalog.ordered.first { relation in
             idle.contains(relation.id) && readsCutTable(relation.id)

@@ -1,10 +1,11 @@
 internal import Actors
 internal import Dataflow
+package import Log
 internal import Logging
 
 /// What a snapshot's files have, all of which were read.
 package struct SnapshotCheck: Sendable, Hashable, Codable {
-    package var epoch: Int64
+    package var epoch: Epoch
     package var files: Int
     package var rows: Int
     package var bytes: Int
@@ -33,7 +34,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     /// Reads all files of a snapshot. With `replays`, also replays the log, and compares the rows of all views.
     ///
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged, or a view with other rows.
-    func verify(_ epoch: Int64, replays: Bool) async throws(CoordinationError) -> SnapshotCheck {
+    func verify(_ epoch: Epoch, replays: Bool) async throws(CoordinationError) -> SnapshotCheck {
         var records: [String: [Int: Int64]] = [:]
         for topic in state.orderedTopics where replays && topic.plan.origin.isStored {
             for partition in 0..<topic.partitionCount {

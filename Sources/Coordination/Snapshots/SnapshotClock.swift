@@ -1,5 +1,6 @@
 internal import Actors
 internal import Cluster
+internal import Log
 
 /// Decides when a snapshot begins, and whether it is whole or adds to the ones before. It is pure and has no clock of
 /// its own.
@@ -15,9 +16,9 @@ struct SnapshotClock: Sendable {
     /// One of the files was found damaged, so nothing more is added to them.
     var isDamaged = false
     /// The epoch whose state is being written. nil if none is.
-    private(set) var epoch: Int64?
+    private(set) var epoch: Epoch?
     /// The epochs whose files the newest snapshot needs, its own first.
-    private(set) var files: [Int64] = []
+    private(set) var files: [Epoch] = []
     /// About what a whole snapshot would take, and what the files have beyond that.
     private var bytes = (whole: 0, more: 0)
     private var next = Instant(microseconds: 0)
@@ -39,7 +40,7 @@ struct SnapshotClock: Sendable {
     mutating func begin(now: Instant, interval: Int64) { next = now + interval }
 
     /// What the step of an epoch does for a snapshot. nil for nothing.
-    mutating func order(_ epoch: Int64, now: Instant, interval: Int64) -> SnapshotOrder? {
+    mutating func order(_ epoch: Epoch, now: Instant, interval: Int64) -> SnapshotOrder? {
         guard self.epoch == nil, isWanted || now >= next || isDue && now >= soon && failures == 0 else { return nil }
         self.epoch = epoch
         (isDue, isWanted) = (false, false)

@@ -49,7 +49,7 @@ private final class ExportHold: Sendable {
 
 extension Snapshots {
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged.
-    func export(_ epoch: Int64) async throws(CoordinationError) -> SnapshotExport {
+    func export(_ epoch: Epoch) async throws(CoordinationError) -> SnapshotExport {
         await control.readNews()
         let hold = ExportHold(try await hold(epoch, for: "an export"))
         let manifest = hold.held.manifest

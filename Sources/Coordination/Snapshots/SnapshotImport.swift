@@ -1,14 +1,14 @@
 internal import Actors
-internal import Log
+package import Log
 
 /// Takes an exported snapshot piece by piece. Nothing changes until all of it is checked.
 ///
 /// The node need not run. So this also helps a log on which no node can start.
 @NodeActor package final class SnapshotImport {
     package struct Outcome: Sendable, Codable {
-        package var epoch: Int64
+        package var epoch: Epoch
         /// Other snapshots that are kept, but whose files are not all in the store.
-        package var lost: [Int64]
+        package var lost: [Epoch]
     }
 
     private let context: NodeContext

@@ -7,7 +7,7 @@ package import Log
 ///
 /// What only a start needs is a file of its own beside them: ``SnapshotContent``.
 package struct SnapshotManifest: Hashable, Sendable, Codable {
-    package var epoch: Int64
+    package var epoch: Epoch
     /// As a token.
     package var frontier: String
     /// The last tick below the frontier. nil before the first.
@@ -17,13 +17,13 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     /// Relations of that version that it does not have: their places in the order of creation.
     package var without: [Int64]
     /// The epochs whose files it needs, its own first. Each adds to the one behind it.
-    package var files: [Int64]
+    package var files: [Epoch]
 
     // Whoever writes it adds this.
 
     /// The text that begins the files' names, and the number of the epochs' writer.
     package var run = ""
-    package var term: Int64 = 0
+    package var term: Term = 0
     /// How many workers wrote a file each.
     package var workers = 0
     /// What was written for this snapshot, without the files that it adds to.
@@ -34,7 +34,7 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var imported: Int64?
 
     package init(
-        epoch: Int64, frontier: String, clock: Int64?, controlVersion: Int64, without: [Int64] = [], files: [Int64]
+        epoch: Epoch, frontier: String, clock: Int64?, controlVersion: Int64, without: [Int64] = [], files: [Epoch]
     ) {
         (self.epoch, self.frontier, self.clock) = (epoch, frontier, clock)
         (self.controlVersion, self.without, self.files) = (controlVersion, without, files)
@@ -67,7 +67,7 @@ extension SnapshotManifest {
     /// Imported ones stay for a day.
     ///
     /// - Parameter retention: the shortest one of all tables, in microseconds. An older snapshot would hold it up.
-    package static func expired(_ snapshots: [SnapshotManifest], last: Int? = nil, retention: Int64? = nil) -> [Int64] {
+    package static func expired(_ snapshots: [SnapshotManifest], last: Int? = nil, retention: Int64? = nil) -> [Epoch] {
         let day: Int64 = 86_400_000_000
         let now = snapshots.last?.time ?? 0
         let since = retention.map { now - min($0, keptDaysMax * day) } ?? (now / day - keptDays + 1) * day
@@ -103,9 +103,9 @@ extension ControlRecord {
         /// nil if others only go.
         package var made: SnapshotManifest?
         /// The epochs of snapshots that are no longer kept.
-        package var gone: [Int64]
+        package var gone: [Epoch]
 
-        package init(made: SnapshotManifest?, gone: [Int64] = [], author: Incarnation? = nil) {
+        package init(made: SnapshotManifest?, gone: [Epoch] = [], author: Incarnation? = nil) {
             (self.made, self.gone, self.author) = (made, gone, author)
         }
     }

@@ -72,7 +72,7 @@ struct SnapshotReplay: Sendable {
 
     /// Has new workers do something, and sums up the rows of each view at the epoch that it returns.
     private func totals(
-        _ lane: LaneID, _ work: (WorkerPool, LaneID) async throws(CoordinationError) -> Int64
+        _ lane: LaneID, _ work: (WorkerPool, LaneID) async throws(CoordinationError) -> Epoch
     ) async throws(CoordinationError) -> [RelationID: SinkTotals] {
         let pool = WorkerPool(
             placement, member: 0, log: context.log, connectors: context.connectors,
@@ -117,7 +117,7 @@ struct SnapshotReplay: Sendable {
     }
 
     /// Reads the records up to the snapshot's frontier. Returns the number of the last step.
-    private func replay(on pool: WorkerPool, _ lane: LaneID) async throws(CoordinationError) -> Int64 {
+    private func replay(on pool: WorkerPool, _ lane: LaneID) async throws(CoordinationError) -> Epoch {
         var (position, reports, step) = (position, SourceReports(), Int64(0))
         var isLast = false
         while !isLast {
@@ -131,8 +131,8 @@ struct SnapshotReplay: Sendable {
             }
             isLast = position.allSatisfy { $0.value >= start.frontier[$0.key] }
             let plan = StepPlan(
-                lane: lane, step: step, epoch: step, bounds: bounds, watermarks: reports.watermarks(state),
-                clock: isLast ? start.manifest.clock : nil, forgetBefore: step - 1)
+                lane: lane, step: step, epoch: Epoch(step), bounds: bounds, watermarks: reports.watermarks(state),
+                clock: isLast ? start.manifest.clock : nil, forgetBefore: Epoch(step - 1))
             let done: [StepReport]
             do throws(StepFailure) {
                 done = try await pool.run(plan)
@@ -145,6 +145,6 @@ struct SnapshotReplay: Sendable {
             }
             reports.take(done)
         }
-        return step
+        return Epoch(step)
     }
 }

@@ -52,7 +52,7 @@ package struct SnapshotStart: Sendable {
         relations = Set(fold.catalog.relations.keys).subtracting(missing).subtracting(idle)
         (self.manifest, self.frontier, self.spread) = (manifest, frontier, spread)
         reports = content.reports.filter { [relations] in relations.contains($0.table) }
-        var cuts: [RelationID: [Int64]] = [:]
+        var cuts: [RelationID: [Epoch]] = [:]
         for stop in EpochDriver.Stop.all(sinks) where stop.epoch <= manifest.epoch {
             for sink in stop.sinks { cuts[sink, default: []].append(stop.epoch) }
         }

@@ -1,12 +1,12 @@
 internal import Actors
 internal import Cluster
 internal import Dataflow
-internal import Log
+package import Log
 internal import Logging
 
 /// A snapshot as operators see it.
 package struct SnapshotLine: Sendable, Hashable, Codable {
-    package var epoch: Int64
+    package var epoch: Epoch
     /// As a token.
     package var frontier: String
     /// Microseconds since 1970.
@@ -45,16 +45,16 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     /// nil if this node has no folder for snapshots.
     nonisolated let store: SnapshotStore?
     /// What the files of this node's present generation begin with, and the number of its writer of epochs.
-    private var run: (name: String, term: Int64) = ("", 0)
+    private var run: (name: String, term: Term) = ("", 0)
     /// Snapshots that could not be read. Another process may be able to, and an import mends them.
     private var unreadable: Set<SnapshotManifest> = []
     /// What was wrong with kept snapshots when this node last read their files.
     private var damage: [SnapshotManifest: String] = [:]
     private var stateLine: SnapshotOrigin.StateLine?
     /// The last snapshot that this generation tried, if it could not be written.
-    private(set) var unwritten: (epoch: Int64, reason: String)?
+    private(set) var unwritten: (epoch: Epoch, reason: String)?
     /// Operators that wait for a snapshot that begins after their request.
-    private var waiters: [(after: Int64, continuation: CheckedContinuation<Result<Int64, CoordinationError>, Never>)] =
+    private var waiters: [(after: Epoch, continuation: CheckedContinuation<Result<Epoch, CoordinationError>, Never>)] =
         []
 
     /// A single node shortens its control log after so many records. In a cluster, the coordinator does.
@@ -81,7 +81,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     ///
     /// - Throws: ``CoordinationError`` if records that a replay would need were deleted, or if the bucket is away.
     func start(
-        _ last: EpochRecord?, clock: Int64?, sinks: [RelationID: SinkRecord], owners: [Int32], term: Int64
+        _ last: EpochRecord?, clock: Int64?, sinks: [RelationID: SinkRecord], owners: [Int32], term: Term
     ) async throws(CoordinationError) -> SnapshotStart? {
         run = ("\(term)-" + String(UInt64.random(in: .min ... .max), radix: 36), term)
         end(CoordinationError(.superseded, "another generation has begun: ask again"))
@@ -176,7 +176,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
 
     /// - Parameter records: by topic and partition, the offset from which the reader needs records as well.
     /// - Throws: `relationUnknown` if the snapshot is no longer kept.
-    func hold(_ epoch: Int64, records: [String: [Int: Int64]] = [:], for reader: String) async throws(CoordinationError)
+    func hold(_ epoch: Epoch, records: [String: [Int: Int64]] = [:], for reader: String) async throws(CoordinationError)
         -> Held
     {
         let hold = SnapshotHold(reader: reader, files: try manifest(of: epoch).allFiles, records: records)
@@ -265,7 +265,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     }
 
     /// A worker could not read the snapshot's files. The next generation begins with an older one.
-    func giveUp(_ epoch: Int64, _ error: CoordinationError, isDamage: Bool) {
+    func giveUp(_ epoch: Epoch, _ error: CoordinationError, isDamage: Bool) {
         unreadable.formUnion(state.snapshots.filter { $0.epoch == epoch })
         for manifest in state.snapshots where manifest.epoch == epoch && isDamage {
             note(manifest, damage: error.message)
@@ -351,7 +351,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
 
     /// Deletes files that no kept snapshot names and nobody holds. This generation writes none now. A later one may: its files stay, since
     /// this node may be the last to learn of it.
-    private func collect(upTo term: Int64) async {
+    private func collect(upTo term: Term) async {
         guard let store else { return }
         do {
             let files = try await store.names()
@@ -382,7 +382,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     var lines: [SnapshotLine] { state.snapshots.map { SnapshotLine($0, damage: damage[$0]) } }
 
     /// The epochs of the snapshots that this node has found damaged.
-    var damaged: Set<Int64> { Set(damage.keys.map(\.epoch)) }
+    var damaged: Set<Epoch> { Set(damage.keys.map(\.epoch)) }
 
     var isFailing: Bool { unwritten != nil }
 
@@ -396,7 +396,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     }
 
     /// Makes a snapshot now, on the node that drives the epochs. Returns its epoch.
-    func make() async throws(CoordinationError) -> Int64 {
+    func make() async throws(CoordinationError) -> Epoch {
         try checkWritable()
         guard context.configuration.snapshots?.interval != nil else {
             throw CoordinationError(
@@ -445,7 +445,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         }
     }
 
-    private func finish(_ epoch: Int64) {
+    private func finish(_ epoch: Epoch) {
         let done = waiters.filter { $0.after < epoch }
         waiters.removeAll { $0.after < epoch }
         for waiter in done { waiter.continuation.resume(returning: .success(epoch)) }
@@ -458,7 +458,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         for waiter in waiting { waiter.continuation.resume(returning: .failure(error)) }
     }
 
-    func manifest(of epoch: Int64) throws(CoordinationError) -> SnapshotManifest {
+    func manifest(of epoch: Epoch) throws(CoordinationError) -> SnapshotManifest {
         if let manifest = state.snapshots.first(where: { $0.epoch == epoch }) { return manifest }
         let known = state.snapshots.map { "\($0.epoch)" }.joined(separator: ", ")
         throw CoordinationError(
@@ -467,7 +467,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     }
 
     /// A snapshot is no longer kept. Its files go, unless other snapshots or readers need them.
-    func delete(_ epoch: Int64) async throws(CoordinationError) {
+    func delete(_ epoch: Epoch) async throws(CoordinationError) {
         try checkWritable()
         let manifest = try manifest(of: epoch)
         if let name = state.suspendedRelation(onlyIn: epoch)?.name {

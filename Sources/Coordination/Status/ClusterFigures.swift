@@ -1,9 +1,10 @@
 package import Actors
+package import Log
 
 /// What this node itself knows about its cluster, for metrics.
 package struct ClusterFigures: Sendable {
-    package var term: Int64 = 0
-    package var generation: Int64 = 0
+    package var term: Term = 0
+    package var generation: Generation = 0
     package var controlVersion: Int64 = -1
     package var controlRecords: Int64 = 0
     /// How many control records this node has refused.

@@ -1,15 +1,17 @@
+package import Log
+
 /// The cluster as one node sees it: from the control log, its membership and the committed epoch.
 package struct ClusterStatus: Sendable, Hashable, Codable {
     package var id: String?
     /// The node that answers.
     package var node: String?
     package var coordinator: String?
-    package var term: Int64
-    package var generation: Int64
+    package var term: Term
+    package var generation: Generation
     package var controlVersion: Int64
     /// The hash of the control state. It is the same on all nodes at one version.
     package var controlHash: String
-    package var epoch: Int64
+    package var epoch: Epoch
     package var isReady: Bool
     package var members: [Member]
     /// The connector tasks, with the node that runs each.
@@ -30,6 +32,6 @@ package struct ClusterStatus: Sendable, Hashable, Codable {
         package var isAdmitted: Bool
         package var isDraining: Bool
         package var controlVersion: Int64
-        package var committedEpoch: Int64
+        package var committedEpoch: Epoch
     }
 }

@@ -1,5 +1,5 @@
 package import Actors
-internal import Log
+package import Log
 
 /// A node's report about itself, for another node that an operator asks.
 package struct NodeReport: Sendable, Hashable, Codable {
@@ -21,11 +21,11 @@ package struct NodeReport: Sendable, Hashable, Codable {
     }
 
     /// The generation that the node takes part in. 0 if there is none.
-    package var generation: Int64
+    package var generation: Generation
     /// Whether it drives that generation's epochs.
     package var drives: Bool
     package var isReady: Bool
-    package var committedEpoch: Int64
+    package var committedEpoch: Epoch
     /// The token of the committed epoch's frontier.
     package var frontier: String
     package var workers: [Worker]
@@ -37,7 +37,7 @@ package struct NodeReport: Sendable, Hashable, Codable {
     package var time: Int64?
 
     package init(
-        generation: Int64, drives: Bool, isReady: Bool, committedEpoch: Int64, frontier: String, workers: [Worker],
+        generation: Generation, drives: Bool, isReady: Bool, committedEpoch: Epoch, frontier: String, workers: [Worker],
         connectors: [String: ConnectorStatus], ends: [String: Int64]
     ) {
         self.generation = generation
@@ -81,8 +81,8 @@ package struct ConnectorLine: Sendable, Hashable, Codable {
 /// How far a node has got.
 package struct EpochLine: Sendable, Hashable, Codable {
     package var node: String?
-    package var generation: Int64?
-    package var committedEpoch: Int64?
+    package var generation: Generation?
+    package var committedEpoch: Epoch?
     package var frontier: String?
     /// How many records of the log its committed epoch does not cover. nil if the driver does not report the log's end.
     package var lag: Int64?

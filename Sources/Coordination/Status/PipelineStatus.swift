@@ -1,4 +1,5 @@
 package import Actors
+package import Log
 
 /// A node's report about the pipeline. Its JSON is the answer of the admin interface.
 package struct PipelineStatus: Sendable, Hashable, Codable {
@@ -10,13 +11,13 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
     /// How long each step of the last start or change of nodes took. nil from a node of an earlier build.
     package var recovery: [RecoveryStep]?
     /// The last epoch that began, and the newest one that queries see.
-    package var epoch: Int64
-    package var committedEpoch: Int64
+    package var epoch: Epoch
+    package var committedEpoch: Epoch
     /// The token of the committed epoch's frontier.
     package var frontier: String
     package var controlVersion: Int64
     /// The coordinator's term. For a single node, the term of its log's writer.
-    package var term: Int64
+    package var term: Term
     package var epochsPerSecond: Double
     /// How many records of all partitions the committed epochs covered per second.
     package var recordsPerSecond: Double

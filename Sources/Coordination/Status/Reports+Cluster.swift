@@ -1,6 +1,7 @@
 internal import Actors
 internal import Cluster
 internal import Dataflow
+internal import Log
 
 /// The state of the cluster.
 extension Reports {
@@ -17,7 +18,7 @@ extension Reports {
                 isCoordinator: cluster.lead == life.node, isAdmitted: life.isAdmitted, isDraining: life.isDraining,
                 controlVersion: life.node == seat.own ? state.version : member?.vitals.controlVersion ?? -1,
                 committedEpoch: life.node == seat.own
-                    ? served.serving?.epoch ?? 0 : member?.vitals.committedEpoch ?? 0)
+                    ? served.serving?.epoch ?? 0 : Epoch(member?.vitals.committedEpoch ?? 0))
         }
         let tasks =
             cluster.assignment?.tasks.map { (state.catalog.name(of: RelationID($0.task)), $0.node.name.text) } ?? []

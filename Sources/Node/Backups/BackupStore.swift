@@ -20,7 +20,7 @@ struct Backup: Codable {
     var time: Int64
     /// The log's identity, and its last epoch.
     var log: String
-    var epoch: Int64
+    var epoch: Epoch
     /// The head comes first. Empty for a log in Kafka.
     var pieces: [Piece] = []
     /// The sizes of the snapshots' files, by name.

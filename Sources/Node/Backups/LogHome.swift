@@ -9,7 +9,7 @@ struct LogHome: Codable, Equatable {
     /// Sinks and sources that stay stopped until an operator resumes them.
     struct Held: Codable, Equatable {
         /// The last epoch that the log had when it was restored.
-        var epoch: Int64
+        var epoch: Epoch
         /// Their names, by their places in the order of creation.
         var sinks: [Int64: String]
         var sources: [Int64: String]

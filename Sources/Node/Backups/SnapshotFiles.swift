@@ -1,5 +1,6 @@
 internal import Actors
 internal import Coordination
+internal import Log
 
 /// Finds the files of the snapshots that a log keeps, reads all of each, and copies them if there is a target.
 ///
@@ -8,7 +9,7 @@ struct SnapshotFiles {
     /// What is known of a start on the log and these files.
     struct Findings {
         /// The snapshot that it begins with. nil if it replays the log.
-        var epoch: Int64?
+        var epoch: Epoch?
         /// Why no node would start.
         var failure: String?
         /// Files that are there, but not as they were written.
@@ -22,9 +23,9 @@ struct SnapshotFiles {
     private(set) var whole: [String: Int]
     /// How much was read.
     private(set) var bytes = 0
-    private var contents: [Int64: Result<String, CoordinationError>] = [:]
+    private var contents: [Epoch: Result<String, CoordinationError>] = [:]
     /// What is wrong with snapshots, by epoch.
-    private var problems: [Int64: (message: String, isDamage: Bool)] = [:]
+    private var problems: [Epoch: (message: String, isDamage: Bool)] = [:]
     private var rounds = 0
 
     /// - Parameter whole: files that the target has already.

@@ -1,6 +1,7 @@
 internal import ArgumentParser
 internal import Coordination
 internal import Foundation
+internal import Log
 internal import Session
 
 /// `dataprism admin`: manages a cluster through any of its nodes.
@@ -35,7 +36,7 @@ struct AdminCommand: AsyncParsableCommand {
         func run() async throws {
             guard let status = try await AdminClient(flags).status() else { return }
             print(
-                "coordinator \(status.coordinator ?? "none"), term \(status.term), generation \(status.generation), epoch \(Display.count(status.epoch)), \(status.isReady ? "ready" : "catching up")"
+                "coordinator \(status.coordinator ?? "none"), term \(status.term), generation \(status.generation), epoch \(Display.count(status.epoch.rawValue)), \(status.isReady ? "ready" : "catching up")"
             )
             TableText.show(
                 ["node", "status", "role", "listen", "http", "zone", "workers", "vnodes", "epoch"],
@@ -46,7 +47,8 @@ struct AdminCommand: AsyncParsableCommand {
                     ].filter { !$0.isEmpty }.joined(separator: ", ")
                     return [
                         "\(member.name)#\(member.incarnation)", member.status, role, member.listen, member.http ?? "",
-                        member.zone, "\(member.workers)", "\(member.vnodes)", Display.count(member.committedEpoch),
+                        member.zone, "\(member.workers)", "\(member.vnodes)",
+                        Display.count(member.committedEpoch.rawValue),
                     ]
                 }, numbers: [6, 7, 8], expendable: ["listen", "epoch", "workers", "zone"])
         }

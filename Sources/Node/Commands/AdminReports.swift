@@ -2,6 +2,7 @@ internal import Actors
 internal import ArgumentParser
 internal import Coordination
 internal import Foundation
+internal import Log
 
 /// The `dataprism admin` reports about all nodes. Any node can answer them.
 extension AdminCommand {
@@ -81,7 +82,8 @@ extension AdminCommand {
                 lines.map { line in
                     let state = [line.drives ? "drives" : "", line.isReady ? "ready" : "catching up"]
                     return [
-                        AdminClient.name(line.node), number(line.generation), number(line.committedEpoch),
+                        AdminClient.name(line.node), number(line.generation?.rawValue),
+                        number(line.committedEpoch?.rawValue),
                         number(line.lag),
                         line.error == nil ? state.filter { !$0.isEmpty }.joined(separator: ", ") : "",
                         line.frontier ?? "", line.error ?? "",

@@ -1,6 +1,7 @@
 internal import ArgumentParser
 internal import Coordination
 internal import Foundation
+internal import Log
 
 /// `dataprism snapshot`: what a start begins from instead of the whole log.
 struct SnapshotCommand: AsyncParsableCommand {
@@ -143,7 +144,7 @@ struct SnapshotCommand: AsyncParsableCommand {
 }
 
 struct SnapshotArgument: ParsableArguments {
-    @Argument(help: "The snapshot's epoch; dataprism snapshot list shows them.") var epoch: Int64
+    @Argument(help: "The snapshot's epoch; dataprism snapshot list shows them.") var epoch: Epoch
 
     /// The answer's fields. nil if it was printed as JSON.
     static func post(_ path: String, _ flags: ClientFlags) async throws -> OrderedRow? {
@@ -156,4 +157,8 @@ struct SnapshotArgument: ParsableArguments {
         }
         return OrderedRow(line[...])
     }
+}
+
+extension Serial: ExpressibleByArgument {
+    package init?(argument: String) { self.init(parsing: argument) }
 }

@@ -28,7 +28,7 @@ extension SnapshotCommand {
             help: ArgumentHelp("The new log: embedded:DIRECTORY (default: the folder log in --data).", valueName: "log")
         )
         var log: String?
-        @Option(help: ArgumentHelp("The epoch of another snapshot than the newest.", valueName: "n")) var epoch: Int64?
+        @Option(help: ArgumentHelp("The epoch of another snapshot than the newest.", valueName: "n")) var epoch: Epoch?
         @Flag(help: "Print JSON lines instead of text.") var json = false
 
         func run() async throws {

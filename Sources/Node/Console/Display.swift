@@ -2,6 +2,7 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Foundation
+internal import Log
 internal import SQL
 internal import Session
 
@@ -167,7 +168,7 @@ struct Display: Sendable {
         }
         var head = [
             bold("Dataprism") + "  \(TableText.printable(settings.data))  http://\(url)",
-            "\(bold(Self.count(Int64(status.recordsPerSecond)))) events/s   epoch \(bold(Self.count(status.committedEpoch)))   \(Int(status.epochsPerSecond)) epochs/s   \(Self.count(status.refused)) refused   \(status.memoryBytes >> 20) MB",
+            "\(bold(Self.count(Int64(status.recordsPerSecond)))) events/s   epoch \(bold(Self.count(status.committedEpoch.rawValue)))   \(Int(status.epochsPerSecond)) epochs/s   \(Self.count(status.refused)) refused   \(status.memoryBytes >> 20) MB",
             Self.delay(status, milliseconds),
         ]
         let columns = Screen.current.columns

@@ -11,7 +11,7 @@ internal import Session
 struct RowsAnswer: Sendable {
     private var rows: Rows?
     private var lines: [String] = []
-    private var epoch: Int64?
+    private var epoch: Epoch?
     private var frontier: Frontier?
     private var stoppedTables: Set<String> = []
 
@@ -48,7 +48,7 @@ struct RowsAnswer: Sendable {
     /// Sends rows as fast as the client takes them, until `deadline`.
     func response(until deadline: ContinuousClock.Instant?, _ channel: any Channel) -> Response {
         var headers: HTTPFields = [.contentType: "application/x-ndjson"]
-        if let epoch, let name = Self.epochHeader { headers[name] = String(epoch) }
+        if let epoch, let name = Self.epochHeader { headers[name] = epoch.description }
         if let frontier, let name = Self.frontierHeader { headers[name] = frontier.token }
         if !stoppedTables.isEmpty, let name = Self.staleHeader {
             headers[name] = stoppedTables.sorted().map(Self.headerText).joined(separator: ",")

@@ -1,3 +1,5 @@
+package import Log
+
 /// Decides what one sink does next. It is a value without I/O: ``SinkTask`` carries out its ``step``, and tells it the
 /// outcome.
 ///
@@ -17,11 +19,11 @@ package struct SinkProgress: Sendable {
         /// The workers need not keep the changes up to here.
         case release(SinkPoint)
         /// Until a later epoch is committed.
-        case wait(after: Int64)
+        case wait(after: Epoch)
         case pause(Duration)
         /// Fetch the changes after an epoch, up to a point or else the newest one. If it `nets`, let the rows of different
         /// workers cancel each other. Outcome: `taken`.
-        case take(after: Int64, upTo: SinkPoint?, nets: Bool)
+        case take(after: Epoch, upTo: SinkPoint?, nets: Bool)
         /// Have the target prepare the changes that were taken. Outcome: `prepared`.
         case prepare(SinkRecord)
         /// Append to the sink's log.
@@ -35,7 +37,7 @@ package struct SinkProgress: Sendable {
         /// Of a step that has nothing else to tell.
         case done
         case opened(hasArrived: Bool)
-        case looked(newest: Int64)
+        case looked(newest: Epoch)
         /// `count` rows come or go. Before they were netted, they were `gross`.
         case taken(upTo: SinkPoint, count: Int64, gross: Int64)
         case prepared(note: String?)
@@ -50,10 +52,10 @@ package struct SinkProgress: Sendable {
         /// The shortest time between two batches.
         package var interval: Duration
         /// A batch that begins before this epoch may span two inputs, whose equal rows lie on different workers.
-        package var netsBefore: Int64
+        package var netsBefore: Epoch
         package var backoff: Backoff
 
-        package init(writer: Int64, knowsArrival: Bool, interval: Duration, netsBefore: Int64, backoff: Backoff) {
+        package init(writer: Int64, knowsArrival: Bool, interval: Duration, netsBefore: Epoch, backoff: Backoff) {
             (self.writer, self.knowsArrival, self.interval) = (writer, knowsArrival, interval)
             (self.netsBefore, self.backoff) = (netsBefore, backoff)
         }
@@ -78,7 +80,7 @@ package struct SinkProgress: Sendable {
     ///   - now: in nanoseconds, as all times here.
     package init(_ sink: SinkDefinition, last: SinkRecord?, settings: Settings, now: Int64) {
         self.settings = settings
-        step = .open(last?.note == SinkRecord.arrived ? nil : sink.written(last))
+        step = .open(last?.note == SinkRecord.arrived ? nil : last)
         recorded = last
         position = sink.written(last)?.to
         complete = now
@@ -97,7 +99,7 @@ package struct SinkProgress: Sendable {
     }
 
     /// Whether all changes up to an epoch are written.
-    package func isComplete(upTo epoch: Int64) -> Bool { !isBehind && (position?.epoch ?? 0) >= epoch }
+    package func isComplete(upTo epoch: Epoch) -> Bool { !isBehind && (position?.epoch ?? 0) >= epoch }
 
     package mutating func handle(_ outcome: Outcome, now: Int64) {
         switch (step, outcome) {
@@ -134,7 +136,8 @@ package struct SinkProgress: Sendable {
 
     /// - Parameter missing: the recorded batch, unless it is known to have arrived.
     private mutating func opened(_ missing: SinkRecord?) -> Step {
-        guard let missing else { return arrived() }
+        // Of a sink that has begun anew, the last batch does not count.
+        guard let missing, missing.to == position else { return arrived() }
         if hasBatch { return prepare(missing) }
         return .take(after: missing.from?.epoch ?? 0, upTo: missing.to, nets: missing.isNetted)
     }

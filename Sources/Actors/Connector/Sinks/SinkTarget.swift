@@ -1,4 +1,5 @@
 package import Dataflow
+package import Log
 
 /// The target of a sink's changes: a folder, a server or an outside topic. Calls come one at a time. A call that throws
 /// is repeated.
@@ -28,7 +29,7 @@ extension SinkTarget {
 
 /// A committed epoch, with everything that a replay needs to stop there.
 package struct SinkPoint: Sendable, Hashable {
-    package var epoch: Int64
+    package var epoch: Epoch
     /// The frontier, as a token.
     package var frontier: String
     /// The last tick below the frontier. nil before the first.
@@ -36,7 +37,7 @@ package struct SinkPoint: Sendable, Hashable {
     /// See ``SinkDefinition/input``.
     package var input: Int64?
 
-    package init(epoch: Int64, frontier: String, clock: Int64?, input: Int64? = nil) {
+    package init(epoch: Epoch, frontier: String, clock: Int64?, input: Int64? = nil) {
         self.input = input
         self.epoch = epoch
         self.frontier = frontier
@@ -89,7 +90,7 @@ package struct SinkRecord: Sendable, Hashable {
         }
         func point(_ first: Int) -> SinkPoint? {
             Int64(fields[first]).map {
-                SinkPoint(epoch: $0, frontier: String(fields[first + 2]), clock: Int64(fields[first + 1]))
+                SinkPoint(epoch: Epoch($0), frontier: String(fields[first + 2]), clock: Int64(fields[first + 1]))
             }
         }
         guard (8...9).contains(fields.count), fields[0] == "1", let writer = Int64(fields[1]), let to = point(5) else {

@@ -1,5 +1,5 @@
 package import Dataflow
-internal import Log
+package import Log
 
 /// The committed changes of a sink's input.
 package protocol SinkFeed: Sendable {
@@ -7,13 +7,13 @@ package protocol SinkFeed: Sendable {
     func newest() async throws(ConnectorError) -> SinkPoint
 
     /// Waits until there is a committed epoch after this one, or until the task is cancelled.
-    func wait(after epoch: Int64) async
+    func wait(after epoch: Epoch) async
 
     /// The net change after one epoch, up to another epoch or the newest one, and the end epoch.
     ///
     /// The changes are kept until later ones are requested.
     func changes(
-        after epoch: Int64, upTo end: SinkPoint?
+        after epoch: Epoch, upTo end: SinkPoint?
     ) async throws(ConnectorError) -> (upTo: SinkPoint, changes: [Delta])
 }
 
@@ -35,7 +35,7 @@ package actor SinkTask {
     /// See ``SinkProgress/Settings``.
     package init(
         _ sink: SinkDefinition, target: any SinkTarget, log: SinkLog, feed: any SinkFeed, interval: Duration,
-        netsBefore: Int64 = .min, backoff: Backoff = Backoff(first: .milliseconds(100), most: .seconds(15))
+        netsBefore: Epoch = .min, backoff: Backoff = Backoff(first: .milliseconds(100), most: .seconds(15))
     ) {
         self.sink = sink
         self.target = target
@@ -50,7 +50,7 @@ package actor SinkTask {
     package var status: ConnectorStatus { progress.status(now: MonotonicClock.nanoseconds) }
 
     /// Whether all changes up to an epoch are written.
-    package func isComplete(upTo epoch: Int64) -> Bool { progress.isComplete(upTo: epoch) }
+    package func isComplete(upTo epoch: Epoch) -> Bool { progress.isComplete(upTo: epoch) }
 
     /// Runs until it is cancelled or fails for good, as when another process writes for the sink.
     package func run() async {

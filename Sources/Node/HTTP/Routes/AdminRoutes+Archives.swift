@@ -1,6 +1,7 @@
 internal import Coordination
 internal import HTTPTypes
 internal import Hummingbird
+internal import Log
 internal import NIOCore
 internal import Session
 
@@ -15,7 +16,7 @@ extension AdminRoutes {
         return Failure(failure)
     }
 
-    func exportSnapshot(_ epoch: Int64) async throws -> Response {
+    func exportSnapshot(_ epoch: Epoch) async throws -> Response {
         let export: SnapshotExport
         do throws(CoordinationError) {
             export = try await coordinator.exportSnapshot(epoch)

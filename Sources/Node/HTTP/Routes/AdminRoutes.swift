@@ -3,6 +3,7 @@ internal import Coordination
 internal import Dataflow
 internal import Foundation
 internal import Hummingbird
+internal import Log
 internal import Session
 
 /// The operators' interface of a cluster, `/admin/v1`. Any node answers it.
@@ -201,10 +202,10 @@ struct AdminRoutes {
 
     private func epoch(
         _ request: Request, _ context: NodeRequestContext, also parameters: Set<String> = []
-    ) throws -> Int64 {
+    ) throws -> Epoch {
         try request.parameters.check(single: parameters)
         let text = try context.name("epoch")
-        guard let epoch = Int64(text), epoch > 0 else {
+        guard let epoch = Epoch(parsing: text), epoch > 0 else {
             throw Failure(
                 .notFound, "there is no snapshot \"\(text.prefix(40))\"", hint: "`dataprism snapshot list` lists them.")
         }
@@ -292,7 +293,7 @@ struct AdminRoutes {
         var version: Int64
         var relations: [String]
         var nodes: [String]
-        var generation: Int64
+        var generation: Generation
     }
 
     private func history(_ request: Request) async throws -> Response {

@@ -1,0 +1,51 @@
+/// A numbered step of the whole cluster. It covers the records up to a frontier, for ever.
+package typealias Epoch = Serial<SerialKind.Epoch>
+/// A numbered assignment of vnodes to workers.
+package typealias Generation = Serial<SerialKind.Generation>
+/// The time of one coordinator, or of one writer of the epochs' topic.
+package typealias Term = Serial<SerialKind.Term>
+
+package enum SerialKind {
+    package enum Epoch {}
+    package enum Generation {}
+    package enum Term {}
+}
+
+/// A place in a sequence. Places of different kinds cannot be mixed up. It is encoded and printed as its number.
+package struct Serial<Kind>: Hashable, Sendable, Strideable, ExpressibleByIntegerLiteral {
+    package let rawValue: Int64
+
+    package init(_ rawValue: Int64) { self.rawValue = rawValue }
+    package init(integerLiteral rawValue: Int64) { self.rawValue = rawValue }
+
+    package static var min: Serial { Serial(Int64.min) }
+    package static var max: Serial { Serial(Int64.max) }
+
+    // Strideable's own comparisons would overflow at `min` and `max`.
+    package static func == (first: Serial, second: Serial) -> Bool { first.rawValue == second.rawValue }
+    package static func < (first: Serial, second: Serial) -> Bool { first.rawValue < second.rawValue }
+
+    package func distance(to other: Serial) -> Int64 { other.rawValue - rawValue }
+    package func advanced(by steps: Int64) -> Serial { Serial(rawValue + steps) }
+
+    package static func + (serial: Serial, steps: Int64) -> Serial { serial.advanced(by: steps) }
+    package static func - (serial: Serial, steps: Int64) -> Serial { serial.advanced(by: -steps) }
+    package static func += (serial: inout Serial, steps: Int64) { serial = serial + steps }
+}
+
+extension Serial: Codable, CustomStringConvertible {
+    package init(from decoder: any Decoder) throws { rawValue = try decoder.singleValueContainer().decode(Int64.self) }
+
+    package func encode(to encoder: any Encoder) throws {
+        var container: any SingleValueEncodingContainer = encoder.singleValueContainer()
+        try container.encode(rawValue)
+    }
+
+    /// nil if the text is no number.
+    package init?(parsing text: some StringProtocol) {
+        guard let number: Int64 = Int64(text) else { return nil }
+        rawValue = number
+    }
+
+    package var description: String { "\(rawValue)" }
+}
