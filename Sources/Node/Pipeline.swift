@@ -32,6 +32,7 @@ struct Pipeline: Sendable {
         }
         do {
             var catalog = Catalog()
+            catalog.numbersIDs = true
             var statements: [(name: String, text: String)] = []
             for parsed in try SQLCompiler.parse(text, own: SQLSession.ownStatements) {
                 guard

@@ -18,7 +18,14 @@ package struct ParsedStatement: Sendable {
     }
 
     /// Whether it only reads rows.
-    package var isQuery: Bool { if case .query = syntax { true } else { false } }
+    package var isQuery: Bool {
+        switch syntax {
+        case .query, .explain(.query, _): true
+        default: false
+        }
+    }
+
+    package var isInsert: Bool { if case .insert = syntax { true } else { false } }
 
     /// The name in a SHOW statement.
     package var shownName: String? {

@@ -127,7 +127,7 @@ package actor SQLSession {
     private func executeAtOnce(
         _ statements: ArraySlice<ParsedStatement>, _ first: ParsedStatement
     ) async throws(SessionError) -> [StatementResult] {
-        if first.isQuery { return [try await answer(first)] }
+        if first.isQuery || first.isInsert { return [try await answer(first)] }
         for _ in 0..<Self.conflictsMax {
             let (catalog, version) = await platform.catalog()
             let bound = try await bind(first, catalog)
@@ -154,7 +154,7 @@ package actor SQLSession {
             CoordinationError(.conflict, "other changes came first \(Self.conflictsMax) times in a row; try again"))
     }
 
-    /// Runs a query. If a relation goes between binding and reading, its name may stand for another one by then.
+    /// Runs a query or an INSERT, with the names that have taken effect. If a relation goes between binding and reading, its name may stand for another one by then.
     private func answer(_ query: ParsedStatement) async throws(SessionError) -> StatementResult {
         let end: ContinuousClock.Instant = min(deadline, .now + Self.switchLimit)
         while true {
@@ -165,9 +165,8 @@ package actor SQLSession {
             } catch {
                 guard case .node = error.origin, case .query(_, let relations) = bound, .now < end else { throw error }
                 let newest: Catalog = await platform.catalog().0
-                guard relations.contains(where: { $0.ownerOfDeadLetters == nil && newest[$0] == nil }) else {
-                    throw error
-                }
+                let read: [RelationID] = relations.map { $0.ownerOfDeadLetters.map { RelationID($0) } ?? $0 }
+                guard read.contains(where: { catalog[$0] != nil && newest[$0] == nil }) else { throw error }
                 do { try await Task.sleep(for: .milliseconds(2)) } catch { throw .cancelled }
             }
         }

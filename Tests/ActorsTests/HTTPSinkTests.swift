@@ -2,6 +2,7 @@ import Actors
 import Connectors
 import Dataflow
 import Foundation
+import Log
 import Simulation
 import Synchronization
 import Testing

@@ -1,5 +1,6 @@
 import Actors
 import Dataflow
+import Log
 import Synchronization
 
 struct SinkRandom: RandomNumberGenerator {
@@ -38,7 +39,7 @@ final class ModelInput: SinkFeed {
     }
 
     func rows(at epoch: Epoch) -> Rows? {
-        state.withLock { $0.epochs.indices.contains(Int(epoch)) ? $0.epochs[Int(epoch)] : nil }
+        state.withLock { $0.epochs.indices.contains(Int(epoch.rawValue)) ? $0.epochs[Int(epoch.rawValue)] : nil }
     }
 
     private func commit() -> Bool {
@@ -56,7 +57,7 @@ final class ModelInput: SinkFeed {
 
     func newest() throws(ConnectorError) -> SinkPoint {
         for _ in 0..<state.withLock({ Int.random(in: 0...2, using: &$0.rng) }) { _ = commit() }
-        return SinkPoint(epoch: Epoch(state.withLock { $0.epochs.count - 1 }), frontier: "f1", clock: nil)
+        return SinkPoint(epoch: Epoch(Int64(state.withLock { $0.epochs.count - 1 })), frontier: "f1", clock: nil)
     }
 
     /// The sink has asked for more than there is.
@@ -76,9 +77,9 @@ final class ModelInput: SinkFeed {
         return (end, changes(after: epoch, upTo: end.epoch))
     }
 
-    func changes(after epoch: Epoch, upTo end: Int64) -> [Delta] {
+    func changes(after epoch: Epoch, upTo end: Epoch) -> [Delta] {
         state.withLock { state in
-            let (before, after) = (state.epochs[Int(epoch)], state.epochs[Int(end)])
+            let (before, after) = (state.epochs[Int(epoch.rawValue)], state.epochs[Int(end.rawValue)])
             let keys = ColumnBuilder(type: .bigint)
             let values = ColumnBuilder(type: .text)
             let weights = ColumnBuilder(type: .bigint)

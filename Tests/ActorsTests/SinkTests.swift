@@ -50,7 +50,7 @@ import Testing
     /// The finished files, in their order: the epoch in the name, and the lines.
     private static func files(_ folder: String) throws -> [(epoch: Epoch, lines: [String])] {
         try FileManager.default.contentsOfDirectory(atPath: folder).filter { !$0.hasPrefix(".") }.sorted().map { name in
-            let epoch = try #require(Int64(name.dropFirst("out-".count).prefix(12)))
+            let epoch = try #require(Epoch(parsing: name.dropFirst("out-".count).prefix(12)))
             let text = try String(contentsOfFile: "\(folder)/\(name)", encoding: .utf8)
             return (epoch, text.split(separator: "\n").map(String.init))
         }

@@ -3,6 +3,7 @@
 @testable import Actors
 import Dataflow
 import Foundation
+import Log
 import Testing
 
 @Suite struct SnapshotFileTests {
@@ -116,7 +117,7 @@ import Testing
         let folder = FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)/a/b"
         let store = SnapshotStore(folder: folder)
         #expect(try await store.collect(store.names(), upTo: 9) == 0)
-        for (run, epoch) in [("3-x", 5), ("3-x", 6), ("4-y", 7)] as [(String, Int64)] {
+        for (run, epoch) in [("3-x", 5), ("3-x", 6), ("4-y", 7)] as [(String, Epoch)] {
             try await store.write("text of \(epoch)", run: run, epoch: epoch)
         }
         for name in ["3-x-6-0.state.part", "notes.txt"] {

@@ -88,7 +88,7 @@ import Testing
         }
 
         /// What the sink takes from some workers, as text.
-        func changes(after epoch: Epoch, upTo end: Int64, of workers: Range<Int>? = nil) async throws -> [String] {
+        func changes(after epoch: Epoch, upTo end: Epoch, of workers: Range<Int>? = nil) async throws -> [String] {
             var lines: [String] = []
             for set in shards[workers ?? shards.indices] {
                 let shard = try #require(set.sinks["out"])
@@ -137,10 +137,10 @@ import Testing
         let first = try await Run(log, workers: 2)
         let store = SnapshotStore(folder: folder)
         var files: [[String]] = [[], []]
-        for epoch in Int64(1)...3 {
+        for epoch in Epoch(1)...3 {
             // One of two workers has not been asked yet when the snapshot comes.
             if epoch == 3 { _ = try await first.changes(after: 0, upTo: 1, of: 0..<1) }
-            try await first.run(epoch: epoch, to: epoch * 75, snapshot: SnapshotOrder(isWhole: epoch == 1))
+            try await first.run(epoch: epoch, to: epoch.rawValue * 75, snapshot: SnapshotOrder(isWhole: epoch == 1))
             for part in try await first.pool.writeSnapshot(to: store, run: "r", epoch: epoch) {
                 files[part.worker].insert(part.file, at: 0)
             }

@@ -52,14 +52,15 @@ struct ChangeTests {
         #expect(later.wire == WireVersions.operations)
     }
 
-    @Test func onlyWhatEarlierBuildsCannotReadHasTheNewKind() throws {
+    @Test func onlyWhatEarlierBuildsCannotReadHasTheNewVersion() throws {
         let lists: [([CatalogOperation], String)] = [
-            ([.create(table)], "deploy"), ([.drop(["v"])], "drop"), (replacement, "change"),
+            ([.create(table)], #""deploy","version":1"#), ([.drop(["v"])], #""drop","version":1"#),
+            (replacement, #""deploy","version":7"#),
         ]
         for (operations, kind) in lists {
             let record = ControlRecord.change(.init(after: 3, operations: operations))
             let bytes = try ControlCodec.encode(record)
-            #expect(String(decoding: bytes, as: UTF8.self).contains("\"kind\":\"\(kind)\",\"version\""))
+            #expect(String(decoding: bytes, as: UTF8.self).contains(kind))
             #expect(ControlCodec.decode(bytes) == .record(record))
             let request = DriverRequest.change(ChangeRequest(after: 3, operations: operations))
             #expect(try CBORDecoder().decode(DriverRequest.self, from: CBOREncoder().encode(request)) == request)
@@ -96,6 +97,17 @@ struct ChangeTests {
         }
         #expect(try #require(switched) < #require(removals(bench).first))
         #expect(bench.notices.last?.activeSince.keys.sorted() == ["t", "w"])
+    }
+
+    @Test func aReplacedViewOutlivesOtherDrops() {
+        var bench = running()
+        bench.deploy([Fixture.view("other", id: 10, of: table)])
+        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.lane != .main } else { false } }
+        bench.change(
+            .change(.init(after: 1, operations: [.drop(["v"]), .create(Fixture.view("w", id: 20, of: table))])))
+        bench.change(.change(.init(after: 2, dropping: ["other"])))
+        #expect(bench.isFinished(3))
+        #expect(bench.notices.last?.activeSince.keys.sorted() == ["t", "v"])
     }
 
     @Test func aReplacedViewGoesBeforeItsInput() {

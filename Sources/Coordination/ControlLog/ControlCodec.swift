@@ -11,7 +11,7 @@ package enum ControlCodec {
 
     /// The kinds of records in the control topic. The last one belongs to the epochs' topic.
     package enum Kind: String, Codable, CaseIterable {
-        case change, deploy, drop, suspend, resume, snapshot, trim, trap, state
+        case deploy, drop, suspend, resume, snapshot, trim, trap, state
         case found, join, admit, leave, remove, lead, assign, place, drain, moveLead, rebalance
         case epoch
     }
@@ -46,7 +46,8 @@ package enum ControlCodec {
 
     private static func encode(_ change: ControlRecord.Change) throws(CoordinationError) -> [UInt8] {
         if change.wire >= WireVersions.operations {
-            try encode(Envelope(version: change.wire, kind: Kind.change.rawValue, body: change))
+            // Earlier builds stop at a `deploy` that they cannot read. They would pass over a new kind.
+            try encode(Envelope(version: change.wire, kind: Kind.deploy.rawValue, body: change))
         } else if change.operations.onlyCreate {
             try encode(Envelope(version: change.wire, kind: Kind.deploy.rawValue, body: EarlierChange.Deploy(change)))
         } else {
@@ -104,9 +105,10 @@ package enum ControlCodec {
     /// nil for a kind that is not known.
     private static func record(_ header: Header, _ data: Data) throws -> ControlRecord? {
         switch Kind(rawValue: header.kind) {
-        case .change, .deploy:
+        case .deploy:
             var change: ControlRecord.Change =
-                header.kind == Kind.change.rawValue ? try body(data) : try (body(data) as EarlierChange.Deploy).change
+                header.version >= WireVersions.operations
+                ? try body(data) : try (body(data) as EarlierChange.Deploy).change
             change.wire = max(change.wire, header.version)
             return .change(change)
         case .drop: return .change(try (body(data) as EarlierChange.Drop).change)

@@ -153,7 +153,7 @@ package struct ControlState: Sendable {
     private mutating func skip(_ kind: String, _ version: Int) -> Verdict {
         isComplete = false
         let reason = "kind \(kind) of version \(version) is not known, or has something in it that is not"
-        let isChange = [.change, .deploy, .drop].contains(ControlCodec.Kind(rawValue: kind))
+        let isChange = [.deploy, .drop].contains(ControlCodec.Kind(rawValue: kind))
         return isChange && member(below: version) == nil ? miss(reason) : .rejected(reason)
     }
 

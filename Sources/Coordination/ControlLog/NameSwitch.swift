@@ -5,8 +5,8 @@ internal import Dataflow
 package struct NameSwitch: Sendable {
     /// Of the change.
     package let version: Int64
-    /// As they were before the change, in order of creation.
-    let former: [Relation]
+    /// As they were before the change, in order of creation, and what the change has given their names to.
+    let former: [(relation: Relation, heir: RelationID?)]
 
     /// Builds take long, but few such changes wait at once.
     static let keptMax: Int = 16
@@ -15,7 +15,7 @@ package struct NameSwitch: Sendable {
     init?(_ operations: [CatalogOperation], version: Int64, before: Catalog, after: Catalog) {
         guard !operations.onlyCreate, !operations.deployments.isEmpty else { return nil }
         self.version = version
-        former = before.ordered.filter { after[$0.id]?.name != $0.name }
+        former = before.ordered.filter { after[$0.id]?.name != $0.name }.map { ($0, after[named: $0.name]?.id) }
     }
 }
 
@@ -28,7 +28,9 @@ extension ControlState {
     func catalogForQueries(isPending: (Int64) -> Bool, hasRows: (RelationID) -> Bool) -> Catalog {
         var shown: Catalog = catalog
         // If two changes wait, the names of before the first one count.
-        for relation in switches.reversed().filter({ isPending($0.version) }).flatMap(\.former) {
+        for (relation, heir) in switches.reversed().filter({ isPending($0.version) }).flatMap(\.former) {
+            // A later change that has taken effect counts.
+            guard shown[named: relation.name]?.id == heir else { continue }
             let isReadable: Bool =
                 relation.kind == .view
                 ? relation.dependencies.allSatisfy { shown[$0] != nil }

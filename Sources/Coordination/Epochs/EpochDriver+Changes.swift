@@ -41,9 +41,7 @@ extension EpochDriver {
             if case .drop = change.change { finish(change.version, nil, &turn) }
             return
         }
-        // They may read what goes now.
-        if !change.removed.isEmpty { dropReplaced(of: Array(switching.keys)) }
-        if change.replaced != nil { switching[change.version] = change }
+        if change.replaced == nil { dropReplaced(reading: change.removed) } else { switching[change.version] = change }
         changes += separateExchanges(of: change)
         turn.effects.append(.hurry)
     }
@@ -114,6 +112,10 @@ extension EpochDriver {
     /// The change has taken effect, or never will.
     mutating func finish(_ version: Int64, _ error: CoordinationError?, _ turn: inout Turn) {
         guard pending.remove(version) != nil else { return }
+        var error: CoordinationError? = error
+        if switching[version] != nil, let reason: String = error?.message {
+            error?.message = "the change was made, and what it has dropped is gone, but \(reason)"
+        }
         endSwitch(version, &turn)
         turn.effects.append(.finish(version: version, error))
     }

@@ -8,20 +8,27 @@ extension EpochDriver {
     /// The new relations of a change have their rows, or never will.
     mutating func endSwitch(_ version: Int64, _ turn: inout Turn) {
         guard switching[version] != nil else { return }
-        dropReplaced(of: [version])
+        dropReplaced(of: version)
         switching[version] = nil
         publish(&turn)
     }
 
-    /// Has the relations removed that these changes have dropped.
-    mutating func dropReplaced(of versions: [Int64]) {
-        for version in versions.sorted() {
-            guard var drop: Activation = switching[version], let ids = drop.replaced, !ids.isEmpty else { continue }
-            switching[version]?.replaced = []
-            lastRebuild -= 1
-            (drop.version, drop.change, drop.replaced) = (lastRebuild, .drop(ids), nil)
-            // Before any later drop, which may take their inputs.
-            changes.insert(drop, at: 0)
+    /// Has the relations removed that a change has dropped.
+    private mutating func dropReplaced(of version: Int64) {
+        guard var drop: Activation = switching[version], let ids = drop.replaced, !ids.isEmpty else { return }
+        switching[version]?.replaced = []
+        lastRebuild -= 1
+        (drop.version, drop.change, drop.replaced) = (lastRebuild, .drop(ids), nil)
+        changes.insert(drop, at: 0)
+        dropReplaced(reading: drop.removed)
+    }
+
+    /// These operators are about to go. Replaced relations that read them go first.
+    mutating func dropReplaced(reading gone: [GraphNode]) {
+        let gone: Set<OperatorID> = Set(gone.map(\.id))
+        for (version, change) in switching.sorted(by: { $0.key < $1.key })
+        where change.removed.contains(where: { !gone.isDisjoint(with: $0.inputs) }) {
+            dropReplaced(of: version)
         }
     }
 

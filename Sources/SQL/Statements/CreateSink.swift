@@ -22,6 +22,16 @@ struct CreateSink: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         try binder.create(sinkName, ifNotExists: ifNotExists) { () throws(Failure) in
             let (connector, options) = try options(binder.connectors)
+            if options["path"] != nil,
+                let other: Relation = binder.catalog.ordered.first(where: {
+                    $0.kind == .sink && $0.firstName == sinkName.text && $0.name != sinkName.text
+                })
+            {
+                throw Failure(
+                    .duplicateTable,
+                    "sink \"\(other.name)\" has kept its former name \"\(sinkName.text)\" for what it writes",
+                    at: sinkName.location, hint: "Create this one with another name. You can rename it afterwards.")
+            }
             return try Self.deployment(
                 sinkName.text, from: input, connector: connector, options: options, binder.text, binder.catalog)
         }

@@ -31,13 +31,24 @@ enum TableBinder {
             schema.hasPlaces = true
         }
         var (deployment, lowering): (Deployment, Lowering) = lower(schema, statement, catalog)
-        // Nodes of wire version 6 would not know it.
-        if schema.retention != nil, catalog.numbersIDs,
-            !create.options.contains(where: { $0.name == "dead_letters" && $0.value == "forever" })
-        {
-            deployment.relation.dropsDeadLetters = true
-        }
+        deployment.relation.dropsDeadLetters = try dropsDeadLetters(schema, create, catalog) ? true : nil
         return (deployment, lowering)
+    }
+
+    private static func dropsDeadLetters(
+        _ schema: TableSchema, _ create: CreateTableSyntax, _ catalog: Catalog
+    ) throws(Failure) -> Bool {
+        // Nodes of wire version 6 would not know it.
+        let isPossible: Bool = schema.retention != nil && catalog.numbersIDs
+        guard let option: OptionSyntax = create.options.first(where: { $0.name == "dead_letters" }) else {
+            return isPossible
+        }
+        guard option.value == "retention", !isPossible else { return option.value == "retention" }
+        throw Failure(
+            .invalidParameterValue,
+            "dead_letters = 'retention' needs "
+                + (schema.retention == nil ? "option \"retention\"" : "all nodes to be upgraded"),
+            at: option.location)
     }
 
     /// Tables of one topic use the same reading rules. nil for a new topic.
