@@ -33,10 +33,8 @@ package struct StartCheck: Sendable {
         for sink in state.catalog.ordered.compactMap({ SinkDefinition($0, state.catalog) }) {
             let partition = outline.batches.keys.first { Self.topics[1]($0.topic) && $0.topic.hasSuffix(".\(sink.id)") }
             guard let bytes = partition.flatMap({ outline.values(of: $0).last?.value }) else { continue }
-            guard let record = SinkRecord(bytes) else {
-                throw CoordinationError(.log, "the record of sink \"\(sink.name)\" is of a later release")
-            }
-            records[sink.relation] = record
+            // A record that cannot be read stops only its sink.
+            records[sink.relation] = SinkRecord(bytes)
         }
         sinkRecords = records
     }
