@@ -205,18 +205,19 @@ import Testing
     @Test func theStatusSaysWhatHoldsUpARetention() async throws {
         log.advance(to: WallClock.microseconds - 4 * Self.day)
         try await Pipeline.with(log, configure: configure) { [self] node in
-            try await Pipeline.deploy([table, view, Fixture.table("all", id: 10, topic: "t")], to: node)
-            try await push(node)
+            try await Pipeline.deploy([table, view], to: node)
+            let sequence = try #require(await node.catalog().0["v"]?.sequence)
+            try await decide(.suspend(.init(views: ["v": sequence], epoch: nil, reason: "it is too large")))
+        }
+        try await Pipeline.with(log, configure: configure) { [self] node in
+            _ = try await Pipeline.append([#"{"k":1}"#], to: "t", of: node)
             try await until { await node.status().sources["t"]?.oldestAge != nil }
             let status = await node.status()
             #expect(status.sources["t"]?.oldestAge.map { ($0 + Self.day / 2) / Self.day } == 4)
-            #expect(status.sources["t"]?.retention == 3 * Self.day && status.sources["all"]?.retentionDelay == nil)
-            #expect(
-                status.warnings?.contains { $0.hasPrefix(#""t" has records"#) && $0.contains(#""all" reads"#) } == true)
-        }
-        try await Pipeline.with(log) { [self] node in
-            try await Pipeline.drop(["all"], from: node)
-            try await until { await node.status().sources["t"]?.retentionDelay?.contains("--snapshots") == true }
+            #expect(status.sources["t"]?.retention == 3 * Self.day)
+            #expect(status.warnings?.contains { $0.contains(#"retention: "v" is suspended"#) } == true)
+            try await Pipeline.drop(["v"], from: node)
+            try await until { try await earliest == 1 }
         }
     }
 

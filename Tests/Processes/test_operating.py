@@ -31,10 +31,13 @@ def pipeline(out):
 
 
 def check_paused(node):
-    found = until("the pause", lambda: (found := status(node))["phase"] == "paused" and found)
+    def paused():
+        found = status(node)
+        return found["phase"] == "paused" and found["connectors"].get("s", {}).get("state") == "waiting" and found
+
+    found = until("the pause", paused)
     assert "--safe" in found["warnings"][0]
     assert "--safe" in found["views"]["good"]["failure"]
-    assert found["connectors"]["s"]["state"] == "waiting"
     assert "--safe" in node.command("status")
     assert node.request("GET", "/readyz")[0] == 503
     for refused in (lambda: node.sql("SELECT * FROM good"), lambda: node.sql("CREATE TABLE u (a int)"),
@@ -126,12 +129,16 @@ def test_queries_of_a_trimmed_table_work_while_snapshots_rotate(cluster):
 
 
 def test_overdue_retention_is_in_status_command_and_metrics(node):
-    node.deploy("CREATE TABLE t (a int) WITH (retention = '0 seconds'); CREATE TABLE forever (a int) WITH (topic = 't');")
-    node.append("t", [{"a": 1}])
+    node.deploy("CREATE TABLE t (a int) WITH (retention = '0 seconds'); CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t;")
+    node.kill()
+    node.environment["DATAPRISM_SNAPSHOTS"] = "none"
+    node.start().append("t", [{"a": 1}])
     until("the alert", lambda: b'dataprism_source_retention_overdue{source="t"} 1' in node.request("GET", "/metrics")[2])
-    assert b'dataprism_source_oldest_record_age_seconds{source="forever"}' in node.request("GET", "/metrics")[2]
+    assert b'dataprism_source_oldest_record_age_seconds{source="t"}' in node.request("GET", "/metrics")[2]
     text = node.command("status")
-    assert "oldest" in text and '"forever" reads the same topic' in text
-    node.sql("DROP TABLE forever")
-    until("deleted records", lambda: "oldestAge" not in status(node)["sources"]["t"])
+    assert "oldest" in text and "older than its retention: the node makes no snapshots" in text
+    node.kill()
+    del node.environment["DATAPRISM_SNAPSHOTS"]
+    node.start()
+    until("deleted records", lambda: node.sql("SELECT * FROM t") == [] and "oldestAge" not in status(node)["sources"]["t"])
     assert "warnings" not in status(node)

@@ -149,13 +149,9 @@ internal import Logging
     /// What holds up a table's retention, if its oldest record has this age. nil if the retention is kept.
     func delay(of table: TableSchema, _ topic: ControlState.Topic, age: Int64) -> String? {
         guard let retention = table.retention, age > retention else { return nil }
-        if let other = topic.tables.map(\.schema).first(where: { $0.retention ?? .max > age }) {
-            return "\"\(state.catalog.name(of: other.id))\" reads the same topic, and keeps its records longer"
-        }
         if let reason = obstacle(of: topic) { return reason }
         // Each look makes one snapshot, until the oldest one covers the records.
-        let longest = topic.retention ?? retention
-        guard age - longest > Int64(kept + 2) * (Self.interval(longest) + 1_000_000) else { return nil }
+        guard age - retention > Int64(kept + 2) * (Self.interval(retention) + 1_000_000) else { return nil }
         if let problem = looked[topic.plan.name]?.problem { return problem }
         return served.isReady ? "not all kept snapshots cover them yet" : served.catchingUp.message
     }
