@@ -180,7 +180,7 @@ def unread_upsert_table(node):
 
 
 def later_sink(node, folder):
-    """Only a snapshot can show what a sink has written. Without one, the sink must not write its rows again."""
+    """A sink over a trimmed table must not write its rows again, even if no snapshot has it."""
     def written(count):
         lines = [line for path in folder.glob("*.ndjson") for line in path.read_text().splitlines()]
         expect("lines that came twice", len(lines) - len(set(lines)), 0)
@@ -198,9 +198,6 @@ def later_sink(node, folder):
             if line["epoch"] != epoch:
                 order(node, f"snapshots/{line['epoch']}/delete")
 
-    def is_stopped():
-        return "ALTER SINK out RESTART" in json.loads(node.request("GET", "/status")[2])["connectors"]["out"].get("lastError", "")
-
     folder.mkdir()
     node.start()
     totals(node, {"all_stock": (2, None)}, [add(1), add(2)])
@@ -217,15 +214,12 @@ def later_sink(node, folder):
     until("a row after a kill", 120, lambda: written(3))
 
     keep_only(before)
-    for _ in range(2):
+    for count in (4, 5):
         restart()
-        until("a sink that says why it has stopped", 120, lambda: written(3) and is_stopped())
+        add(count)
+        until("a row after the loss of its snapshots", 120, lambda count=count: written(count))
         order(node, "snapshots/create")
-    for path in folder.glob("*.ndjson"):
-        path.unlink()
-    node.sql("ALTER SINK out RESTART")
-    until("the rows that are left, anew", 120, lambda: written(2))
-    print("  a later sink writes each row once, and is suspended if its snapshots are gone")
+    print("  a later sink writes each row once, even if its snapshots are gone")
 
 
 def view_after_loss(node):

@@ -256,6 +256,40 @@ import Testing
         }
     }
 
+    @Test func aSinkWhoseRecordCannotBeReadStopsAlone() async throws {
+        let out = folder + "/out"
+        try FileManager.default.createDirectory(atPath: out, withIntermediateDirectories: true)
+        log.advance(to: WallClock.microseconds)
+        var made = Fixture.sink("s", id: 10, of: view)
+        made.graph.nodes[0].kind = .sink(
+            .init(id: "s", connector: "file", options: ["path": out, "interval": "100 milliseconds"]))
+        let sink = made
+        try await Pipeline.with(log, configure: configure) { [self] node in
+            try await Pipeline.deploy([table, view, sink], to: node)
+            try await push(node)
+            #expect(try await node.waitUntilDrained())
+        }
+        let damaged = TamperedLog(log: log) { (partition, _) throws(LogError) in
+            if partition.topic.hasPrefix("_dataprism.sink.") { throw LogError(.corrupt, "a batch is damaged") }
+        }
+        try await Pipeline.with(damaged, configure: configure) { [self] node in
+            try await push(node)
+            try await rotate(node)
+            let status = await node.status().connectors["s"]
+            #expect(status?.state == .stopped && status?.lastError?.contains("a batch is damaged") == true)
+        }
+        // Once its record is back, it writes each row once.
+        try await Pipeline.with(log, configure: configure) { node in
+            let isWritten = try await node.waitUntilDrained()
+            #expect(isWritten)
+        }
+        let names = try FileManager.default.contentsOfDirectory(atPath: out).filter { !$0.hasPrefix(".") }
+        let lines = try names.flatMap {
+            try String(contentsOfFile: out + "/" + $0, encoding: .utf8).split(separator: "\n")
+        }
+        #expect(lines.count == 100)
+    }
+
     @Test func aPlanThatCannotBeInstalledSuspendsItsView() async throws {
         let table = Fixture.table("t", id: 1)
         let version = try await Pipeline.with(log) { [self] node in

@@ -124,6 +124,29 @@ def test_suspended_view_goes_on_over_a_trimmed_log(workers, cluster, folder):
     wrote(folder, "out", [*second, (1, (2, 2))])
 
 
+def test_sink_whose_state_is_lost_says_how_to_go_on(cluster, folder):
+    a = start(cluster)
+    a.sql(f"""CREATE TABLE t (k int PRIMARY KEY) WITH (partitions = 1);
+        CREATE MATERIALIZED VIEW v AS SELECT k FROM t;
+        CREATE SINK out FROM v WITH (connector = 'file', path = '{folder}', {OFTEN})""")
+    push(a, "t", [{"k": 1}])
+    wrote(folder, "out", added([(1,)]))
+    trim(a, "t", 1)
+    a.sql("ALTER MATERIALIZED VIEW v SET (memory = '0.001KB')")
+    push(a, "t", [{"k": 2}])
+    # After a start, snapshots add to none of the earlier files.
+    earlier = list(folder.glob("**/snapshots/**/*-*"))
+    restart(cluster, a)
+    snapshots(a)
+    for path in earlier:
+        path.unlink(missing_ok=True)
+    a.sql("ALTER MATERIALIZED VIEW v RESET (memory); ALTER MATERIALIZED VIEW v RESUME")
+    until("the advice", lambda: "ALTER SINK out RESTART" in a.command("admin", "connectors", "--json"))
+    assert changes(folder, "out") == added([(1,)])
+    a.sql("ALTER SINK out RESTART")
+    wrote(folder, "out", added([(1,), (1,), (2,)]))
+
+
 @pytest.mark.seconds(20)
 def test_newcomer_fails_before_a_larger_view(cluster):
     a = start(cluster, "--memory", "96MB")

@@ -12,10 +12,10 @@ package struct Holds: Sendable, Equatable {
 }
 
 extension ControlState {
-    /// The names of sinks with a target, by their places in the order of creation.
+    /// The names of sinks with a target, by ``SinkDefinition/id``.
     var holdableSinks: [Int64: String] {
         let sinks = catalog.ordered.filter { SinkDefinition($0, catalog) != nil }
-        return Dictionary(uniqueKeysWithValues: sinks.map { ($0.sequence, $0.name) })
+        return Dictionary(uniqueKeysWithValues: sinks.map { ($0.history?.id ?? $0.sequence, $0.name) })
     }
 
     /// The same for tables that a connector feeds.

@@ -34,6 +34,8 @@ package struct SinkRoster: Sendable {
     package fileprivate(set) var sinks: [SinkDefinition] = []
     /// Sinks that begin once a snapshot has them.
     package fileprivate(set) var awaitingSnapshot: Set<Int64> = []
+    /// Sinks whose last batch could not be read. No snapshot has them, because it would not know what they have written.
+    fileprivate(set) var unreadable: Set<RelationID> = []
     /// The versions of the catalog, the control state and the active relations at the last review, or nil if the next
     /// event must be followed by one.
     fileprivate var reviewed: [Int64]?
@@ -52,6 +54,11 @@ extension EpochDriver {
         roster.read(fold)
         var written = opening.sinks
         for sink in roster.sinks {
+            if let reason = opening.unreadableSinks[sink.id] {
+                roster.states[sink.id] = .failed(reason, since: nil)
+                roster.unreadable.insert(sink.relation)
+                continue
+            }
             let state = state(after: opening.sinks[sink.relation], reached: opening.last?.epoch ?? 0)
             roster.states[sink.id] = state
             written[sink.relation] = if case .resting(let last) = state { sink.written(last) } else { nil }

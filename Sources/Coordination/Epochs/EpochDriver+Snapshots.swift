@@ -42,7 +42,7 @@ extension EpochDriver {
         let changing = Set(changes.flatMap(\.names))
         let without = turn.fold.catalog.ordered.filter { relation in
             changing.contains(relation.id) || activeSince[relation.id].map { $0 <= committed.epoch } != true
-                || lostReason(relation.id, turn.fold) != nil
+                || lostReason(relation.id, turn.fold) != nil || roster.unreadable.contains(relation.id)
         }
         let manifest = SnapshotManifest(
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,

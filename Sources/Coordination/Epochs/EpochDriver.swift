@@ -154,6 +154,8 @@ package struct EpochDriver: Sendable {
         package var clock: Int64?
         /// For each sink, the last batch that it wrote.
         package var sinks: [RelationID: SinkRecord]
+        /// Why that cannot be read, by ``SinkDefinition/id``. These sinks stay stopped.
+        package var unreadableSinks: [Int64: String] = [:]
         /// What the generation begins with. nil to replay everything.
         package var snapshot: SnapshotStart?
 

@@ -195,10 +195,13 @@ extension Generations {
         let clock: Int64? = if let last { try await ticks.time(at: last.frontier) } else { nil }
         try await control.readOn()
         try await suspendTrapping()
-        let sinks = try await sinks.open()
+        let (sinks, unreadable) = try await sinks.open()
         let snapshot = try await snapshots.start(
             last, clock: clock, sinks: sinks, owners: part.placement.owners, term: Term(writer.epoch))
-        return EpochDriver.Opening(term: Term(writer.epoch), last: last, clock: clock, sinks: sinks, snapshot: snapshot)
+        var opening = EpochDriver.Opening(
+            term: Term(writer.epoch), last: last, clock: clock, sinks: sinks, snapshot: snapshot)
+        opening.unreadableSinks = unreadable
+        return opening
     }
 
     /// A view that has ended two processes at the same records would end this generation's, too.

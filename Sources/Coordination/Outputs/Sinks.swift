@@ -48,12 +48,22 @@ internal import Logging
 
     // MARK: Effects
 
-    /// Takes over all sinks, so that no earlier driver can continue. Returns the last batch of each.
-    func open() async throws(CoordinationError) -> [RelationID: SinkRecord] {
+    /// Takes over all sinks, so that no earlier driver can continue. Returns the last batch of each, and why it cannot be
+    /// read for some.
+    func open() async throws(CoordinationError) -> (last: [RelationID: SinkRecord], unreadable: [Int64: String]) {
         (logs, runs, due) = ([:], [:], [:])
         var records: [RelationID: SinkRecord] = [:]
-        for sink in state.sinks { records[sink.relation] = try await openLog(of: sink) }
-        return records
+        var unreadable: [Int64: String] = [:]
+        for sink in state.sinks {
+            do throws(CoordinationError) {
+                records[sink.relation] = try await openLog(of: sink)
+            } catch {
+                guard [.log, .refused].contains(error.code), !Task.isCancelled else { throw error }
+                noteFailure(of: sink, error.message)
+                unreadable[sink.id] = "what it has written cannot be read: \(error.message)"
+            }
+        }
+        return (records, unreadable)
     }
 
     private func openLog(of sink: SinkDefinition) async throws(CoordinationError) -> SinkRecord? {

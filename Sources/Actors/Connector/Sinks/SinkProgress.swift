@@ -80,7 +80,7 @@ package struct SinkProgress: Sendable {
     ///   - now: in nanoseconds, as all times here.
     package init(_ sink: SinkDefinition, last: SinkRecord?, settings: Settings, now: Int64) {
         self.settings = settings
-        step = .open(last?.note == SinkRecord.arrived ? nil : last)
+        step = .open(last?.note == SinkRecord.arrived ? nil : sink.written(last))
         recorded = last
         position = sink.written(last)?.to
         complete = now
@@ -136,8 +136,7 @@ package struct SinkProgress: Sendable {
 
     /// - Parameter missing: the recorded batch, unless it is known to have arrived.
     private mutating func opened(_ missing: SinkRecord?) -> Step {
-        // Of a sink that has begun anew, the last batch does not count.
-        guard let missing, missing.to == position else { return arrived() }
+        guard let missing else { return arrived() }
         if hasBatch { return prepare(missing) }
         return .take(after: missing.from?.epoch ?? 0, upTo: missing.to, nets: missing.isNetted)
     }
