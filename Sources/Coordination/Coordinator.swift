@@ -175,7 +175,7 @@ package import Logging
 
     /// Deletes a topic's records below `offset`, unless a view needs them for a replay.
     package func trim(topic: String, partition: Int, below offset: Int64) async throws(CoordinationError) {
-        try await retention.trim(topic, below: [TopicPartition(topic, partition): offset])
+        try await retention.trimAfterReaders(topic, below: [TopicPartition(topic, partition): offset])
     }
 
     // MARK: The catalog

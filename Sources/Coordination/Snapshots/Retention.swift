@@ -156,6 +156,21 @@ internal import Logging
         return served.isReady ? "not all kept snapshots cover them yet" : served.catchingUp.message
     }
 
+    /// The same as ``trim(_:below:)``, but it waits a few seconds for readers. Other nodes learn a moment later that
+    /// one is done.
+    func trimAfterReaders(_ topic: String, below: [TopicPartition: Int64]) async throws(CoordinationError) {
+        let deadline = ContinuousClock.now + context.configuration.holdTime / 20
+        while true {
+            do throws(CoordinationError) {
+                return try await trim(topic, below: below)
+            } catch {
+                guard error.code == .logBusy else { throw error }
+                await Doorbell().wait(atMost: .milliseconds(100))
+                guard .now < deadline, !Task.isCancelled else { throw error }
+            }
+        }
+    }
+
     /// Deletes a topic's records below these offsets, unless a start may need them.
     ///
     /// - Throws: ``CoordinationError``: `refused` with the names of the views, `logBusy` while a reader holds some of them, `topicUnknown` or `log`.
