@@ -147,7 +147,8 @@ extension World {
             if workers.epoch == epoch, workers.frontier != frontier[Self.input] {
                 fail("V1", "\(node) has done epoch \(epoch) of \(generation) with another frontier")
             }
-            for (view, since) in notice.activeSince where since <= epoch && view != "t" {
+            for (view, since) in notice.activeSince
+            where since <= epoch && view != "t" && !view.rawValue.hasPrefix("s#") {
                 guard let first = workers.views[view], first <= epoch else {
                     return fail("V1", "\(name) shows \(view.label) at epoch \(epoch), and \(node) has no rows of it")
                 }

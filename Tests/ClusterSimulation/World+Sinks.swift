@@ -78,7 +78,9 @@ extension World {
         switch mutant {
         case .batchTwice: if let from = last?.from { last?.to = from }
         case .gapAtExchange where last?.to.input != sink.input:
-            last?.to.epoch = since
+            guard let written = last?.to.epoch else { break }
+            _ = drive.shards.take(sink.relation, after: written, upTo: drive.committed.epoch)
+            last?.to.epoch = drive.committed.epoch
             last?.note = SinkRecord.arrived
         default: break
         }
@@ -192,7 +194,13 @@ extension World {
         if let id = state.suspended.keys.min(), sinks.random.chance(isLiveness ? 1_000 : 40) {
             return .resume(.init(views: [id], author: author.incarnation))
         }
-        guard !isLiveness, sinks.random.chance(100) else { return nil }
+        // Records go as soon as they may, so that snapshots are all that is left of them.
+        if sinks.random.chance(300), state.snapshots.allSatisfy({ state.catalog.ordered.allSatisfy($0.has) }),
+            let trim = askForRoom(state, by: author)
+        {
+            return trim
+        }
+        guard !isLiveness, sinks.random.chance(70) else { return nil }
         let idle = state.idle
         let inputs = state.catalog.ordered.filter { $0.kind != .sink && !idle.contains($0.id) }
         let input = inputs[sinks.random.below(inputs.count)]

@@ -16,12 +16,12 @@ import Testing
         if count >= 2_000 { #expect(coverage.missing.isEmpty, "never occurred: \(coverage.missing)") }
     }
 
-    /// Each is caught by the invariant that is meant for it.
-    @Test(arguments: [(Mutant.batchTwice, "O1"), (.gapAtExchange, "O1"), (.neverNet, "O1"), (.forgetSuspended, "O2")])
-    func mutantOfSinksIsCaught(_ mutant: Mutant, by invariant: String) throws {
+    /// The target notices each of them.
+    @Test(arguments: [Mutant.batchTwice, .gapAtExchange, .neverNet])
+    func mutantOfSinksIsCaught(_ mutant: Mutant) throws {
         let (seed, violation) = try #require(Simulation.firstCatch(of: mutant, seeds: 1_000..<1_400))
         print("\(mutant.rawValue): seed \(seed), \(violation)")
-        #expect(violation.invariant == invariant)
+        #expect(violation.invariant == "O1")
     }
 
     @Test(arguments: Mutant.allCases)

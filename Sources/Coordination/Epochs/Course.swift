@@ -98,7 +98,7 @@ struct CoursePlanner {
         let inputs = SinkInput.all(of: sink, fold.catalog).filter(hasTables)
         for snapshot in passed == nil ? snapshots : [] {
             guard let sequence = snapshot.input(of: sink), let input = inputs.first(where: { $0.sequence == sequence }),
-                sequence == sink.sequence || points.contains(where: { $0.input == sequence }),
+                sequence >= next.input,
                 hasRecords(for: input.nodes, behind: snapshot)
             else { continue }
             let course = course(

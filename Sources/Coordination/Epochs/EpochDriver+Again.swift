@@ -39,6 +39,17 @@ extension EpochDriver {
         return CoursePlanner(fold: fold, snapshots: ordered, time: time)
     }
 
+    /// Relations that are resumed get another try. Those whose build has not noticed the suspension yet go on with that.
+    mutating func resuming(_ activation: Activation, _ fold: ControlState) -> Activation {
+        guard case .build(let names, _) = activation.change else { return activation }
+        for name in names { failedBuilds[name] = nil }
+        let coming = coming
+        let rest = Set(names).subtracting(coming)
+        guard rest.count < names.count else { return activation }
+        let nodes = fold.missing(rest, beside: fold.idle.union(fold.dependents(of: coming).subtracting(rest)))
+        return Activation(building: rest, nodes, version: activation.version, fold: fold)
+    }
+
     /// A sink that goes on where another one has stopped is no new one: it is built again, in a change of its own.
     mutating func separateExchanges(of activation: Activation) -> [Activation] {
         guard case .deploy(let names, let nodes) = activation.change else { return [activation] }

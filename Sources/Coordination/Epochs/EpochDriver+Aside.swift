@@ -139,7 +139,7 @@ extension EpochDriver {
     }
 
     /// Relations that the main lane does not have yet.
-    private var coming: Set<RelationID> {
+    var coming: Set<RelationID> {
         var names = Set(builds.values.flatMap(\.names)).union(pauses.flatMap(\.views.keys))
         for change in changes { if case .drop = change.change {} else { names.formUnion(change.names) } }
         switch phase {

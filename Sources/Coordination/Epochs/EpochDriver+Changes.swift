@@ -42,7 +42,7 @@ extension EpochDriver {
             return
         }
         if change.replaced == nil { dropReplaced(reading: change.removed) } else { switching[change.version] = change }
-        changes += separateExchanges(of: change)
+        changes += separateExchanges(of: resuming(change, turn.fold))
         turn.effects.append(.hurry)
     }
 

@@ -26,6 +26,10 @@ package struct SnapshotStart: Sendable {
             throw CoordinationError(.log, "it names no frontier, or no owners")
         }
         let idle = fold.idle
+        var sinks = sinks
+        for sink in fold.sinks where sink.forgetsUpTo != nil {
+            sinks[sink.relation] = sink.written(sinks[sink.relation])
+        }
         var missing = Set(fold.catalog.ordered.filter { !manifest.has($0) }.map(\.id))
         var spread = Set(content.spread)
         if content.owners != owners {

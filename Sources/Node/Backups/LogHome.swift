@@ -95,9 +95,9 @@ struct LogHome: Codable, Equatable {
         guard let held else { return holds }
         let resume =
             "dataprism backup resume --log \(location.directory.map { "embedded:" + SnapshotStore.absolute($0) } ?? "")"
-        for id in held.sinks.keys {
+        for (id, name) in held.sinks {
             holds.reasons[id] =
-                "the log was restored, and its last epoch was \(held.epoch). The target may have rows of later epochs, which the views no longer have. Empty the target, then drop the sink and create it again. Or remove those rows or accept them, and run: \(resume)"
+                "the log was restored, and its last epoch was \(held.epoch). The target may have rows of later epochs, which the views no longer have. Remove or accept them, or empty the target and say ALTER SINK \(name) RESTART. Then run: \(resume)"
         }
         for id in held.sources.keys {
             holds.reasons[id] =
