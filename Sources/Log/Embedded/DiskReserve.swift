@@ -34,7 +34,7 @@ final class DiskReserve: Sendable {
             throw LogError(.storage, "cannot open \(directory)/reserve: \(String(cString: strerror(errno)))")
         }
         // A start writes a few small files, also outside the log.
-        if let disk, disk.free < Self.margin { _ = release(Self.margin) }
+        if let disk, disk.free < Self.margin { _ = release(min(Self.margin - disk.free, lendable(of: disk.size))) }
     }
 
     deinit { close(descriptor) }
@@ -75,7 +75,8 @@ final class DiskReserve: Sendable {
     }
 
     /// See ``EventLog/lendRoom(toSnapshotsIn:)``.
-    func lend(toSnapshotsIn folder: String) {
+    /// Returns whether the snapshot may still lack room.
+    func lend(toSnapshotsIn folder: String) -> Bool {
         var (own, other, existing) = (stat(), stat(), folder)
         // The first snapshot makes its folder.
         while stat(existing.isEmpty ? "." : existing, &other) != 0, !existing.isEmpty {
@@ -84,12 +85,17 @@ final class DiskReserve: Sendable {
         let isShared = fstat(descriptor, &own) == 0 && own.st_dev == other.st_dev
         let bytes = isShared ? LogAccess.names(folder).reduce(0) { $0 + Self.size(of: "\(folder)/\($1)") } : 0
         locks.snapshotBytes = bytes
-        guard isShared, let disk else { return }
+        guard isShared, let disk else { return false }
         // Only what is needed, because the program that has filled the disk may take it.
-        let floor = Self.floor(min(Self.bytesRange.lowerBound, disk.size / 8))
-        let loan = min(bytes + Self.margin - disk.free, held - floor)
-        guard loan > 0, lender.tryLock(.lending, shared: true), release(loan) else { return }
-        lent.add(loan, ordering: .relaxed)
+        let needed = bytes + Self.margin - disk.free
+        let loan = min(needed, lendable(of: disk.size))
+        if loan > 0, lender.tryLock(.lending, shared: true), release(loan) { lent.add(loan, ordering: .relaxed) }
+        return needed > max(loan, 0)
+    }
+
+    /// What starts and snapshots may take. The rest is for the log's own writes.
+    private func lendable(of diskBytes: Int) -> Int {
+        held - Self.floor(min(Self.bytesRange.lowerBound, diskBytes / 8))
     }
 
     /// Takes back what the snapshot has left of its loan.
@@ -125,7 +131,7 @@ final class DiskReserve: Sendable {
         let held = held
         wholeAt.withLock { $0 = nil }
         // Some file systems give the blocks to others only after a sync.
-        return held > 0 && ftruncate(descriptor, max(0, held - bytes)) == 0 && fsync(descriptor) == 0
+        return held > 0 && bytes > 0 && ftruncate(descriptor, max(0, held - bytes)) == 0 && fsync(descriptor) == 0
     }
 
     private var held: Int { LogAccess.size(ofFile: descriptor) ?? 0 }

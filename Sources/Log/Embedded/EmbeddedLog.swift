@@ -354,7 +354,14 @@ package final class EmbeddedLog: EventLog {
     }
 
     @concurrent package func lendRoom(toSnapshotsIn folder: String?) async {
-        if let folder { reserve.lend(toSnapshotsIn: folder) } else { reserve.endLending() }
+        guard let folder else { return reserve.endLending() }
+        guard reserve.lend(toSnapshotsIn: folder) else { return }
+        do throws(LogError) {
+            // The write-ahead log may have grown into the snapshots' room.
+            _ = try await checkpoint(startingOver: true)
+        } catch {
+            // The snapshot will say that it lacks room.
+        }
     }
 
     // MARK: reading
