@@ -190,6 +190,18 @@ def test_sink_writes_the_difference_of_its_inputs(case, cluster, folder):
     assert "FROM high WITH" in a.request("GET", "/admin/v1/pipeline")[2].decode().replace('\\"', "")
 
 
+def test_new_input_inherits_the_operators_of_a_dropped_view(cluster, folder):
+    a = start(cluster)
+    a.sql(f"""{VERSIONS};
+        CREATE VIEW counts AS SELECT k, max(v) AS v FROM t WHERE k >= 10 GROUP BY k;
+        CREATE MATERIALIZED VIEW kept AS SELECT * FROM counts;
+        CREATE SINK out FROM rows_of_low WITH (connector = 'file', path = '{folder}', {OFTEN})""")
+    push(a, "t", ROWS)
+    wrote(folder, "out", LOW)
+    a.sql("BEGIN; ALTER SINK out SET FROM counts; DROP MATERIALIZED VIEW kept; COMMIT")
+    wrote(folder, "out", LOW + DIFFERENCE)
+
+
 class Target(http.server.ThreadingHTTPServer):
     """Keeps each request by its key. It takes the first `limit` keys, and refuses all others."""
 
@@ -258,6 +270,9 @@ def test_exchange_is_refused_if_the_difference_cannot_be_written(cluster, folder
     assert "lacks the key" in refusal(a, "ALTER SINK keyed SET FROM high")
     assert "only adds rows as csv" in refusal(a, "ALTER SINK lines SET FROM high")
     assert "cannot take back" in refusal(a, "ALTER SINK plain SET FROM high")
+    a.sql("CREATE TABLE u (k int, v int); CREATE MATERIALIZED VIEW next AS SELECT DISTINCT k, v FROM u")
+    move = "BEGIN; ALTER SINK keyed SET FROM next; DROP TABLE t CASCADE; COMMIT"
+    assert 'needs "t" to take back' in refusal(a, move)
     assert "invalid value" in refusal(a, "ALTER MATERIALIZED VIEW low SET (memory = 'much')")
     a.sql("ALTER SINK plain RESTART")
     wrote(folder, "plain", [*first, (1, (29, 29))])

@@ -179,7 +179,8 @@ package actor Processor {
             lane.bytesByView, lastRows: lane.bytesOfLastRows, limits: lane.memoryLimits,
             at: ViewMemory.Place(worker: index, lane: lane.id))
         lane.releaseLastRows(of: verdict.lastRows)
-        lane.outgrow(verdict.overgrown)
+        // Another lane may be taken over without a further step, so nothing would report it.
+        if lane.id == .main || lane.isRunning { lane.outgrow(verdict.overgrown) }
     }
 
     /// Nanoseconds between two counts; where there are many views, so many times what the last one took.

@@ -95,6 +95,8 @@ extension EpochDriver {
         }
         let (group, choice) = choose(relations, batches, activation.handover, fold)
         guard group.count == relations.count else { return split(activation, after: group, fold) }
+        // It may have inherited operators that still run, from a relation that was dropped since.
+        let own = own.filter { !nodes.contains($0.id) }
         switch choice {
         case .afresh: return install(own, activation, &turn)
         case .course(let course): return install(own, activation, on: course, &turn)

@@ -34,6 +34,8 @@ extension EpochDriver {
     mutating func suspended(_ lane: LaneID, _ turn: inout Turn) {
         if let (version, error) = refusals.removeValue(forKey: lane) {
             finish(version, error, &turn)
+            // Other changes have waited for this, and end with an epoch.
+            if !pending.isEmpty { isForced = true }
             return turn.effects.append(.hurry)
         }
         guard let stepReports = held.removeValue(forKey: lane) else {

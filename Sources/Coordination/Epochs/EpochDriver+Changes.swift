@@ -70,7 +70,10 @@ extension EpochDriver {
             case .waits: position += 1
             case .begun: return
             case .done:
-                changes.remove(at: position)
+                // The end of a switch puts a drop before all others, and that comes next.
+                let place: Int = changes.firstIndex { $0.version == change.version } ?? position
+                changes.remove(at: place)
+                if place != position { position = 0 }
                 wait = .none
             }
         }
@@ -122,12 +125,17 @@ extension EpochDriver {
 
     /// An epoch was committed, so the changes that waited for it have taken effect.
     mutating func finishChanges(_ turn: inout Turn) {
+        guard refusals.isEmpty else { return }
         for version in pending.sorted() {
             guard !changes.contains(where: { $0.version == version }),
-                !refusals.values.contains(where: { $0.version == version }),
                 !builds.values.contains(where: { $0.version == version }), !isAwaited(version, turn.fold)
             else { continue }
-            finish(version, nil, &turn)
+            // Sinks with another input are built in changes of their own.
+            let stopped: RelationID? = turn.fold.suspended.keys.sorted().first { id in
+                turn.fold.catalog[id].map { $0.history != nil && $0.sequence >> 16 == version } == true
+            }
+            let reason: String? = stopped.flatMap(turn.fold.suspension)
+            finish(version, reason.map { CoordinationError(.sourceFailed, $0) }, &turn)
         }
     }
 

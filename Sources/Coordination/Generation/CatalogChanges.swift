@@ -102,12 +102,23 @@ internal import Log
                 if let reason = state.suspension(of: id) { throw CoordinationError(.refused, reason) }
             }
         }
-        try control.trial(.change(change))
+        let after = try control.trial(.change(change))
+        if !request.operations.dropped.isEmpty { try checkFormerInputs(after) }
         if !deployments.isEmpty {
             try tryInstalling(deployments)
             try await checkMembersRead(change)
         }
         return try await append(.change(change))
+    }
+
+    /// Checks that a change drops no table from which a sink has still to compute what it has written.
+    private func checkFormerInputs(_ after: ControlState) throws(CoordinationError) {
+        let (newest, active) = (state.snapshots.last, generation.progress.activeSince)
+        let makesSnapshots: Bool = context.configuration.snapshots?.interval != nil
+        let reason: String? = state.obstacle(toDroppingTablesFor: after) { sink in
+            makesSnapshots ? newest?.has(sink) == true : active[sink.id] != nil
+        }
+        if let reason { throw CoordinationError(.refused, reason) }
     }
 
     /// Builds suspended views again.

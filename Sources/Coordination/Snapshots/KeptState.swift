@@ -49,6 +49,22 @@ extension ControlState {
             "sink \"\(sink.name)\" cannot take back what it has written, because the first records of \"\(catalog.name(of: table))\" were deleted and no materialized view has its rows; create another sink"
     }
 
+    /// Why the tables must stay that a change drops. nil if they may go.
+    ///
+    /// - Parameter hasDeparted: whether a sink no longer needs its former input.
+    func obstacle(toDroppingTablesFor after: ControlState, hasDeparted: (Relation) -> Bool) -> String? {
+        for sink in after.catalog.ordered {
+            guard let input = sink.history?.inputs.last, !hasDeparted(sink) else { continue }
+            let read = Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id))
+            guard let gone = nodes.first(where: { read.contains($0.id) && after.catalog[$0.owner] == nil }) else {
+                continue
+            }
+            return
+                "sink \"\(sink.name)\" needs \"\(catalog.name(of: gone.owner))\" to take back the rows of its former input; drop that table once the sink has written the difference and a snapshot has it"
+        }
+        return nil
+    }
+
     /// Those of the relations that a lane can take from a snapshot.
     func resumable(_ names: Set<RelationID>) -> Set<RelationID> {
         guard resumesBuilds else { return [] }

@@ -77,7 +77,7 @@ package actor SinkTask {
         case .pause(let duration): await Doorbell().wait(atMost: duration)
         case .take(let epoch, let end, let nets):
             let (point, gross) = try await feed.changes(after: epoch, upTo: end)
-            changes = nets ? Consolidation.consolidate(gross, types: sink.columns.map(\.type)) : gross
+            changes = nets ? netted(gross) : gross
             let count: Int64 = SinkBatch.count(changes)
             return .taken(upTo: point, count: count, gross: nets ? SinkBatch.count(gross) : count)
         case .prepare(let record):
@@ -93,5 +93,19 @@ package actor SinkTask {
         case .end: break
         }
         return .done
+    }
+
+    /// The same changes without rows that cancel each other, within the budget of backlogs.
+    private func netted(_ changes: [Delta]) -> [Delta] {
+        let removes: Bool = changes.contains {
+            $0.weights?.withValues(as: Int64.self) { $0.contains { $0 < 0 } } == true
+        }
+        guard removes else { return changes }
+        let table = ViewTable(types: sink.columns.map(\.type), key: [], in: .backlog)
+        for delta in changes {
+            table.apply(delta, epoch: 0)
+            table.forget(before: 0)
+        }
+        return table.backlog(asOf: 0)
     }
 }
