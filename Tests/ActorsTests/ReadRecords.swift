@@ -15,7 +15,8 @@ struct ReadRecords {
             (records.bytes + [0]).withUnsafeBytes { bytes in
                 SourceDecoder(schema: table, partition: 0).decode(
                     RawRecords(
-                        bytes: bytes.baseAddress!, lengths: lengths.baseAddress!, count: records.count, firstOffset: 0,
+                        bytes: bytes.baseAddress.unsafelyUnwrapped, lengths: lengths.baseAddress.unsafelyUnwrapped,
+                        count: records.count, firstOffset: 0,
                         appendTime: 0))
             }
         }
