@@ -7,16 +7,16 @@ internal import SQL
 enum Insertion {
     static func records(_ plan: InsertPlan, _ schema: TableSchema) -> RecordSet {
         var records = RecordSet()
-        let form = schema.logForm
         let columns = plan.columns.enumerated().map { position, index -> Column in
             let builder = ColumnBuilder(type: schema.columns[index].type, capacity: plan.rows.count)
             for row in plan.rows { builder.append(row[position]) }
             return builder.finish()
         }
+        let write = schema.logForm.recordWriter(of: schema, plan.columns, columns)
         var text: [UInt8] = []
         for row in plan.rows.indices {
             text.removeAll(keepingCapacity: true)
-            form.appendRecord(of: schema, plan.columns, columns, row: row, to: &text)
+            write(row, &text)
             records.append(value: text)
         }
         return records

@@ -157,6 +157,17 @@ import Testing
         #expect(found.lines == ["1|19.99", "1|19.99", "1|199.9"])
     }
 
+    @Test func aFewBytesDoNotBecomeMany() {
+        func many(_ element: String) -> String {
+            "[" + Array(repeating: element, count: 1000).joined(separator: ",") + "]"
+        }
+        let bits = Self.named("debezium.data.Bits", "bytes", #","parameters":{"length":"4096"}"#)
+        let wide = Self.change(many(#""AQ==""#), field: #""items":{\#(bits)}"#)
+        #expect(Self.read(Self.table(.array(of: .text)), wide).contains("the row grows to more than"))
+        let tiny = Self.change(#"{"scale":100,"value":"AQ=="}"#, field: nil)
+        #expect(Self.read(Self.table(.double), tiny) == "1|1e-100")
+    }
+
     @Test func anOldTableKeepsItsRules() {
         let table = Self.table(.text, rules: ReadingRules.lenient)
         #expect(Self.read(table, Self.change(#""aGk=""#, field: #""type":"bytes""#)) == "1|aGk=")

@@ -152,6 +152,17 @@ import Actors
         #expect(try Self.rest(of: set).records == Self.records(1, 4, 5))
     }
 
+    @Test(arguments: [[1, 2, 1, 2, 2, 2], [1, 2, 3, 4, 5, 6, 7, 8]])
+    func aRotatedFileMayHaveTheSameLinesElsewhere(before: [Int]) throws {
+        let folder = try Folder()
+        try folder.write(before.map { Self.lines($0) }.joined(), to: "a.log")
+        let set = try folder.set("a.log")
+        #expect(try Self.rest(of: set).records.count == before.count)
+        try folder.write((before.reversed() + before).map { Self.lines($0) }.joined() + Self.lines(9), to: "new")
+        folder.move("new", to: "a.log")
+        #expect(try Self.rest(of: set).records.count == 2 * before.count + 1)
+    }
+
     @Test func aFileWhoseNameIsNoTextIsNamed() throws {
         let folder = try Folder()
         try folder.write(Self.lines(1), to: "a.log")

@@ -94,6 +94,21 @@ private final class Listener: Poster {
         #expect(counts[0] > 0 && counts[1] == 0)
     }
 
+    @Test(arguments: [("1", "v\nNULL\n"), (nil, "v\n\"NULL\"\n")] as [(String?, String)])
+    func aBatchOfAnOlderBuildComesAgainWithItsBytes(note: String?, body: String) async throws {
+        let sink = SinkDefinition(
+            name: "out", id: 7, connector: "http", options: ["url": "http://localhost:1", "format": "csv"],
+            columns: [ColumnSchema(name: "v", type: .text)], key: [], isAppendOnly: true)
+        var batch = Self.batch
+        batch.changes = [Delta(columns: [Column.repeating(.text("NULL"), type: .text, count: 1)], count: 1)]
+        batch.record.note = note
+        let listener = Listener()
+        let target = try ConnectorRegistry.standard(poster: listener).target(sink)
+        batch.record.note = try await target.prepare(batch)
+        try await target.publish(batch)
+        #expect(listener.bodies == [body] && batch.record.note.flatMap { Int($0) } == 1)
+    }
+
     @Test func nothingIsPostedWhileTheServerWantsItsRest() async throws {
         let sink = SinkDefinition(
             name: "out", id: 7, connector: "http", options: ["url": "http://localhost:1"],

@@ -71,11 +71,18 @@ struct RecordSamples: Codable, Sendable, Equatable {
 
     private static let count = 4
 
-    var all: Set<UInt64> { Set(first + last) }
+    /// The hashes by the numbers of their records, of which so many were read. Empty if two are equal: where lines repeat,
+    /// another text may have the same ones by chance.
+    func byNumber(of total: Int) -> [Int: UInt64] {
+        let pairs = Array(zip(0..., first)) + zip((total - last.count)..., last)
+        let hashes = Dictionary(pairs) { $1 }
+        return Set(hashes.values).count == hashes.count ? hashes : [:]
+    }
 
-    mutating func add(_ records: RecordSet) {
+    /// - Parameter start: the number of the first of these records.
+    mutating func add(_ records: RecordSet, from start: Int) {
         let numbers = 0..<records.count
-        first += Self.hashes(of: records, numbers.prefix(Self.count - first.count))
+        if start == first.count { first += Self.hashes(of: records, numbers.prefix(Self.count - first.count)) }
         last = (last + Self.hashes(of: records, numbers.suffix(Self.count))).suffix(Self.count)
     }
 

@@ -78,7 +78,7 @@ package final class FileSet {
         positions[place].mark = cursor.mark
         if options.isFollowed, records.count > 0 {
             var samples = positions[place].samples ?? RecordSamples()
-            samples.add(records)
+            samples.add(records, from: Int(cursor.mark.records) - records.count)
             positions[place].samples = samples
         }
         if !options.isFollowed, cursor.isAtEnd, !cursor.hasRest {
@@ -300,31 +300,33 @@ package final class FileSet {
         return layout
     }
 
-    /// A new text at a path is read from its start, as after a rotation. But if it has most of the former one's records,
-    /// somebody has edited the file, and these would come twice. With a key, they only replace themselves.
+    /// A new text at a path is read from its start, as after a rotation. But if it has the former one's records in their
+    /// places, somebody has edited the file, and these would come twice. With a key, they only replace themselves.
     private func checkNotEdited(_ place: Int, _ layout: InputLayout) throws(ConnectorError) {
         let path = positions[place].path
         guard let former = positions[..<place].last(where: { $0.path == path && $0.mark.records > 0 }),
-            let samples = former.samples?.all, samples.count > 1
+            let samples = former.samples?.byNumber(of: Int(former.mark.records)), samples.count > 1
         else { return }
         let cursor = try FileCursor(path: path, of: files, layout, isFollowed: true, isHashing: false)
-        var missing = samples
-        while true {
-            let records = try cursor.read(
-                bytesMax: Self.bytesPerRead, recordsMax: Self.recordsPerRead, collecting: true)
-            missing.subtract(RecordSamples.hashes(of: records, 0..<records.count))
-            if cursor.isAtEnd || cursor.mark.records > 2 * former.mark.records { break }
+        // A line may have been added or deleted before a sample.
+        let shifts = [0, -1, 1]
+        var found: [Int: UInt64] = [:]
+        for number in Set(samples.keys.flatMap { number in shifts.map { number + $0 } }).sorted() where number >= 0 {
+            try Self.pass(cursor, to: Int64(number))
+            guard cursor.mark.records == number else { break }
+            let record = try cursor.read(bytesMax: 64 << 10, recordsMax: 1, collecting: true)
+            found[number] = RecordSamples.hashes(of: record, 0..<record.count).first
         }
-        let found = samples.count - missing.count
-        guard found > missing.count || found == missing.count && cursor.mark.records >= former.mark.records else {
-            return
-        }
+        let same = shifts.map { shift in samples.count { found[$0] == $1 || found[$0 + shift] == $1 } }.max() ?? 0
+        guard samples.count - same <= max(1, samples.count / 4), same > 1 || cursor.mark.records >= former.mark.records
+        else { return }
         guard files.schema.primaryKey.isEmpty else {
             return notes.append("\(path): it was edited, so all its records are read again")
         }
         throw ConnectorError(
             "\"\(path)\" was edited after \(former.mark.records) of its records were read, and reading it again would "
-                + "double them. Put it back as it was and restart the node, or create the table again", isFinal: true)
+                + "double them. Put it back as it was, or leave only the new records in it. Then restart the node",
+            isFinal: true)
     }
 
     // MARK: opening

@@ -40,7 +40,11 @@ actor HTTPSink: SinkTarget {
     func open(_ last: SinkRecord?) -> Bool { last == nil }
 
     /// The note is the number of requests. With other workers, the same batch may count its rows otherwise.
-    func prepare(_ batch: SinkBatch) -> String? { "\(slices(of: batch))" }
+    ///
+    /// It begins with a plus, unless a build up to wire version 6 began the batch. Those read the number all the same.
+    func prepare(_ batch: SinkBatch) -> String? { (isOld(batch) ? "" : "+") + "\(slices(of: batch))" }
+
+    private func isOld(_ batch: SinkBatch) -> Bool { batch.record.note?.first?.isNumber == true }
 
     private func slices(of batch: SinkBatch) -> Int {
         batch.record.note.flatMap { Int($0) }.map { max($0, 1) }
@@ -50,7 +54,7 @@ actor HTTPSink: SinkTarget {
     func publish(_ batch: SinkBatch) async throws(ConnectorError) {
         let epoch = batch.record.to.epoch
         if begun.epoch != epoch { begun = (epoch, 0) }
-        let text = SinkText(batch, of: sink, format, slices: slices(of: batch))
+        let text = SinkText(batch, of: sink, format, slices: slices(of: batch), repeatsOldBatch: isOld(batch))
         while begun.slices < text.sliceCount {
             var body = text.header
             let count = text.rows(ofSlice: begun.slices).append(to: &body)

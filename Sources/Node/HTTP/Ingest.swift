@@ -27,10 +27,11 @@ struct Ingest {
         return encoder.encode([builder.finish()], count: 1).hash(at: 0)
     }
 
-    /// `charset` is the encoding that the request declares. `hold` is told now and then how many records there are.
+    /// `charset` is the encoding that the request declares. `hold` is told now and then how many records
+    /// there are, and how many bytes they take.
     init(
         _ body: [UInt8], tables: [TableSchema], formats: FormatRegistry, charset: String? = nil,
-        hold: (Int) throws -> Void = { _ in }
+        hold: (_ records: Int, _ bytes: Int) throws -> Void = { _, _ in }
     ) throws {
         // Tables over one topic have the same options. The columns of the first table give the order of the fields.
         let table = tables.first ?? TableSchema(name: "", topic: "", columns: [], format: .json, connector: "")
@@ -62,7 +63,7 @@ struct Ingest {
 
     private mutating func cut(
         _ text: UnsafeRawBufferPointer, from start: Int, _ reader: any RecordReader, _ builder: consuming RecordBuilder,
-        _ hold: (Int) throws -> Void
+        _ hold: (Int, Int) throws -> Void
     ) throws {
         var toSkip = layout.skipped
         var position = start
@@ -81,7 +82,7 @@ struct Ingest {
             let outcome = reader.read(piece.record, key: nil, into: &builder)
             lengths.append(RecordSet.Lengths(outcome, bytes: builder.bytes.count - before))
             starts.append(position)
-            if starts.count.isMultiple(of: Delta.rowsMax) { try hold(starts.count) }
+            if starts.count.isMultiple(of: Delta.rowsMax) { try hold(starts.count, builder.bytes.count) }
         }
         if let note = last.flatMap(reader.note(onLast:)) { layout.notes.append(note) }
         records = RecordSet(bytes: builder.bytes, lengths: lengths)

@@ -117,6 +117,8 @@ package struct FormatOutput: Sendable {
     package let hasRemovals: Bool
     /// Whether each row becomes a message. Otherwise the rows of a file or request follow each other.
     package let isMessages: Bool
+    /// Whether the batch was begun by a build up to wire version 6, whose bytes must come again.
+    package var repeatsOldBatch = false
 
     package init(columns: [ColumnSchema], key: [Int], hasRemovals: Bool, isMessages: Bool) {
         (self.columns, self.key, self.hasRemovals, self.isMessages) = (columns, key, hasRemovals, isMessages)

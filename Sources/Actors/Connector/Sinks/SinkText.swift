@@ -27,16 +27,17 @@ package struct SinkText {
     /// - Parameter isMessages: the transport itself removes a row that has a key.
     package init(
         _ batch: SinkBatch, of sink: SinkDefinition, _ format: any RecordFormat, slices count: Int,
-        isMessages: Bool = false
+        isMessages: Bool = false, repeatsOldBatch: Bool = false
     ) {
-        let output = FormatOutput(
+        var output = FormatOutput(
             columns: sink.columns, key: sink.key, hasRemovals: !sink.isAppendOnly && !(isMessages && !sink.key.isEmpty),
             isMessages: isMessages)
+        output.repeatsOldBatch = repeatsOldBatch
         guard let writer = format.writer(output) else {
             preconditionFailure("format \(format.description.name) describes an output, but has no writer")
         }
         (self.sink, self.writer, self.isMessages) = (sink, writer, isMessages)
-        changes = Self.withoutReplaced(batch.changes, sink)
+        changes = repeatsOldBatch ? batch.changes : Self.withoutReplaced(batch.changes, sink)
         let columns = sink.key.isEmpty ? Array(sink.columns.indices) : sink.key
         let encoder = KeyEncoder(types: columns.map { sink.columns[$0].type }, equality: .exact)
         var sizes = [Int](repeating: 0, count: count)

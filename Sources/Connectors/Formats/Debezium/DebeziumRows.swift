@@ -47,6 +47,8 @@ final class DebeziumRows {
     ) throws(DebeziumRefusal) {
         text.removeAll(keepingCapacity: true)
         guard fields.read(row) else { return text.append(contentsOf: row) }
+        // No real value grows so much, and what is longer than a record would be refused later.
+        values.bytesMax = min(16 * (row.count + schema.count + (before?.count ?? 0)), SourceDecoder.recordBytesMax)
         text.append(UInt8(ascii: "{"))
         for (place, field) in fields.fields.enumerated() {
             if place >= slots.count || !slots[place].name.elementsEqual(field.name) {
@@ -66,6 +68,9 @@ final class DebeziumRows {
             } catch {
                 throw DebeziumRefusal("column \"\(columns[index].name)\": \(error.message)")
             }
+        }
+        guard text.count <= values.bytesMax else {
+            throw DebeziumRefusal("the row grows to more than \(values.bytesMax) bytes")
         }
         text.append(UInt8(ascii: "}"))
     }

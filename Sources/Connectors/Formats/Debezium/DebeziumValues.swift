@@ -11,6 +11,8 @@ struct DebeziumValues {
         var scale: Int?
     }
 
+    /// How long the text of the row may become.
+    var bytesMax = 0
     private let timeUnit: TimeUnit?
     /// Whether strings for numbers are Base64. nil if the table does not say.
     private let isPrecise: Bool?
@@ -33,6 +35,7 @@ struct DebeziumValues {
     mutating func append(
         _ value: Bytes, _ encoding: DebeziumEncoding, as column: Target, to text: inout [UInt8]
     ) throws(DebeziumRefusal) {
+        guard text.count <= bytesMax else { throw DebeziumRefusal("the row grows to more than \(bytesMax) bytes") }
         guard encoding != .plain, value.first != UInt8(ascii: "n") else { return text.append(contentsOf: value) }
         if value.first == UInt8(ascii: "["), let element = column.type.element {
             return try appendArray(value, encoding, as: Target(type: element, scale: column.scale), to: &text)
@@ -198,9 +201,9 @@ struct DebeziumValues {
     }
 
     /// Appends the number whose two's complement was decoded.
-    private mutating func appendDecimal(scale: Int, to text: inout [UInt8]) throws(DebeziumRefusal) {
-        guard (1...Self.decimalBytesMax).contains(decoded.count), scale.magnitude <= Self.scaleMax else {
-            throw DebeziumRefusal("a number of \(decoded.count) bytes with the scale \(scale) is out of range")
+    private mutating func appendDecimal(scale given: Int, to text: inout [UInt8]) throws(DebeziumRefusal) {
+        guard (1...Self.decimalBytesMax).contains(decoded.count), given.magnitude <= Self.scaleMax else {
+            throw DebeziumRefusal("a number of \(decoded.count) bytes with the scale \(given) is out of range")
         }
         if decoded[0] >= 0x80 {
             text.append(UInt8(ascii: "-"))
@@ -209,6 +212,10 @@ struct DebeziumValues {
                 (decoded[index], carry) = (~decoded[index]).addingReportingOverflow(carry ? 1 : 0)
             }
         }
+        // A few bytes must not become thousands of zeros.
+        let exponent = given.magnitude > 64 ? -given : 0
+        let scale = given + exponent
+        defer { if exponent != 0 { text.append(contentsOf: "e\(exponent)".utf8) } }
         // The digits are found from the last one on.
         let start = text.count
         var isLeft = decoded.contains { $0 != 0 }

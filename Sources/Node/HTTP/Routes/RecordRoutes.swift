@@ -41,7 +41,7 @@ struct RecordRoutes {
             body, tables: tables, formats: coordinator.connectors.formats,
             charset: request.headers[.contentType].flatMap(Self.charset)
         ) {
-            try bodies.hold(body.count, records: $0, in: room)
+            try bodies.hold(max(body.count, $1), records: $0, in: room)
         }
         let receipt: AppendReceipt
         do throws(CoordinationError) {

@@ -75,14 +75,12 @@ package struct CSVRecordFormat: LogForm {
         return reduced
     }
 
-    package func appendRecord(
-        of table: TableSchema, _ indexes: [Int], _ columns: [Column], row: Int, to bytes: inout [UInt8]
-    ) {
+    package func recordWriter(of table: TableSchema, _ indexes: [Int], _ columns: [Column]) -> RecordWriter {
         guard table.rules >= ReadingRules.lenient else {
-            return JSONRecordFormat().appendRecord(of: table, indexes, columns, row: row, to: &bytes)
+            return JSONRecordFormat().recordWriter(of: table, indexes, columns)
         }
         let fields = table.columns.indices.map { index in indexes.firstIndex(of: index).map { columns[$0] } }
-        CSVReader.append(fields, row: row, to: &bytes)
+        return { row, bytes in CSVReader.append(fields, row: row, to: &bytes) }
     }
 
     package func firstLayout(hasHeader: Bool) -> InputLayout {

@@ -18,7 +18,7 @@ final class CSVWriter: RowWriter {
         var text: [UInt8] = []
         for (index, name) in names.enumerated() {
             if index > 0 { text.append(UInt8(ascii: ",")) }
-            Self.appendField(Array(name.utf8), to: &text)
+            appendField(Array(name.utf8), to: &text)
         }
         return text + rowEnd
     }
@@ -47,14 +47,15 @@ final class CSVWriter: RowWriter {
         guard !column.isNull(row) else { return }
         field.removeAll(keepingCapacity: true)
         TextFormat.append(column, row: row, to: &field)
-        Self.appendField(field, to: &bytes)
+        appendField(field, to: &bytes)
     }
 
-    private static func appendField(_ field: [UInt8], to text: inout [UInt8]) {
+    private func appendField(_ field: [UInt8], to text: inout [UInt8]) {
         let needsQuotes =
             field.isEmpty || field.contains { $0 == 0x22 || $0 == 0x2C || $0 == 0x0A || $0 == 0x0D }
-            || field.first == 0x20 || field.last == 0x20 || field.count <= 4 && words.contains(field)
-        if needsQuotes { appendQuoted(field, to: &text) } else { text.append(contentsOf: field) }
+            || field.first == 0x20 || field.last == 0x20
+            || field.count <= 4 && !output.repeatsOldBatch && Self.words.contains(field)
+        if needsQuotes { Self.appendQuoted(field, to: &text) } else { text.append(contentsOf: field) }
     }
 
     static func appendQuoted(_ field: some Sequence<UInt8>, to text: inout [UInt8]) {

@@ -31,21 +31,22 @@ package struct JSONRecordFormat: LogForm {
         return reduced
     }
 
-    package func appendRecord(
-        of table: TableSchema, _ indexes: [Int], _ columns: [Column], row: Int, to bytes: inout [UInt8]
-    ) {
+    package func recordWriter(of table: TableSchema, _ indexes: [Int], _ columns: [Column]) -> RecordWriter {
         let names = indexes.map { table.columns[$0].name }
-        guard columns.contains(where: { $0.type.element != nil && $0.datum(at: row).hasShape }) else {
-            return JSONFormat.appendRow(names, columns, row: row, to: &bytes)
+        let arrays = columns.filter { $0.type.element != nil }
+        return { row, bytes in
+            guard arrays.contains(where: { $0.datum(at: row).hasShape }) else {
+                return JSONFormat.appendRow(names, columns, row: row, to: &bytes)
+            }
+            // A JSON array has no first index, and in a `jsonb[]` no further dimension. The array's text has both.
+            let fields = columns.map { column in
+                let value = column.datum(at: row)
+                return value.hasShape
+                    ? Column.repeating(.text(TextFormat.string(value)), type: .text, count: 1)
+                    : Column.repeating(value, type: column.type, count: 1)
+            }
+            JSONFormat.appendRow(names, fields, row: 0, to: &bytes)
         }
-        // A JSON array has no first index, and in a `jsonb[]` no further dimension. The array's text has both.
-        let fields = columns.map { column in
-            let value = column.datum(at: row)
-            return value.hasShape
-                ? Column.repeating(.text(TextFormat.string(value)), type: .text, count: 1)
-                : Column.repeating(value, type: column.type, count: 1)
-        }
-        JSONFormat.appendRow(names, fields, row: 0, to: &bytes)
     }
 
     package func firstLayout(hasHeader: Bool) -> InputLayout {
