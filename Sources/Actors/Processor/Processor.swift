@@ -168,15 +168,16 @@ package actor Processor {
         guard let memory, MonotonicClock.nanoseconds >= countsAgainAt else { return }
         let began = MonotonicClock.nanoseconds
         let isLarge = ProcessMemory.residentBytes > memory.limit / 2
-        for lane in lanes where isLarge || !lane.memoryLimits.isEmpty { countMemory(of: lane) }
+        for lane in lanes where isLarge || lane.isRunning && !lane.memoryLimits.isEmpty { countMemory(of: lane) }
         let end = MonotonicClock.nanoseconds
         countsAgainAt = end + max(Self.countInterval, Self.countShare * (end - began))
     }
 
     private func countMemory(of lane: Lane) {
         guard let memory else { return }
+        // Between two steps, a limit may have been raised.
         let verdict = memory.note(
-            lane.bytesByView, lastRows: lane.bytesOfLastRows, limits: lane.memoryLimits,
+            lane.bytesByView, lastRows: lane.bytesOfLastRows, limits: lane.isRunning ? lane.memoryLimits : [:],
             at: ViewMemory.Place(worker: index, lane: lane.id))
         lane.releaseLastRows(of: verdict.lastRows)
         // Another lane may be taken over without a further step, so nothing would report it.
