@@ -61,7 +61,7 @@ package import Logging
         checks = SnapshotChecks(context, control: control, snapshots: snapshots, changes: changes)
         retention = Retention(
             context, control: control, seat: seat, generation: generation, served: served, holds: readers,
-            snapshots: snapshots, tableReads: tableReads)
+            snapshots: snapshots, checks: checks, tableReads: tableReads)
         move = MovePreparation(
             context, control: control, seat: seat, generation: generation, snapshots: snapshots, checks: checks)
         generations = Generations(

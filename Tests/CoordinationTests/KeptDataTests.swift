@@ -138,6 +138,17 @@ import Testing
         }
     }
 
+    @Test func aHoldIsWrittenOnceTheLogTakesIt() async throws {
+        let holds = TopicPartition("_dataprism.holds", 0)
+        try await Pipeline.with(log) { [self] node in
+            log.fail(holds.topic, with: LogError(.busy, "it is held up"), times: 1)
+            try await node.holdingSnapshots(for: "a backup") {
+                try await self.until { try await self.log.topics().contains { $0.name == holds.topic } }
+                try await self.until { try await self.log.bounds([holds])[holds]?.end == 1 }
+            }
+        }
+    }
+
     @Test func theHoldOfAProcessThatHasEndedRunsOut() async throws {
         log.advance(to: WallClock.microseconds)
         let holds = TopicPartition("_dataprism.holds", 0)

@@ -15,13 +15,14 @@ internal import Logging
     private let served: Served
     private let holds: SnapshotHolds
     private let snapshots: Snapshots
+    private let checks: SnapshotChecks
     private let tableReads: TableReads
     /// When this node last looked at each topic, and what kept it from deleting records then.
     private var looked: [String: (time: Instant, problem: String?)] = [:]
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
-        holds: SnapshotHolds, snapshots: Snapshots, tableReads: TableReads
+        holds: SnapshotHolds, snapshots: Snapshots, checks: SnapshotChecks, tableReads: TableReads
     ) {
         self.context = context
         self.control = control
@@ -30,6 +31,7 @@ internal import Logging
         self.served = served
         self.holds = holds
         self.snapshots = snapshots
+        self.checks = checks
         self.tableReads = tableReads
     }
 
@@ -129,10 +131,12 @@ internal import Logging
                 throw CoordinationError(.refused, "no new snapshot has \"\(missing.name)\"; its status says why")
             }
         }
-        for snapshot in state.snapshots.dropLast(kept) where lacks(snapshot) {
-            if let reason = reasonToKeep(snapshot) { throw CoordinationError(.refused, reason) }
-            if state.snapshots.contains(snapshot) { try await snapshots.delete(snapshot.epoch) }
-        }
+        let old = state.snapshots.dropLast(kept).filter(lacks)
+        guard !old.isEmpty, let newest = state.snapshots.last else { return }
+        if let reason = old.compactMap({ reasonToKeep($0) }).first { throw CoordinationError(.refused, reason) }
+        // The newest ones share files, so one damaged file would leave none. The check has such a snapshot replaced.
+        _ = try await checks.verify(newest.epoch, replays: false)
+        for snapshot in old where state.snapshots.contains(snapshot) { try await snapshots.delete(snapshot.epoch) }
     }
 
     /// Why an old snapshot does not give way to a retention. nil if it does.

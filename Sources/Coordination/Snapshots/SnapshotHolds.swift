@@ -42,7 +42,9 @@ struct SnapshotHold: Hashable, Sendable, Codable {
     private struct Own {
         let id: String
         var readers = 0
-        /// When it was last written to the log. nil if only this process must know it.
+        /// Whether other processes must know it.
+        var isShared = false
+        /// When it was last written to the log.
         var written: Instant?
     }
 
@@ -75,7 +77,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
 
     func release(_ hold: SnapshotHold) {
         own[hold]?.readers -= 1
-        if own[hold]?.readers == 0, own[hold]?.written == nil { own[hold] = nil }
+        if own[hold]?.readers == 0, own[hold]?.isShared == false { own[hold] = nil }
     }
 
     /// Holds everything during `work`, also against other processes.
@@ -100,23 +102,24 @@ struct SnapshotHold: Hashable, Sendable, Codable {
     private func isDue(_ hold: SnapshotHold) -> Bool { own[hold]?.written.map { context.now - $0 > life / 4 } ?? true }
 
     private func write(_ hold: SnapshotHold) async {
-        guard let id = own[hold]?.id, await append(Record(id: id, hold: hold)) else { return }
-        own[hold]?.written = context.now
+        guard let id = own[hold]?.id else { return }
+        own[hold]?.isShared = true
+        if await append(Record(id: id, hold: hold)) { own[hold]?.written = context.now }
         guard !isRenewing else { return }
         isRenewing = true
         Task {
             defer { isRenewing = false }
-            while own.values.contains(where: { $0.written != nil }) {
+            while own.values.contains(where: \.isShared) {
                 try await Task.sleep(for: .microseconds(min(life / 8, 1_000_000)))
                 await renew()
             }
         }
     }
 
-    /// Ends the written holds that have no readers, and writes the others again in time.
+    /// Ends the shared holds that have no readers, and writes the others again in time.
     private func renew() async {
         for hold in own.keys {
-            guard let entry = own[hold], entry.written != nil else { continue }
+            guard let entry = own[hold], entry.isShared else { continue }
             if entry.readers == 0 {
                 own[hold] = nil
                 guard await append(Record(id: entry.id)) else { continue }
@@ -128,7 +131,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
         }
     }
 
-    /// A reader goes on without it if the log takes nothing. Then nobody can decide to delete, either.
+    /// A reader goes on without it if the log takes nothing, as on a full disk. It is tried again each second.
     private func append(_ record: Record) async -> Bool {
         do throws(CoordinationError) {
             if !hasTopic {
