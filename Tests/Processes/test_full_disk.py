@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import random
+import re
 import subprocess
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from support import until
 
 pytestmark = pytest.mark.seconds(20)
 NOISE = random.Random(3)
+RECORDS = [{"pad": NOISE.randbytes(2000).hex()} for _ in range(500)]
 
 
 @pytest.fixture
@@ -35,7 +37,7 @@ def take_the_rest(disk):
 def push(node, count):
     """Records that take 4 KB each. False if the disk is full."""
     try:
-        return node.append("t", [{"pad": NOISE.randbytes(2000).hex()} for _ in range(count)])
+        return node.append("t", RECORDS[:count])
     except Refused as refusal:
         assert refusal.status == 507
         return False
@@ -66,12 +68,11 @@ def trouble(node):
     return json.loads(node.request("GET", "/readyz")[2]).get("trouble")
 
 
-def test_retention_makes_room_again_and_again(bare, disk):
-    node, total = start(bare, ", retention = '6 seconds'"), 0
-    for _ in range(2):
-        total += fill(node)
-        assert counts(node, total)
-        total += 500
+def test_retention_lets_more_pass_than_the_disk_holds(bare, disk):
+    node = start(bare, ", retention = '6 seconds'")
+    for _ in range(39):
+        until("room", lambda: push(node, 500))
+    assert counts(node, 39 * 500)
 
 
 @pytest.mark.parametrize("is_shared", [False, True], ids=["filled by the log", "filled by another program"])
@@ -100,12 +101,15 @@ def test_snapshot_drop_restart_and_trim_work_on_a_full_disk(is_shared, bare, dis
 def test_snapshot_is_refused_when_even_the_reserve_is_gone(bare, disk):
     node = start(bare)
     push(node, 500)
-    # The node fills the reserve again if it finds room first.
-    while (disk / "log/reserve").stat().st_size:
+
+    def refusal():
+        """The node may find some room first, such as that of old snapshots. But it always answers."""
         os.truncate(disk / "log/reserve", 0)
         take_the_rest(disk)
-    with pytest.raises(Refused, match=r"No space left|full"):
-        node.command("snapshot", "create")
+        status, _, body = node.request("POST", "/admin/v1/snapshots/create")
+        return status != 200 and body.decode()
+
+    assert re.search("No space left|full", until("a refusal", refusal))
     (disk / "ballast").unlink()
     until("a snapshot", lambda: node.command("snapshot", "create"))
     assert counts(node, 500)
