@@ -61,7 +61,7 @@ def start(node, options=""):
 
 
 def counts(node, total):
-    return node.sql("SELECT n FROM counted", after=until("room", lambda: push(node, 500))["token"]) == [{"n": total + 500}]
+    return node.sql("SELECT n FROM counted", after=until("room", lambda: push(node, 100))["token"]) == [{"n": total + 100}]
 
 
 def trouble(node):

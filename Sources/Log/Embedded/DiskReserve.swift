@@ -50,7 +50,7 @@ final class DiskReserve: Sendable {
         resize(to: wanted, spare: before.free - pages.uncopied - 2 * Self.margin)
         let (held, free) = (held, (disk ?? before).free - pages.uncopied)
         wholeAt.withLock { $0 = held >= wanted ? .now : nil }
-        let writeAhead = max(0, locks.writeAheadBytes + bytes - Self.size(of: directory + "/log.sqlite-wal"))
+        let writeAhead = writeAheadGrowth(bytes)
         // Records that fit into the pages of deleted ones make only the write-ahead log grow, and that starts over.
         if pages.unused >= bytes + Self.margin, held >= Self.floor(wanted) || free >= writeAhead + Self.margin {
             return
@@ -67,7 +67,7 @@ final class DiskReserve: Sendable {
     func draw(_ bytes: Int, isForUsers: Bool, _ connection: SQLiteConnection) -> Bool {
         let pages: Pages
         do throws(LogError) { pages = try Pages(connection) } catch { return !isForUsers && release(Self.margin) }
-        let needed = bytes + Self.margin + max(0, pages.uncopied - (disk?.free ?? 0))
+        let needed = writeAheadGrowth(bytes) + Self.margin + max(0, pages.uncopied - (disk?.free ?? 0))
         // If the write-ahead log cannot be copied even then, it has to grow.
         guard isForUsers else { return release(needed <= held ? needed : bytes + Self.margin) }
         let floor = Self.floor(wanted(pages, diskBytes: disk?.size ?? .max))
@@ -109,6 +109,11 @@ final class DiskReserve: Sendable {
         guard let disk else { return }
         options.writeAheadBytes = min(options.writeAheadBytes, disk.size / 16)
         options.checkpointBytes = min(options.checkpointBytes, disk.size / 32)
+    }
+
+    /// By how much the write-ahead log's file must grow for a commit of this size.
+    private func writeAheadGrowth(_ bytes: Int) -> Int {
+        max(0, locks.writeAheadBytes + bytes - Self.size(of: directory + "/log.sqlite-wal"))
     }
 
     private func wanted(_ pages: Pages, diskBytes: Int) -> Int {
