@@ -52,9 +52,11 @@ extension World {
     private mutating func source(
         of epoch: Epoch, for setup: inout LaneSetup, _ lane: LaneID, _ index: Int, _ drive: Drive
     ) -> SnapshotSource? {
-        guard let manifest = machines[index].core?.state.snapshots.first(where: { $0.epoch == epoch }),
-            let content = contents[manifest.allFiles[0]], isLiveness || !sinks.random.chance(50)
+        let kept = machines[index].core?.state.snapshots ?? []
+        guard let manifest = kept.first(where: { $0.epoch == epoch }), let content = contents[manifest.allFiles[0]]
         else { return nil }
+        // Sometimes the newest of several is damaged.
+        if !isLiveness, kept.count > 1, manifest == kept.last, sinks.random.chance(100) { return nil }
         let owners = assignments[Int(drive.generation.rawValue) - 1].assignment.owners.map { Int32($0) }
         do throws(CoordinationError) {
             return try setup.begin(with: manifest, content, in: lane, owners: owners)

@@ -169,6 +169,30 @@ import Testing
         #expect(bench.notices.last?.stale == nil)
     }
 
+    /// Whoever is told that it is suspended may resume it at once.
+    @Test(arguments: [false, true]) func aViewIsBuiltOnceIfItIsResumedBeforeItsLaneIsClosed(_ isClosing: Bool) {
+        var bench = Bench()
+        bench.open()
+        bench.deploy([table])
+        bench.append(10)
+        bench.holds = { effect in
+            switch effect {
+            case .command(.run, LaneID(1)), .command(.close, _): true
+            case .hurry: !isClosing
+            default: false
+            }
+        }
+        bench.deploy([Fixture.view("w", id: 2, of: table)])
+        bench.release { $0 == .hurry }
+        bench.held.removeAll { if case .command(.run, _) = $0 { true } else { false } }
+        bench.handle(.done(LaneID(1), overgrown(["w"])))
+        bench.change(.resume(.init(views: ["w"])))
+        bench.holds = { _ in false }
+        bench.release { if case .look = $0 { false } else { true } }
+        #expect(bench.notices.last?.activeSince["w"] != nil)
+        #expect(bench.log.count { if case .command(.adopt, _) = $0 { true } else { false } } == 1)
+    }
+
     @Test func aViewThatOutgrowsItsMemoryWhileItIsBuiltIsSuspended() {
         var bench = Bench(recordsMax: 50)
         bench.deploy([table, Fixture.view("v", id: 2, of: table)])

@@ -43,7 +43,11 @@ extension EpochDriver {
     mutating func resuming(_ activation: Activation, _ fold: ControlState) -> Activation {
         guard case .build(let names, _) = activation.change else { return activation }
         for name in names { failedBuilds[name] = nil }
-        let coming = coming
+        var coming = coming
+        // A lane that is being closed has already queued all that goes on.
+        if case .changing(.givingUp(let lane)) = phase, let closing = builds[lane]?.names {
+            coming.subtract(closing.subtracting(changes.flatMap(\.names)))
+        }
         let rest = Set(names).subtracting(coming)
         guard rest.count < names.count else { return activation }
         let nodes = fold.missing(rest, beside: fold.idle.union(fold.dependents(of: coming).subtracting(rest)))
