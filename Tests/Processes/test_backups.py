@@ -216,6 +216,9 @@ def test_log_commands_need_no_key_for_snapshots_that_no_start_needs(folder):
     assert tool(node, "log", "backup", folder / "copy", "--log", f"embedded:{node.data}/log")["snapshotFiles"] == 0
     trim(node, 1)
     assert "needs AWS_ACCESS_KEY_ID" in refusal(node, "log", "verify", "--log", f"embedded:{node.data}/log")
+    node.environment |= (other := Bucket()).variables
+    assert f"the nodes use {bucket.url}" in refusal(node, "log", "verify", "--log", f"embedded:{node.data}/log")
+    assert not other.requests
 
 
 @pytest.mark.parametrize("how", ["log backup", "backup restore", "cp", "cp of an earlier release", "clone of the disk"])
@@ -247,16 +250,31 @@ def test_copy_and_original_leave_each_others_snapshots_alone(how, folder):
             shutil.copytree(target, log, ignore=shutil.ignore_patterns("notify"))
             for name, data in clone.items():
                 (target / name).write_bytes(data)
+    # A node deletes old files after it has answered.
+    live.stop()
     before = files(state)
     copy = start(folder / "copy", DATAPRISM_SNAPSHOTS=state)
     assert sell(copy, 100) == (3, 103)
     trim(copy, 3)
     copy.kill()
     assert before.items() <= files(state).items()
-    live.stop()
     assert sell(live.start(), 4) == (3, 7)
     trim(live, 3)
     assert total(copy.start()) == (3, 103)
+
+
+def test_a_copy_of_a_copy_finds_its_snapshots(folder):
+    node = start(folder, DATAPRISM_SNAPSHOTS=folder / "state")
+    log = Path(node.data, "log")
+    sell(node, 1)
+    trim(node, 1)
+    for count in 2, 3:
+        node.stop()
+        # The oldest snapshot is missing, so the take-over is not complete.
+        min(folder.glob("state/*/*.state"), key=lambda path: (path.name.count("-"), path.stat().st_mtime_ns)).unlink()
+        shutil.copytree(log.rename(folder / f"old{count}"), log, ignore=shutil.ignore_patterns("notify"))
+        assert sell(node.start(), 1) == (count, count)
+        trim(node, count)
 
 
 def with_sinks(folder, hook, more="", **variables):
@@ -299,6 +317,7 @@ def test_drill_runs_without_sinks_and_changes_no_snapshot(folder):
     tool(live, "backup", "create", folder / "backups", "--data", live.data)
     restore = ("backup", "restore", folder / "backups", "--data", folder / "drill" / "data", "--snapshots", folder / "state")
     assert tool(live, *restore, "--drill")["views"]["total"] == 1
+    live.stop()
     before = files(folder)
     drill = start(folder / "drill", pipeline, DATAPRISM_SNAPSHOTS=folder / "state")
     assert sell(drill, 2) == (2, 3)
@@ -333,6 +352,17 @@ def test_sinks_stop_after_a_restore_and_use_no_name_twice_when_resumed(folder):
     assert tool(node, "backup", "resume", "--data", node.data)["resumed"] == ["files"]
     deliver(node, hook, folder, 6)
     assert posted(hook) == written(folder) == [1, 2, 3, 4, 5, 6]
+
+
+def test_a_sink_that_began_anew_stops_after_a_restore_too(folder):
+    hook = Server(lambda _: (200, ""))
+    node, _ = with_sinks(folder, hook)
+    node.sql("ALTER SINK hook RESTART")
+    deliver(node, hook, folder, 1)
+    tool(node, "backup", "create", folder / "backups", "--data", node.data)
+    lose(node)
+    tool(node, "backup", "restore", folder / "backups", "--data", node.data)
+    assert "the log was restored" in stopped(node.start(), "hook")
 
 
 def test_sinks_of_a_moved_log_go_on(folder):

@@ -43,7 +43,7 @@ actor AWSCredentials {
         func webIdentity(role: String?, session: String?, tokenFile: String) throws(ConnectorError) -> Source {
             guard let role else { throw ConnectorError("a web identity needs a role; set AWS_ROLE_ARN") }
             let service =
-                variables["AWS_ENDPOINT_URL_STS"] ?? variables["AWS_ENDPOINT_URL"]
+                variables["AWS_ENDPOINT_URL_STS"] ?? variables["AWS_ENDPOINT_URL"] ?? settings["endpoint_url"]
                 ?? "https://sts.\(region).amazonaws.com"
             return .webIdentity(service: service, role: role, session: session ?? "dataprism", tokenFile: tokenFile)
         }

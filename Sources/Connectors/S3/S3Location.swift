@@ -50,6 +50,8 @@ package struct S3Location: Sendable {
         root = (url.path.split(separator: "/") + [name]).map { "/" + Self.escaped($0) }.joined()
     }
 
+    package var server: String { "\(scheme)://\(host)" }
+
     /// The URL and the headers of a request. Without an object, it is about the bucket.
     func request(
         _ method: String, object: String?, query: [String: String], body: UnsafeRawBufferPointer,

@@ -88,7 +88,8 @@ package struct SnapshotOrigin: Sendable {
         (offsets[PlatformTopic.control], offsets[PlatformTopic.epochs]) = (state.nextOffset, 0)
         var records = [
             PlatformTopic.control: (try ControlCodec.encode(.state(folded)), now),
-            PlatformTopic.epochs: (try ControlCodec.encode(epoch), now),
+            // Its time says how many epochs the lost log can have reached.
+            PlatformTopic.epochs: (try ControlCodec.encode(epoch), manifest.time),
         ]
         if let clock = manifest.clock, tick > 0 {
             offsets[PlatformTopic.clock] = tick - 1

@@ -101,7 +101,7 @@ package struct StartCheck: Sendable {
                 do throws(CoordinationError) {
                     guard let text = try contents[manifest.epoch]?.get() else { continue }
                     try check(manifest, try ControlCodec.decodeValue(Array(text.utf8)), isComplete: isComplete)
-                    return (manifest.epoch, isComplete ? nil : reason)
+                    return (manifest.epoch, isComplete ? lostState(beside: manifest, contents) : reason)
                 } catch {
                     reason = reason ?? "the snapshot of epoch \(manifest.epoch) cannot be used: \(error.message)"
                 }
@@ -112,6 +112,18 @@ package struct StartCheck: Sendable {
             .log,
             "the first records of \"\(state.catalog.name(of: table))\" were deleted, so a node can begin only from a snapshot, and \(reason ?? "there is none")"
         )
+    }
+
+    /// Names a relation that cannot be computed again, and whose state is only in an older snapshot that is not whole.
+    private func lostState(
+        beside newest: SnapshotManifest, _ contents: [Epoch: Result<String, CoordinationError>]
+    ) -> String? {
+        for (epoch, relation) in state.lastCopies(beside: newest).sorted(by: { $0.key < $1.key })
+        where relation.history != nil || state.readsCutTable(relation.id) {
+            guard case .failure(let error) = contents[epoch] else { continue }
+            return "only the snapshot of epoch \(epoch) has \"\(relation.name)\", and \(error.message)"
+        }
+        return nil
     }
 
     private func check(

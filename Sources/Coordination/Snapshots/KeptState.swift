@@ -36,7 +36,7 @@ extension ControlState {
         }
     }
 
-    private func readsCutTable(_ name: RelationID) -> Bool { tables(under: name).contains { isCut($0.id) } }
+    func readsCutTable(_ name: RelationID) -> Bool { tables(under: name).contains { isCut($0.id) } }
 
     /// Why it cannot be found out what was written before a new sink. nil if it can, or if it follows no other.
     package func obstacle(toFollowing sink: Relation) -> String? {

@@ -28,7 +28,7 @@ struct BackupReport {
                 "notCovered", .array(tables.map { JSON($0) }),
                 "it lacks the files and Kafka topics that these tables read: " + tables.joined(separator: ", "))
         }
-        warnings = findings.map { $0.damages + $0.warnings } ?? []
+        warnings = findings.map { $0.damages + $0.warnings + [$0.lack].compactMap(\.self) } ?? []
     }
 
     var json: JSON { .object(members + (warnings.isEmpty ? [] : [("warnings", .array(warnings.map { JSON($0) }))])) }

@@ -38,6 +38,11 @@ struct BackupWriter {
             outcome = try await write(log, before)
             await log.close()
         }
+        if let lack = outcome.findings.lack {
+            throw CommandFailure(
+                "backup \(outcome.backup.number) is made, but \(lack). No older backup was deleted. Put the files back, or drop these relations"
+            )
+        }
         do {
             if let count { outcome.deleted = try await store.keep(count) }
         } catch {

@@ -1,4 +1,5 @@
 internal import Actors
+internal import Connectors
 internal import Coordination
 internal import Foundation
 internal import Log
@@ -21,10 +22,12 @@ struct LogHome: Codable, Equatable {
     var mark: String?
     /// What follows the identity in the name of the folder below `--snapshots`. Each copy has its own.
     var ending = ""
-    /// The ending of the log that this was copied from, until its snapshots are taken over.
-    var inherited: String?
+    /// The endings of the logs that this was copied from, the last first, until their snapshots are taken over.
+    var inherited: [String] = []
     /// Where nodes were told to keep snapshots, the likeliest first. The folder beside the log is not listed.
     var places: [String] = []
+    /// For places in buckets, the server that the nodes ask.
+    var servers: [String: String] = [:]
     var isDrill = false
     var held: Held?
 
@@ -54,6 +57,12 @@ struct LogHome: Codable, Equatable {
             [PartitionAppend(partition: Self.partition, records: records, neededFrom: .max)], idempotency: nil)
     }
 
+    /// Whether the log in this directory wrote it, and not one that this is a copy of. Some processes cannot see when a
+    /// file was made.
+    func isOf(_ directory: String) -> Bool {
+        zip(original.split(separator: "-"), EmbeddedLog.original(in: directory).split(separator: "-")).allSatisfy(==)
+    }
+
     /// The places in which the snapshots of a log may be. A copy on which no node has started must have its own.
     ///
     /// - Parameter given: what `--snapshots` says.
@@ -62,12 +71,18 @@ struct LogHome: Codable, Equatable {
     ) throws -> [SnapshotStore] {
         var addresses = location.directory.map { ["\($0)/\(NodeSettings.snapshotsName)"] } ?? []
         if let given, given != NodeSettings.noSnapshots {
-            addresses += [home?.ending ?? "", home?.inherited].compactMap { $0.map { "\(given)/\(identity)\($0)" } }
-        } else if let home, location.directory.map({ EmbeddedLog.original(in: $0) == home.original }) != false {
+            addresses += ([home?.ending ?? ""] + (home?.inherited ?? [])).map { "\(given)/\(identity)\($0)" }
+        } else if let home, location.directory.map(home.isOf) != false {
             // A start may need none of them. If it does, the check of the start fails.
             return try addresses.map { try SnapshotStore.at($0, scratch) }
                 + home.places.compactMap { place in
                     do {
+                        if let server = home.servers[place],
+                            try S3Location(place, environment: ProcessInfo.processInfo.environment).server != server
+                        {
+                            throw CommandFailure(
+                                "the nodes use \(server); set AWS_ENDPOINT_URL and AWS_REGION as they do")
+                        }
                         return try SnapshotStore.at(place, scratch)
                     } catch {
                         complain("warning: the snapshots in \(place) cannot be read: \(error)")

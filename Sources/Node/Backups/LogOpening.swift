@@ -44,7 +44,7 @@ struct LogOpening {
             log = try await settings.log.openForNode(readAheadBytes: readAheadBytes, logger)
             try await known?.check(log, settings)
             if given != nil { identity = try await log.identity() }
-            try await settle(isUsual: settings.cluster != nil || known?.isAt(settings) != false)
+            try await settle(known)
         } catch let error as LogError {
             throw ConfigurationFailure("the log in \(settings.log.place): \(error.message)")
         } catch let error as CoordinationError {
@@ -76,12 +76,12 @@ struct LogOpening {
 
     private var place: String? { given.map { "\($0)/\(identity)\(home.ending)" } }
 
-    private func check() async throws -> StartCheck {
+    func check() async throws -> StartCheck {
         try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics), connectors: .shared)
     }
 
-    /// - Parameter isUsual: false if the data directory has not seen this log in this place.
-    private mutating func settle(isUsual: Bool) async throws {
+    /// - Parameter known: nil for a command.
+    private mutating func settle(_ known: KnownLog?) async throws {
         // Of a log in Kafka, only the place is noted. The node must start even if the brokers cannot take that now.
         guard let directory = settings.log.directory else {
             guard let place else { return }
@@ -95,16 +95,17 @@ struct LogOpening {
         var stored = try await LogHome.read(log)
         home = stored ?? home
         let scratch = ScratchFolder(in: settings.data)
-        let original = EmbeddedLog.original(in: directory)
         let mark = CopyMark(in: directory).flatMap { $0.token == home.mark ? nil : $0 }
         var kind = mark?.kind
         if kind == nil, isAlone, try await isBehindItsSnapshots(scratch) { kind = .restored }
-        if kind == nil, let stored, stored.original != original { kind = .moved }
-        // Earlier releases did not note which log is the original.
-        if kind == nil, stored == nil, !isUsual, isAlone, given != nil, try await !check().snapshots.isEmpty {
-            kind = .moved
+        if kind == nil, let stored, !stored.isOf(directory) { kind = .moved }
+        // Earlier releases did not note which log is the original. Only a node's data directory can tell.
+        if kind == nil, stored == nil {
+            guard let known else { return }
+            if !known.isAt(settings), isAlone, given != nil, try await !check().snapshots.isEmpty { kind = .moved }
         }
-        (home.original, home.mark) = (original, mark?.token ?? home.mark)
+        if kind != nil || stored == nil { home.original = EmbeddedLog.original(in: directory) }
+        home.mark = mark?.token ?? home.mark
         if let kind {
             try await beginAsCopy(kind)
             try await home.write(to: log)
@@ -119,6 +120,8 @@ struct LogOpening {
     private mutating func notePlace(_ place: String, _ stored: LogHome?) async {
         if isAlone { home.places = [place] + home.places.filter { $0 != place }.prefix(Self.placesMax - 1) }
         if !home.places.contains(place) { home.places = home.places.prefix(Self.placesMax - 1) + [place] }
+        if isAlone || home.servers[place] == nil { home.servers[place] = settings.snapshotBucket?.server }
+        home.servers = home.servers.filter { [places = home.places] in places.contains($0.key) }
         do {
             if home != stored { try await home.write(to: log) }
         } catch {
@@ -149,7 +152,7 @@ struct LogOpening {
         let (check, before) = (try await check(), place)
         if isAlone { try await check.endLives(in: log) }
         home.places = []
-        home.inherited = home.inherited ?? home.ending
+        home.inherited = [home.ending] + home.inherited.prefix(Self.placesMax - 1)
         home.ending = "." + String(UInt32.random(in: .min ... .max), radix: 36)
         if kind != .moved { home.isDrill = kind == .drill }
         if kind == .restored || kind == .founded {
@@ -170,11 +173,12 @@ struct LogOpening {
         do {
             let beside = SnapshotStore(folder: "\(settings.log.place)/\(NodeSettings.snapshotsName)")
             let left = try await beside.names().filter { SnapshotFile.Owner(file: $0) != nil }
-            guard home.inherited != nil || !left.isEmpty, let given else { return }
+            guard !home.inherited.isEmpty || !left.isEmpty, let given else { return }
             let (check, target) = (try await check(), try SnapshotStore.at(place, scratch))
-            let sources = try [beside] + (home.inherited.map { [try .at("\(given)/\(identity)\($0)", scratch)] } ?? [])
+            let sources =
+                try [beside] + home.inherited.map { try SnapshotStore.at("\(given)/\(identity)\($0)", scratch) }
             var files = SnapshotFiles(in: sources, to: target, whole: try await target.sizes())
-            if try await files.read(check) { home.inherited = nil }
+            if try await files.read(check) { home.inherited = [] }
             if left.isDisjoint(with: check.snapshots.flatMap(\.allFiles)) { _ = try await beside.delete(Array(left)) }
         } catch {
             logger.error("snapshots were not taken over", metadata: ["to": "\(place)", "error": "\(error)"])

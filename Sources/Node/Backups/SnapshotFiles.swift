@@ -12,6 +12,8 @@ struct SnapshotFiles {
         var epoch: Epoch?
         /// Why no node would start.
         var failure: String?
+        /// Why a node would start without the rows of some relations.
+        var lack: String?
         /// Files that are there, but not as they were written.
         var damages: [String] = []
         var warnings: [String] = []
@@ -106,7 +108,7 @@ struct SnapshotFiles {
         do throws(CoordinationError) {
             let start = try check.start(contents)
             findings.epoch = start.epoch
-            if let lack = start.lack { findings.warnings.append("a start would lack some relations, because \(lack)") }
+            findings.lack = start.lack.map { "a start would lack some relations, because \($0)" }
         } catch {
             findings.failure = error.message
         }

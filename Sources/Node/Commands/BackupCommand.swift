@@ -132,6 +132,9 @@ struct BackupCommand: AsyncParsableCommand {
                     return BackupReport(reader.backup).show("is whole", json: json)
                 }
                 let read = try await reader.read()
+                if let lack = read.findings.lack {
+                    throw CommandFailure("backup \(reader.backup.number) is not whole: \(lack)")
+                }
                 if let damage = read.findings.damages.first {
                     throw CommandFailure(
                         "backup \(reader.backup.number) is damaged, though a node would start on it: \(damage). Make another with --full"
@@ -239,6 +242,13 @@ struct BackupCommand: AsyncParsableCommand {
                 let opening = try await LogOpening(settings, for: .records, Logger.node(json: flags.json))
                 var home = opening.home
                 guard !home.isDrill else { throw CommandFailure("this log is a drill; restore it without --drill") }
+                // They may have been renamed or dropped since.
+                let now = try await opening.check()
+                if var held = home.held {
+                    held.sinks = now.sinks.filter { held.sinks[$0.key] != nil }
+                    held.sources = now.sources.filter { held.sources[$0.key] != nil }
+                    home.held = held
+                }
                 let held = home.held.map { Array($0.sinks.values) + $0.sources.values }?.sorted() ?? []
                 if let name = names.first(where: { !held.contains($0) }) {
                     let others = held.isEmpty ? "nothing is" : "these are: " + held.joined(separator: ", ")

@@ -37,7 +37,9 @@ extension LogCommand {
             }
             var findings = SnapshotFiles.Findings()
             if found.damages.isEmpty { findings = try await reporting { try await checkStart(directory) } }
-            let faults = findings.damages + (findings.failure.map { ["no node would start: \($0)"] } ?? [])
+            let faults =
+                findings.damages + [findings.lack].compactMap(\.self)
+                + (findings.failure.map { ["no node would start: \($0)"] } ?? [])
             for fault in faults {
                 if place.json {
                     print(json: ["partition": .null, "damage": JSON(fault)])
@@ -64,7 +66,8 @@ extension LogCommand {
                 )
             }
             guard faults.isEmpty else {
-                let what = findings.failure == nil ? "snapshots are damaged" : "no node would start on this log"
+                let what =
+                    findings.failure == nil ? "snapshots are damaged or missing" : "no node would start on this log"
                 throw CommandFailure("\(what). \(BackupWriter.remedy)")
             }
         }
@@ -97,6 +100,7 @@ extension LogCommand {
 
         func run() async throws {
             let findings = try await LogCommand.copy(from: place.directory(), to: directory, as: nil, place, snapshots)
+            if let lack = findings.lack { throw CommandFailure("the copy is made, but \(lack)") }
             guard let failure = findings.failure else { return }
             throw CommandFailure("no node would start on this copy: \(failure). \(BackupWriter.remedy)")
         }
@@ -121,6 +125,7 @@ extension LogCommand {
         func run() async throws {
             let findings = try await LogCommand.copy(
                 from: backup, to: place.directory(), as: drill ? .drill : .restored, place, snapshots)
+            if let lack = findings.lack { complain("warning: \(lack)") }
             // Backups of earlier releases lack the snapshots that were not beside the log.
             guard let failure = findings.failure else { return }
             complain(
