@@ -4,14 +4,14 @@ package import Dataflow
 /// Who reads what.
 extension ControlState {
     /// Nodes of a relation.
-    package func nodes(of name: RelationID) -> [GraphNode] { nodes.filter { $0.owner == name } }
+    package func nodes(of id: RelationID) -> [GraphNode] { nodes.filter { $0.owner == id } }
 
     /// Relations without operators: suspended views and everything that reads them.
     package var idle: Set<RelationID> { suspended.isEmpty ? [] : dependents(of: Set(suspended.keys)) }
 
     /// These relations and everything that reads them, directly or indirectly.
-    func dependents(of names: Set<RelationID>) -> Set<RelationID> {
-        var found = names
+    func dependents(of ids: Set<RelationID>) -> Set<RelationID> {
+        var found = ids
         // A relation's readers were created after it.
         for relation in catalog.ordered where relation.dependencies.contains(where: found.contains) {
             found.insert(relation.id)
@@ -20,10 +20,10 @@ extension ControlState {
     }
 
     /// The operators that only these relations need, in order.
-    func nodes(onlyFor names: Set<RelationID>) -> [GraphNode] {
-        guard !names.isEmpty else { return [] }
+    func nodes(onlyFor ids: Set<RelationID>) -> [GraphNode] {
+        guard !ids.isEmpty else { return [] }
         var rest = catalog
-        rest.remove(names)
+        rest.remove(ids)
         let kept = Set(rest.nodes.map(\.id))
         return nodes.filter { !kept.contains($0.id) }
     }
@@ -56,21 +56,21 @@ extension ControlState {
     }
 
     /// Why a relation is not kept up to date. nil unless it is suspended or reads a suspended view.
-    package func suspension(of name: RelationID) -> String? {
-        guard !suspended.isEmpty, idle.contains(name) else { return nil }
-        let source = suspended.keys.sorted().first { $0 == name || dependents(of: [$0]).contains(name) } ?? name
+    package func suspension(of id: RelationID) -> String? {
+        guard !suspended.isEmpty, idle.contains(id) else { return nil }
+        let source = suspended.keys.sorted().first { $0 == id || dependents(of: [$0]).contains(id) } ?? id
         let reason = suspended[source]?.reason ?? ""
-        let (own, other): (String, String) = (catalog.name(of: name), catalog.name(of: source))
-        let subject = source == name ? "\"\(own)\" is suspended" : "\"\(own)\" reads \"\(other)\", which is suspended"
+        let (own, other): (String, String) = (catalog.name(of: id), catalog.name(of: source))
+        let subject = source == id ? "\"\(own)\" is suspended" : "\"\(own)\" reads \"\(other)\", which is suspended"
         let kind: String = catalog[source]?.kind == .sink ? "SINK" : "MATERIALIZED VIEW"
         return "\(subject): \(reason). ALTER \(kind) \(other) RESUME lets it go on"
     }
 
     /// The tables that a relation reads, directly or indirectly, in order of name.
-    func tables(under name: RelationID) -> [TableSchema] {
+    func tables(under id: RelationID) -> [TableSchema] {
         var found: [TableSchema] = []
-        var seen: Set<RelationID> = [name]
-        var open = [name]
+        var seen: Set<RelationID> = [id]
+        var open = [id]
         while let next = open.popLast() {
             guard let relation = catalog[next] else { continue }
             if case .table(let schema) = relation.kind { found.append(schema) }
@@ -81,9 +81,9 @@ extension ControlState {
 
     /// Whether any relation reads a table of this topic. A generator's virtual topic is read only then.
     package func hasConsumers(_ topic: Topic) -> Bool {
-        let names = Set(topic.tables.map(\.schema.id))
-        let own = Set(nodes.filter { names.contains($0.owner) }.map(\.id))
-        return nodes.contains { !names.contains($0.owner) && $0.inputs.contains { own.contains($0) } }
+        let ids = Set(topic.tables.map(\.schema.id))
+        let own = Set(nodes.filter { ids.contains($0.owner) }.map(\.id))
+        return nodes.contains { !ids.contains($0.owner) && $0.inputs.contains { own.contains($0) } }
     }
 
     /// Whether epochs cover the topic.

@@ -45,25 +45,25 @@ package struct Activation: Sendable {
             change = created.isEmpty ? .drop(dropped) : .deploy(created, Array(after.nodes[first...]))
             if !created.isEmpty, !made.operations.onlyCreate { replaced = dropped }
         case .resume:
-            let names = before.idle.subtracting(after.idle)
-            guard !names.isEmpty else { return nil }
-            change = .build(names.sorted(), after.missing(names, beside: after.idle))
+            let ids = before.idle.subtracting(after.idle)
+            guard !ids.isEmpty else { return nil }
+            change = .build(ids.sorted(), after.missing(ids, beside: after.idle))
         case .cluster, .state, .suspend, .snapshot, .trim, .trap:
             return nil
         }
     }
 
     /// Relations to build that no record asks for.
-    init(building names: Set<RelationID>, _ nodes: [GraphNode], version: Int64, fold: ControlState) {
+    init(building ids: Set<RelationID>, _ nodes: [GraphNode], version: Int64, fold: ControlState) {
         self.version = version
         catalog = fold.catalog
-        change = .build(names.sorted(), nodes)
+        change = .build(ids.sorted(), nodes)
     }
 
     /// The relations of a build that has ended without them.
     init(again build: Build, _ fold: ControlState) {
         self.init(
-            building: build.names, fold.missing(build.names, beside: fold.idle), version: build.version, fold: fold)
+            building: build.ids, fold.missing(build.ids, beside: fold.idle), version: build.version, fold: fold)
     }
 
     /// Whether it installs the operator.
@@ -74,23 +74,23 @@ package struct Activation: Sendable {
         }
     }
 
-    var names: [RelationID] {
+    var ids: [RelationID] {
         switch change {
-        case .deploy(let names, _), .drop(let names), .build(let names, _): names
+        case .deploy(let ids, _), .drop(let ids), .build(let ids, _): ids
         }
     }
 
     /// See ``LaneSetup/inherited``.
-    var inherited: [RelationID: LaneID]? { handover.map { [names[0]: $0.lane] } }
+    var inherited: [RelationID: LaneID]? { handover.map { [ids[0]: $0.lane] } }
 
     /// The tables that it creates.
     var tables: Set<RelationID> {
         if case .drop = change { return [] }
-        return Set(names.filter { if case .table = catalog[$0]?.kind { true } else { false } })
+        return Set(ids.filter { if case .table = catalog[$0]?.kind { true } else { false } })
     }
 
     /// Tables keep no rows, so they are correct at once.
-    var holdsTablesOnly: Bool { tables == Set(names) }
+    var holdsTablesOnly: Bool { tables == Set(ids) }
 }
 
 /// Relations that are built aside. A lane of their own replays their sources at its own pace, while the main lane goes
@@ -103,7 +103,7 @@ struct Build: Sendable {
     }
 
     let version: Int64
-    let names: Set<RelationID>
+    let ids: Set<RelationID>
     /// The relations' own operators and tables. The main lane takes them over.
     let nodes: Set<OperatorID>
     /// Operators of other relations that they will read in the main lane.
@@ -132,12 +132,12 @@ struct Build: Sendable {
     var clock: Int64?
 
     init(
-        version: Int64, names: Set<RelationID>, nodes: Set<OperatorID>, shared: Set<OperatorID>,
+        version: Int64, ids: Set<RelationID>, nodes: Set<OperatorID>, shared: Set<OperatorID>,
         tables: Set<RelationID>,
         topics: [String], seeds: [RelationID: Seed], start: [TopicPartition: Int64]
     ) {
         self.version = version
-        self.names = names
+        self.ids = ids
         self.nodes = nodes
         self.shared = shared
         self.tables = tables
@@ -164,9 +164,9 @@ struct Build: Sendable {
 }
 
 extension ControlState {
-    /// The operators to install for `names`, if `others` have none either.
-    func missing(_ names: Set<RelationID>, beside others: Set<RelationID>) -> [GraphNode] {
+    /// The operators to install for `ids`, if `others` have none either.
+    func missing(_ ids: Set<RelationID>, beside others: Set<RelationID>) -> [GraphNode] {
         let absent = Set(nodes(onlyFor: others).map(\.id))
-        return nodes(onlyFor: names.union(others)).filter { !absent.contains($0.id) }
+        return nodes(onlyFor: ids.union(others)).filter { !absent.contains($0.id) }
     }
 }

@@ -57,8 +57,8 @@ struct CoursePlanner {
     func baseline(of relation: Relation, _ own: [GraphNode]) -> SnapshotManifest? {
         if case .table = relation.kind { return nil }
         let isComputable: Bool = fold.cutTable(neededBy: own, fold.catalog) == nil
-        let readsHistory: Bool = EpochDriver.Inputs(of: own, fold.catalog).tables.contains { name in
-            if case .table(let schema) = fold.catalog[name]?.kind { schema.primaryKey.isEmpty } else { false }
+        let readsHistory: Bool = EpochDriver.Inputs(of: own, fold.catalog).tables.contains { id in
+            if case .table(let schema) = fold.catalog[id]?.kind { schema.primaryKey.isEmpty } else { false }
         }
         guard !isComputable || readsHistory else { return nil }
         let nodes = fold.catalog.feeders(of: Set(own.map(\.id)))
@@ -126,22 +126,22 @@ struct CoursePlanner {
         of sink: Relation, _ input: SinkInput, _ points: [Point], passed: Int, _ snapshot: SnapshotManifest?
     ) -> Course {
         var course = Course(nodes: input.nodes, baseline: snapshot)
-        let name: RelationID = input.nodes.last?.owner ?? sink.id
-        if snapshot != nil { course.cuts[name] = points.prefix(passed).map(\.point.epoch) }
+        let id: RelationID = input.nodes.last?.owner ?? sink.id
+        if snapshot != nil { course.cuts[id] = points.prefix(passed).map(\.point.epoch) }
         var clock = snapshot?.clock
         for next in points.dropFirst(passed) {
             guard next.input == input.sequence, !goesBack(input.nodes, from: clock, to: next.point.clock) else { break }
             clock = next.point.clock
             let frontier = Frontier(token: next.point.frontier) ?? Frontier()
             course.stops.append(
-                EpochDriver.Stop(epoch: next.point.epoch, frontier: frontier, clock: clock, sinks: [name]))
+                EpochDriver.Stop(epoch: next.point.epoch, frontier: frontier, clock: clock, sinks: [id]))
         }
         let reached: Int = passed + course.stops.count
         let canCatchUp: Bool =
             reached == points.count && input.sequence == sink.sequence && !goesBack(input.nodes, from: clock, to: time)
         // With seeds, departing skips whatever the views have gone through since, such as what made them too large.
         let seeds = input.seeds
-        if !canCatchUp || seeds != nil { course.departure = .init(sink: name, seeds: seeds, pointsPassed: reached) }
+        if !canCatchUp || seeds != nil { course.departure = .init(sink: id, seeds: seeds, pointsPassed: reached) }
         return course
     }
 

@@ -29,10 +29,10 @@ extension EpochDriver {
         }
     }
 
-    private func planner(for name: RelationID, _ fold: ControlState) -> CoursePlanner {
+    private func planner(for id: RelationID, _ fold: ControlState) -> CoursePlanner {
         let usable = fold.snapshots.reversed().filter { snapshot in
             resumesBuilds && snapshot.epoch <= committed.epoch
-                && misfits[name]?.contains { $0.epoch == snapshot.epoch } != true
+                && misfits[id]?.contains { $0.epoch == snapshot.epoch } != true
                 && Frontier(token: snapshot.frontier).map(committed.frontier.covers) == true
         }
         let ordered = usable.filter { !passedOver.contains($0.epoch) } + usable.filter { passedOver.contains($0.epoch) }
@@ -41,32 +41,32 @@ extension EpochDriver {
 
     /// Relations that are resumed get another try. Those whose build has not noticed the suspension yet go on with that.
     mutating func resuming(_ activation: Activation, _ fold: ControlState) -> Activation {
-        guard case .build(let names, _) = activation.change else { return activation }
-        for name in names { failedBuilds[name] = nil }
+        guard case .build(let ids, _) = activation.change else { return activation }
+        for id in ids { failedBuilds[id] = nil }
         var coming = coming
         // A lane that is being closed has already queued all that goes on.
-        if case .changing(.givingUp(let lane)) = phase, let closing = builds[lane]?.names {
-            coming.subtract(closing.subtracting(changes.flatMap(\.names)))
+        if case .changing(.givingUp(let lane)) = phase, let closing = builds[lane]?.ids {
+            coming.subtract(closing.subtracting(changes.flatMap(\.ids)))
         }
-        let rest = Set(names).subtracting(coming)
-        guard rest.count < names.count else { return activation }
+        let rest = Set(ids).subtracting(coming)
+        guard rest.count < ids.count else { return activation }
         let nodes = fold.missing(rest, beside: fold.idle.union(fold.dependents(of: coming).subtracting(rest)))
         return Activation(building: rest, nodes, version: activation.version, fold: fold)
     }
 
     /// A sink that goes on where another one has stopped is no new one: it is built again, in a change of its own.
     mutating func separateExchanges(of activation: Activation) -> [Activation] {
-        guard case .deploy(let names, let nodes) = activation.change else { return [activation] }
-        let sinks = names.filter { activation.catalog[$0]?.history != nil }
+        guard case .deploy(let ids, let nodes) = activation.change else { return [activation] }
+        let sinks = ids.filter { activation.catalog[$0]?.history != nil }
         var parts: [Activation] = sinks.map { sink in
             var part = activation
             lastRebuild -= 1
             (part.version, part.change) = (lastRebuild, .build([sink], nodes.filter { $0.owner == sink }))
             return part
         }
-        if sinks.count < names.count {
+        if sinks.count < ids.count {
             parts.insert(activation, at: 0)
-            parts[0].change = .deploy(names.filter { !sinks.contains($0) }, nodes.filter { !sinks.contains($0.owner) })
+            parts[0].change = .deploy(ids.filter { !sinks.contains($0) }, nodes.filter { !sinks.contains($0.owner) })
         }
         parts[0].version = activation.version
         return parts
@@ -77,10 +77,10 @@ extension EpochDriver {
     mutating func install(again own: [GraphNode], _ activation: Activation, _ turn: inout Turn) -> Outcome {
         let (fold, idle) = (turn.fold, turn.fold.idle)
         // Some may have been suspended or dropped since.
-        let relations = activation.names.compactMap { fold.catalog[$0] }.sorted { $0.sequence < $1.sequence }.filter {
+        let relations = activation.ids.compactMap { fold.catalog[$0] }.sorted { $0.sequence < $1.sequence }.filter {
             activation.catalog[$0.id]?.sequence == $0.sequence && !idle.contains($0.id) && !isInstalled($0.id)
         }
-        guard let first = relations.first, relations.count == activation.names.count else {
+        guard let first = relations.first, relations.count == activation.ids.count else {
             build(again: Set(relations.map(\.id)), beside: idle, fold)
             finish(activation.version, nil, &turn)
             return .done
@@ -128,7 +128,7 @@ extension EpochDriver {
             let problem = "what it had written by epoch \(last.to.epoch) is not known: \(reason)\(failure)"
             return ([first], .impossible("\(problem). \(remedy)"))
         }
-        let names = Set(relations.map(\.id))
+        let ids = Set(relations.map(\.id))
         func baseline(_ relation: Relation) -> SnapshotManifest? {
             guard fold.snapshots.contains(where: { $0.has(relation) }) else { return nil }
             let own = fold.nodes(onlyFor: fold.dependents(of: [relation.id])).filter { $0.owner == relation.id }
@@ -140,7 +140,7 @@ extension EpochDriver {
             for relation in fold.catalog.ordered where relation.id != first.id {
                 if relation.dependencies.contains(where: left.contains) {
                     left.insert(relation.id)
-                } else if names.contains(relation.id) {
+                } else if ids.contains(relation.id) {
                     if fits(group + [relation]) { group.append(relation) } else { left.insert(relation.id) }
                 }
             }
@@ -165,7 +165,7 @@ extension EpochDriver {
     /// Whoever waits for the change waits for the first group.
     private mutating func split(_ activation: Activation, after group: [Relation], _ fold: ControlState) -> Outcome {
         let first = Set(group.map(\.id))
-        let rest = Set(activation.names).subtracting(first)
+        let rest = Set(activation.ids).subtracting(first)
         let nodes = fold.missing(first, beside: fold.idle.union(fold.dependents(of: rest)))
         changes.append(Activation(building: first, nodes, version: activation.version, fold: fold))
         build(again: rest, beside: fold.idle, fold)
@@ -175,9 +175,9 @@ extension EpochDriver {
     /// The relations stay without operators until somebody resumes them.
     mutating func suspend(_ activation: Activation, _ reason: String, _ turn: inout Turn) {
         var views: [RelationID: Int64] = [:]
-        for name in activation.names {
-            views[name] = turn.fold.catalog[name]?.sequence
-            misfits[name] = nil
+        for id in activation.ids {
+            views[id] = turn.fold.catalog[id]?.sequence
+            misfits[id] = nil
         }
         let lane = LaneID(nextLane)
         nextLane += 1
@@ -188,18 +188,18 @@ extension EpochDriver {
     /// Opens the lane of a course. `own` are the operators that the main lane lacks.
     mutating func begin(_ course: Course, _ own: [GraphNode], _ activation: Activation, _ turn: inout Turn) {
         let fold = turn.fold
-        let (names, tables) = (Set(activation.names), Inputs(of: course.nodes, fold.catalog).tables)
+        let (ids, tables) = (Set(activation.ids), Inputs(of: course.nodes, fold.catalog).tables)
         var setup = LaneSetup(nodes: fold.nodes.filter { tables.contains($0.owner) } + course.nodes, sources: [])
         for topic in fold.orderedTopics {
             let read = topic.tables.filter { tables.contains($0.schema.id) }
             if !read.isEmpty { setup.sources.append(LaneSetup.Source(topic, tables: read, keeping: [])) }
         }
         var copies = Set(course.nodes.compactMap { if case .view(let view) = $0.kind { view.id } else { nil } })
-        copies.subtract(course.departure.map { $0.seeds?.map(\.view) ?? [] } ?? Array(names))
+        copies.subtract(course.departure.map { $0.seeds?.map(\.view) ?? [] } ?? Array(ids))
         setup.copies = LaneSetup.Copies(
-            views: copies, payer: fold.catalog.ordered.first { names.contains($0.id) }?.id ?? activation.names[0],
+            views: copies, payer: fold.catalog.ordered.first { ids.contains($0.id) }?.id ?? activation.ids[0],
             departure: course.departure.map { .init(sink: $0.sink, remembersRows: $0.seeds == nil) })
-        setup.inherited = activation.handover.map { [course.departure?.sink ?? activation.names[0]: $0.lane] }
+        setup.inherited = activation.handover.map { [course.departure?.sink ?? activation.ids[0]: $0.lane] }
         // Rows must lie where the main lane has them.
         let moved = spread.intersection(setup.nodes.map(\.id))
         setup.spread = moved.isEmpty ? nil : moved
@@ -215,14 +215,14 @@ extension EpochDriver {
                 let reason = "no snapshot has the rows that \"\(fold.catalog.name(of: table))\" had at its last batch"
                 return suspend(
                     activation,
-                    "\(reason); ALTER SINK \(fold.catalog.name(of: activation.names[0])) RESTART writes all rows anew",
+                    "\(reason); ALTER SINK \(fold.catalog.name(of: activation.ids[0])) RESTART writes all rows anew",
                     &turn)
             }
             start = setup.starts
         }
         nextLane += 1
         builds[lane] = Build(
-            version: activation.version, names: names, nodes: Set(own.map(\.id)),
+            version: activation.version, ids: ids, nodes: Set(own.map(\.id)),
             shared: Set(course.nodes.map(\.id)).intersection(nodes), tables: [], topics: setup.sources.map(\.name),
             seeds: [:], start: start)
         builds[lane]?.course = course
@@ -233,7 +233,7 @@ extension EpochDriver {
     mutating func tryAgain(_ build: Build, after error: CoordinationError, _ turn: inout Turn) {
         let activation = Activation(again: build, turn.fold)
         guard let epoch = build.course?.baseline?.epoch else { return suspend(activation, error.message, &turn) }
-        for name in build.names { misfits[name, default: []].append(Misfit(epoch: epoch, reason: error.message)) }
+        for id in build.ids { misfits[id, default: []].append(Misfit(epoch: epoch, reason: error.message)) }
         changes.append(activation)
     }
 }

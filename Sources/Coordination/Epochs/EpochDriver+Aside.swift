@@ -16,12 +16,12 @@ extension EpochDriver {
         guard !bytes.isEmpty else { return false }
         let idle = turn.fold.idle
         var views: [RelationID: Int64] = [:]
-        for name in bytes.keys where !idle.contains(name) { views[name] = turn.fold.catalog[name]?.sequence }
+        for id in bytes.keys where !idle.contains(id) { views[id] = turn.fold.catalog[id]?.sequence }
         guard !views.isEmpty else { return false }
-        let (name, most) = views.keys.sorted().map { ($0, bytes[$0] ?? 0) }.max { $0.1 < $1.1 } ?? ("", 0)
+        let (id, most) = views.keys.sorted().map { ($0, bytes[$0] ?? 0) }.max { $0.1 < $1.1 } ?? ("", 0)
         var reason = "it outgrew the share of --memory that views have on a node, with \(most >> 20) MB"
-        if let limit = turn.fold.catalog[name]?.memory, most > limit {
-            let raise = "ALTER MATERIALIZED VIEW \(turn.fold.catalog.name(of: name)) SET (memory = '…') raises it"
+        if let limit = turn.fold.catalog[id]?.memory, most > limit {
+            let raise = "ALTER MATERIALIZED VIEW \(turn.fold.catalog.name(of: id)) SET (memory = '…') raises it"
             reason = "it needed \(most) bytes on a node, and its own limit is \(limit); \(raise)"
         }
         held[lane] = stepReports
@@ -63,8 +63,8 @@ extension EpochDriver {
     }
 
     /// The main lane has the relation, or is given it at the end of a replay.
-    func isInstalled(_ name: RelationID) -> Bool {
-        activeSince[name] != nil || start?.relations.contains(name) == true
+    func isInstalled(_ id: RelationID) -> Bool {
+        activeSince[id] != nil || start?.relations.contains(id) == true
     }
 
     /// Whether queries see the committed rows.
@@ -76,30 +76,30 @@ extension EpochDriver {
     }
 
     /// Has relations leave the main lane with its next step, and gives up what builds them or is to be fed their rows.
-    mutating func setAside(_ names: Set<RelationID>, _ turn: inout Turn) {
+    mutating func setAside(_ ids: Set<RelationID>, _ turn: inout Turn) {
         for (lane, build) in builds
-        where !build.names.isDisjoint(with: names) || build.seeds.keys.contains(where: names.contains) {
+        where !build.ids.isDisjoint(with: ids) || build.seeds.keys.contains(where: ids.contains) {
             builds[lane]?.isOvergrown = true
         }
-        for name in names {
-            if isLive, let since = activeSince[name], since <= committed.epoch {
-                stale[name] = CommitNotice.Stale(
+        for id in ids {
+            if isLive, let since = activeSince[id], since <= committed.epoch {
+                stale[id] = CommitNotice.Stale(
                     epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock)
             }
-            activeSince[name] = nil
+            activeSince[id] = nil
         }
-        start?.relations.removeAll(where: names.contains)
+        start?.relations.removeAll(where: ids.contains)
         // Workers have also given up what only relations would share that are still to come: these bring it again.
-        var gone = nodes.intersection(turn.fold.missing(names, beside: coming).map(\.id))
+        var gone = nodes.intersection(turn.fold.missing(ids, beside: coming).map(\.id))
         guard !gone.isEmpty else { return }
         let replaced: (views: Set<RelationID>, nodes: Set<OperatorID>) = replaced(behind: gone)
         for id in replaced.views { activeSince[id] = nil }
         gone.formUnion(replaced.nodes)
         nodes.subtract(gone)
         for (lane, build) in builds where !build.shared.isDisjoint(with: gone) { builds[lane]?.isOvergrown = true }
-        forgetSeeds(of: names, gone)
+        forgetSeeds(of: ids, gone)
         asides.append(
-            StepPlan.SetAside(names: names.union(replaced.views), nodes: gone, epoch: isLive ? committed.epoch : nil))
+            StepPlan.SetAside(names: ids.union(replaced.views), nodes: gone, epoch: isLive ? committed.epoch : nil))
         isForced = true
         turn.effects.append(.hurry)
     }
@@ -111,17 +111,17 @@ extension EpochDriver {
     }
 
     /// Builds existing relations that have no operators. The other relations in `beside` have none either.
-    mutating func build(again names: Set<RelationID>, beside others: Set<RelationID>, _ fold: ControlState) {
-        guard !names.isEmpty else { return }
+    mutating func build(again ids: Set<RelationID>, beside others: Set<RelationID>, _ fold: ControlState) {
+        guard !ids.isEmpty else { return }
         lastRebuild -= 1
         changes.append(
-            Activation(building: names, fold.missing(names, beside: others), version: lastRebuild, fold: fold))
+            Activation(building: ids, fold.missing(ids, beside: others), version: lastRebuild, fold: fold))
     }
 
     /// The same, each by itself: one that is slow holds up none of the others.
-    mutating func buildEach(of names: Set<RelationID>, beside others: Set<RelationID>, _ fold: ControlState) {
-        var absent = others.union(names).union(fold.idle)
-        for relation in fold.catalog.ordered where names.contains(relation.id) {
+    mutating func buildEach(of ids: Set<RelationID>, beside others: Set<RelationID>, _ fold: ControlState) {
+        var absent = others.union(ids).union(fold.idle)
+        for relation in fold.catalog.ordered where ids.contains(relation.id) {
             absent.remove(relation.id)
             build(again: [relation.id], beside: absent, fold)
         }
@@ -131,7 +131,7 @@ extension EpochDriver {
     mutating func turnBack(_ turn: inout Turn) {
         let readers = turn.fold.clockReaders.subtracting(turn.fold.idle)
         let installed = readers.filter { activeSince[$0] != nil }
-        for (lane, build) in builds where build.course != nil && !build.names.isDisjoint(with: readers) {
+        for (lane, build) in builds where build.course != nil && !build.ids.isDisjoint(with: readers) {
             builds[lane]?.isOvergrown = true
         }
         // Where records are gone, expired rows stay away until the time is reached again.
@@ -142,24 +142,24 @@ extension EpochDriver {
 
     /// Relations that the main lane does not have yet.
     var coming: Set<RelationID> {
-        var names = Set(builds.values.flatMap(\.names)).union(pauses.flatMap(\.views.keys))
-        for change in changes { if case .drop = change.change {} else { names.formUnion(change.names) } }
+        var ids = Set(builds.values.flatMap(\.ids)).union(pauses.flatMap(\.views.keys))
+        for change in changes { if case .drop = change.change {} else { ids.formUnion(change.ids) } }
         switch phase {
-        case .changing(.deploying(let activation, _)): names.subtract(activation.names)
-        case .changing(.adopting(let lane)): names.subtract(builds[lane]?.names ?? [])
+        case .changing(.deploying(let activation, _)): ids.subtract(activation.ids)
+        case .changing(.adopting(let lane)): ids.subtract(builds[lane]?.ids ?? [])
         default: break
         }
-        return names
+        return ids
     }
 
     /// Relations other than tables that have no rows yet.
     func unfinished(_ fold: ControlState) -> [RelationID]? {
-        let names = coming.filter { name in
-            switch fold.catalog[name]?.kind {
+        let ids = coming.filter { id in
+            switch fold.catalog[id]?.kind {
             case .materializedView, .sink: true
             case .table, .view, nil: false
             }
         }
-        return names.isEmpty ? nil : names.sorted()
+        return ids.isEmpty ? nil : ids.sorted()
     }
 }

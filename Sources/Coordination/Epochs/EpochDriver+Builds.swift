@@ -37,7 +37,7 @@ extension EpochDriver {
         }
         nextLane += 1
         builds[lane] = Build(
-            version: activation.version, names: Set(activation.names), nodes: Set(new.map(\.id)),
+            version: activation.version, ids: Set(activation.ids), nodes: Set(new.map(\.id)),
             shared: inputs.shared, tables: activation.tables, topics: setup.sources.map(\.name), seeds: inputs.views,
             start: setup.starts)
         turn.effects.append(.command(.install(setup, isNew: true), lane))
@@ -123,8 +123,8 @@ extension EpochDriver {
             } else if let failure = build.failure, !build.isCancelled, build.course != nil {
                 tryAgain(build, after: failure, &turn)
             } else if let failure = build.failure, !build.isCancelled {
-                for name in build.names { failedBuilds[name] = failure.message }
-                turn.effects.append(.buildFailed(build.names.sorted(), failure))
+                for id in build.ids { failedBuilds[id] = failure.message }
+                turn.effects.append(.buildFailed(build.ids.sorted(), failure))
                 finish(build.version, failure, &turn)
             }
             phase = .changing(.givingUp(lane))
@@ -148,14 +148,14 @@ extension EpochDriver {
     /// A build's lane ends before it is done: some of its relations are suspended, or what it reads is built again.
     private mutating func beginAnew(_ build: Build, _ turn: inout Turn) {
         let idle = turn.fold.idle
-        guard let name = build.names.intersection(idle).min() else {
+        guard let id = build.ids.intersection(idle).min() else {
             // Whoever waits for it waits on.
             return changes.append(Activation(again: build, turn.fold))
         }
-        let reason = turn.fold.suspension(of: name) ?? "it is suspended"
+        let reason = turn.fold.suspension(of: id) ?? "it is suspended"
         finish(build.version, CoordinationError(.tooLarge, reason), &turn)
         // It is not in the main lane, which has the tables' other readers.
-        self.build(again: build.names.subtracting(idle), beside: idle, turn.fold)
+        self.build(again: build.ids.subtracting(idle), beside: idle, turn.fold)
     }
 
     mutating func adopted(_ lane: LaneID) {
@@ -163,6 +163,6 @@ extension EpochDriver {
         reports.merge(build.reports, tables: build.tables)
         readTopics.formUnion(build.topics)
         seed(build.seeds)
-        activate(build.names, atNextEpoch: true)
+        activate(build.ids, atNextEpoch: true)
     }
 }

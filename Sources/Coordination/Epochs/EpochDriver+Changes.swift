@@ -89,8 +89,8 @@ extension EpochDriver {
         case .deploying(let activation, let inputs):
             changes.removeAll { $0.version == activation.version }
             seed(inputs.views)
-            activate(Set(activation.names), atNextEpoch: !activation.holdsTablesOnly)
-            keepUp(activation.names, turn.now)
+            activate(Set(activation.ids), atNextEpoch: !activation.holdsTablesOnly)
+            keepUp(activation.ids, turn.now)
             if activation.holdsTablesOnly {
                 publish(&turn)
                 finish(activation.version, nil, &turn)
@@ -105,7 +105,7 @@ extension EpochDriver {
             }
         case .closingUp: preconditionFailure("steps of a build are not the main lane's")
         case .adopting(let lane):
-            keepUp(builds[lane]?.names ?? [], turn.now)
+            keepUp(builds[lane]?.ids ?? [], turn.now)
             adopted(lane)
         case .givingUp(let lane): builds[lane] = nil
         }
@@ -142,16 +142,16 @@ extension EpochDriver {
     /// Whether relations of an earlier generation's change are still being built.
     func isAwaited(_ version: Int64, _ fold: ControlState) -> Bool {
         guard !builds.isEmpty || !changes.isEmpty else { return false }
-        let open = Set(builds.values.flatMap(\.names) + changes.flatMap(\.names))
-        return open.contains { name in fold.catalog[name].map { $0.sequence >> 16 == version } == true }
+        let open = Set(builds.values.flatMap(\.ids) + changes.flatMap(\.ids))
+        return open.contains { id in fold.catalog[id].map { $0.sequence >> 16 == version } == true }
     }
 
     /// The relations' operators are in the main lane. Their rows are correct from the next epoch on, those of tables at
     /// once.
-    mutating func activate(_ names: Set<RelationID>, atNextEpoch: Bool) {
-        for name in names {
-            activeSince[name] = atNextEpoch ? clock.epoch + 1 : clock.epoch
-            (stale[name], misfits[name]) = (nil, nil)
+    mutating func activate(_ ids: Set<RelationID>, atNextEpoch: Bool) {
+        for id in ids {
+            activeSince[id] = atNextEpoch ? clock.epoch + 1 : clock.epoch
+            (stale[id], misfits[id]) = (nil, nil)
         }
         // A start from an older snapshot would have to build them again.
         snapshots.isDue = true
@@ -163,9 +163,9 @@ extension EpochDriver {
     }
 
     mutating func seed(_ views: [RelationID: Build.Seed]) {
-        for (name, view) in views.sorted(by: { $0.key < $1.key }) {
+        for (id, view) in views.sorted(by: { $0.key < $1.key }) {
             seeds.append(
-                StepPlan.Seed(view: name, output: view.output, consumers: view.consumers, epoch: clock.epoch))
+                StepPlan.Seed(view: id, output: view.output, consumers: view.consumers, epoch: clock.epoch))
         }
     }
 
@@ -194,10 +194,10 @@ extension EpochDriver {
             return install(activation.catalog.nodes.filter { own.contains($0.id) }, activation, on: course, &turn)
         }
         let awaited = inputs.tables.union(inputs.views.keys).filter { activeSince[$0] == nil }
-        for name in awaited.sorted() {
-            guard let message = failedBuilds[name] ?? turn.fold.suspension(of: name) else { return .waits }
+        for id in awaited.sorted() {
+            guard let message = failedBuilds[id] ?? turn.fold.suspension(of: id) else { return .waits }
             // It reads a relation that could not be built, so it cannot be built either.
-            for name in activation.names { failedBuilds[name] = message }
+            for id in activation.ids { failedBuilds[id] = message }
             finish(activation.version, CoordinationError(.sourceFailed, message), &turn)
             return .done
         }
@@ -241,8 +241,8 @@ extension EpochDriver {
     /// The relations have no rows in this generation.
     mutating func fail(_ activation: Activation, _ reason: String, _ turn: inout Turn) {
         let error = CoordinationError(.sourceFailed, reason)
-        for name in activation.names { failedBuilds[name] = error.message }
-        turn.effects.append(.buildFailed(activation.names.sorted(), error))
+        for id in activation.ids { failedBuilds[id] = error.message }
+        turn.effects.append(.buildFailed(activation.ids.sorted(), error))
         finish(activation.version, error, &turn)
     }
 
@@ -264,43 +264,43 @@ extension EpochDriver {
 
     /// Removes relations. If one of them is being built together with others that stay, it waits.
     mutating func drop(_ activation: Activation, _ turn: inout Turn) -> Outcome {
-        let names = Set(activation.names)
+        let ids = Set(activation.ids)
         for other in changes {
-            guard case .build(let own, _) = other.change, names.isSuperset(of: own) else { continue }
+            guard case .build(let own, _) = other.change, ids.isSuperset(of: own) else { continue }
             changes.removeAll { $0.version == other.version }
             finish(other.version, CoordinationError(.refused, "dropped before it was built"), &turn)
         }
-        for (id, build) in builds where !build.names.isDisjoint(with: names) {
-            guard build.names.isSubset(of: names) else { return .waits }
+        for (id, build) in builds where !build.ids.isDisjoint(with: ids) {
+            guard build.ids.isSubset(of: ids) else { return .waits }
             builds[id]?.isCancelled = true
             finish(build.version, CoordinationError(.refused, "dropped while it was being built"), &turn)
         }
         for other in changes where other.version < activation.version {
             // A waiting deployment comes first.
-            if !names.isDisjoint(with: other.names) { return .waits }
+            if !ids.isDisjoint(with: other.ids) { return .waits }
         }
         let removed: Set<OperatorID> = Set(activation.removed.map(\.id))
         nodes.subtract(removed)
-        for name in names {
-            activeSince[name] = nil
-            (failedBuilds[name], misfits[name]) = (nil, nil)
-            stale[name] = nil
+        for id in ids {
+            activeSince[id] = nil
+            (failedBuilds[id], misfits[id]) = (nil, nil)
+            stale[id] = nil
         }
-        start?.relations.removeAll(where: names.contains)
-        forgetPauses(of: names)
-        forgetSeeds(of: names, removed)
-        reports.remove(names)
+        start?.relations.removeAll(where: ids.contains)
+        forgetPauses(of: ids)
+        forgetSeeds(of: ids, removed)
+        reports.remove(ids)
         let gone = readTopics.subtracting(turn.fold.orderedTopics.map(\.frontierName))
         for name in gone { stoppedSources[name] = nil }
         readTopics.subtract(gone)
         phase = .changing(.dropping(activation))
-        turn.effects.append(.command(.remove(names, nodes: removed, topics: gone), .main))
+        turn.effects.append(.command(.remove(ids, nodes: removed, topics: gone), .main))
         return .begun
     }
 
-    mutating func forgetSeeds(of names: Set<RelationID>, _ gone: Set<OperatorID>) {
+    mutating func forgetSeeds(of ids: Set<RelationID>, _ gone: Set<OperatorID>) {
         seeds = seeds.compactMap { seed in
-            guard !names.contains(seed.view) else { return nil }
+            guard !ids.contains(seed.view) else { return nil }
             var seed = seed
             seed.consumers.subtract(gone)
             return seed.consumers.isEmpty ? nil : seed

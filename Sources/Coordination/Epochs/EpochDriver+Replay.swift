@@ -34,14 +34,14 @@ extension EpochDriver {
         /// The stops in order of their epochs.
         static func all(_ sinks: [RelationID: SinkRecord]) -> [Stop] {
             var stops: [Epoch: Stop] = [:]
-            for (name, record) in sinks.sorted(by: { $0.key < $1.key }) {
+            for (id, record) in sinks.sorted(by: { $0.key < $1.key }) {
                 for point in [record.from, record.to] {
                     guard let point, let frontier = Frontier(token: point.frontier) else { continue }
                     stops[
                         point.epoch,
                         default: Stop(epoch: point.epoch, frontier: frontier, clock: point.clock, sinks: [])
                     ]
-                    .sinks.append(name)
+                    .sinks.append(id)
                 }
             }
             return stops.values.sorted { $0.epoch < $1.epoch }
@@ -168,7 +168,7 @@ extension EpochDriver {
     /// The generation has reached the recorded state. Epochs and changes follow.
     private mutating func begin(_ turn: inout Turn) {
         guard let start else { preconditionFailure("a generation begins with something") }
-        for name in start.relations { activeSince[name] = committed.epoch }
+        for id in start.relations { activeSince[id] = committed.epoch }
         rebuildSinks(of: start.stops, &turn)
         // Constant rows and aggregates of nothing appear with the first epoch. What was set aside leaves with it.
         isForced = !asides.isEmpty || start.last == nil && !nodes.isEmpty

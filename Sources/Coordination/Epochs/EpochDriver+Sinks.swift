@@ -100,7 +100,7 @@ extension EpochDriver {
 
     /// The epoch from which the main lane has the sink with its present input.
     private func since(_ sink: SinkDefinition) -> Epoch? {
-        changes.contains { $0.names.contains(sink.relation) } ? nil : activeSince[sink.relation]
+        changes.contains { $0.ids.contains(sink.relation) } ? nil : activeSince[sink.relation]
     }
 
     /// Opens, starts and stops sinks, as far as that is due.

@@ -46,18 +46,18 @@ extension EpochDriver {
         var slow: Set<RelationID> = []
         for report in stepReports { slow.formUnion(report.slow ?? []) }
         guard !slow.isEmpty else { return }
-        let names = turn.fold.dependents(of: slow.filter { turn.fold.catalog[$0] != nil })
+        let ids = turn.fold.dependents(of: slow.filter { turn.fold.catalog[$0] != nil })
             .subtracting(turn.fold.idle)
         // What reads them and is not there yet waits for them.
-        let installed = names.filter(isInstalled)
+        let installed = ids.filter(isInstalled)
         guard !installed.isEmpty else { return }
         let pause = slow.intersection(installed).map { setBack($0, turn.now) }.max() ?? 0
-        setAside(names, &turn)
+        setAside(ids, &turn)
         if pause == 0 {
-            buildEach(of: installed, beside: names, turn.fold)
+            buildEach(of: installed, beside: ids, turn.fold)
         } else {
             var views: [RelationID: Int64] = [:]
-            for name in installed { views[name] = turn.fold.catalog[name]?.sequence }
+            for id in installed { views[id] = turn.fold.catalog[id]?.sequence }
             pauses.append(Pause(views: views, end: turn.now + pause))
         }
         turn.effects.append(.heldUp(by: installed.sorted(), pause: pause))
@@ -71,16 +71,16 @@ extension EpochDriver {
     private static let pauseMax: Int64 = 600_000_000
 
     /// A view was too slow once more. Returns how many microseconds it pauses.
-    private mutating func setBack(_ name: RelationID, _ now: Instant) -> Int64 {
-        var count = setbacks[name]?.count ?? 0
-        if let since = setbacks[name]?.since, now - since >= Self.pauseMax { count = 0 }
-        setbacks[name] = Setback(count: count + 1)
+    private mutating func setBack(_ id: RelationID, _ now: Instant) -> Int64 {
+        var count = setbacks[id]?.count ?? 0
+        if let since = setbacks[id]?.since, now - since >= Self.pauseMax { count = 0 }
+        setbacks[id] = Setback(count: count + 1)
         return count == 0 ? 0 : min(Self.pauseMax, Self.pauseMin << Int64(min(count - 1, 6)))
     }
 
     /// The main lane has these relations again.
-    mutating func keepUp(_ names: some Sequence<RelationID>, _ now: Instant) {
-        for name in names { setbacks[name]?.since = now }
+    mutating func keepUp(_ ids: some Sequence<RelationID>, _ now: Instant) {
+        for id in ids { setbacks[id]?.since = now }
     }
 
     /// Has views built whose pause is over. Returns when the next one ends.
@@ -89,17 +89,17 @@ extension EpochDriver {
         pauses.removeAll { $0.end <= turn.now }
         for pause in due {
             // Another view may have the name by now.
-            let names = Set(pause.views.filter { turn.fold.catalog[$0.key]?.sequence == $0.value }.keys)
-            buildEach(of: names, beside: turn.fold.dependents(of: names), turn.fold)
+            let ids = Set(pause.views.filter { turn.fold.catalog[$0.key]?.sequence == $0.value }.keys)
+            buildEach(of: ids, beside: turn.fold.dependents(of: ids), turn.fold)
         }
         return pauses.map(\.end).min()
     }
 
     /// The relations are gone, or suspended.
-    mutating func forgetPauses(of names: Set<RelationID>) {
-        for name in names {
-            setbacks[name] = nil
-            for index in pauses.indices { pauses[index].views[name] = nil }
+    mutating func forgetPauses(of ids: Set<RelationID>) {
+        for id in ids {
+            setbacks[id] = nil
+            for index in pauses.indices { pauses[index].views[id] = nil }
         }
         pauses.removeAll(where: \.views.isEmpty)
     }

@@ -73,24 +73,24 @@ extension EpochDriver: SourceFaults {}
 
 extension SourceFaults {
     /// The stopped virtual tables that a relation reads, directly or indirectly, with the reason.
-    func stoppedTables(under name: RelationID, _ fold: ControlState) -> [(table: RelationID, source: StoppedSource)] {
+    func stoppedTables(under id: RelationID, _ fold: ControlState) -> [(table: RelationID, source: StoppedSource)] {
         guard !stoppedSources.isEmpty else { return [] }
-        return fold.tables(under: name).compactMap { schema in
+        return fold.tables(under: id).compactMap { schema in
             fold.topics[schema.topic].flatMap { stoppedSources[$0.frontierName] }.map { (schema.id, $0) }
         }
     }
 
     /// Why a relation cannot answer. nil if it can.
-    func lostReason(_ name: RelationID, _ fold: ControlState) -> String? {
-        if let message = failedBuilds[name] { return message }
-        guard let lost = stoppedTables(under: name, fold).first(where: { $0.source.isLost }) else { return nil }
+    func lostReason(_ id: RelationID, _ fold: ControlState) -> String? {
+        if let message = failedBuilds[id] { return message }
+        guard let lost = stoppedTables(under: id, fold).first(where: { $0.source.isLost }) else { return nil }
         return "its source \"\(fold.catalog.name(of: lost.table))\" has stopped: \(lost.source.message)"
     }
 
     /// Refuses a relation that cannot answer.
-    func checkNotLost(_ name: RelationID, _ fold: ControlState) throws(CoordinationError) {
-        guard let reason = lostReason(name, fold) else { return }
-        throw CoordinationError(.sourceFailed, "\"\(fold.catalog.name(of: name))\" cannot be queried: \(reason)")
+    func checkNotLost(_ id: RelationID, _ fold: ControlState) throws(CoordinationError) {
+        guard let reason = lostReason(id, fold) else { return }
+        throw CoordinationError(.sourceFailed, "\"\(fold.catalog.name(of: id))\" cannot be queried: \(reason)")
     }
 
     /// Refuses new relations that would read sources that cannot be read again.
@@ -105,16 +105,16 @@ extension SourceFaults {
                 throw CoordinationError(
                     .sourceFailed, "topic \"\(schema.topic)\" cannot be read again: \(source.message)")
             }
-            for name in deployment.relation.dependencies {
-                if let reason = lostReason(name, fold) {
+            for id in deployment.relation.dependencies {
+                if let reason = lostReason(id, fold) {
                     throw CoordinationError(
-                        .sourceFailed, "\"\(fold.catalog.name(of: name))\" cannot be read: \(reason)")
+                        .sourceFailed, "\"\(fold.catalog.name(of: id))\" cannot be read: \(reason)")
                 }
-                guard let relation = fold.catalog[name] else { continue }
+                guard let relation = fold.catalog[id] else { continue }
                 // A stale view's rows are correct as far as they go. A table would have to be read again from its
                 // start.
                 if case .materializedView = relation.kind { continue }
-                if let stopped = stoppedTables(under: name, fold).first {
+                if let stopped = stoppedTables(under: id, fold).first {
                     throw CoordinationError(
                         .sourceFailed,
                         "\"\(fold.catalog.name(of: stopped.table))\" cannot be read again: \(stopped.source.message)")

@@ -587,7 +587,7 @@ package struct EpochDriver: Sendable {
     package func notice(_ fold: ControlState) -> CommitNotice {
         var progress: [RelationID: Progress] = [:]
         for build in builds.values {
-            for name in build.names { progress[name] = build.progress(to: clock.frontier) }
+            for id in build.ids { progress[id] = build.progress(to: clock.frontier) }
         }
         var notice: CommitNotice = CommitNotice(
             generation: generation, controlVersion: fold.version, epoch: committed.epoch,

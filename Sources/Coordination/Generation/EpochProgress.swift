@@ -69,6 +69,6 @@ struct EpochProgress: Sendable, SourceFaults {
 
     /// nil if the relation is not being built.
     func progress(ofBuild name: RelationID) -> Progress? {
-        builds.values.first { $0.names.contains(name) }?.progress(to: begun.frontier)
+        builds.values.first { $0.ids.contains(name) }?.progress(to: begun.frontier)
     }
 }

@@ -18,9 +18,9 @@ extension ControlState {
     var retention: Int64? { orderedTopics.compactMap(\.retention).min() }
 
     /// Whether the table's first records may be gone.
-    func isCut(_ name: RelationID) -> Bool {
-        guard let schema = schema(of: name), let topic = topics[schema.topic] else { return false }
-        return topic.tables.contains { $0.schema.id == name && topic.isCut($0) }
+    func isCut(_ id: RelationID) -> Bool {
+        guard let schema = schema(of: id), let topic = topics[schema.topic] else { return false }
+        return topic.tables.contains { $0.schema.id == id && topic.isCut($0) }
     }
 
     private func schema(of table: RelationID) -> TableSchema? {
@@ -28,18 +28,18 @@ extension ControlState {
     }
 
     /// Whether anybody counts on what came of the table's deleted records.
-    private func isNeeded(table name: RelationID) -> Bool {
-        if let schema = schema(of: name), !schema.primaryKey.isEmpty, schema.retention != nil { return true }
-        let own = Set(nodes(of: name).map(\.id))
-        return nodes.contains { $0.owner != name && $0.inputs.contains(where: own.contains) }
+    private func isNeeded(table id: RelationID) -> Bool {
+        if let schema = schema(of: id), !schema.primaryKey.isEmpty, schema.retention != nil { return true }
+        let own = Set(nodes(of: id).map(\.id))
+        return nodes.contains { $0.owner != id && $0.inputs.contains(where: own.contains) }
     }
 
     /// A table whose deleted records these relations would need, if they had to be built now.
-    func cutTable(neededFor names: Set<RelationID>) -> RelationID? {
+    func cutTable(neededFor ids: Set<RelationID>) -> RelationID? {
         guard hasCutTables else { return nil }
         let idle = idle
-        return names.sorted().first { isCut($0) && isNeeded(table: $0) }
-            ?? cutTable(neededBy: missing(names.subtracting(idle), beside: idle), catalog)
+        return ids.sorted().first { isCut($0) && isNeeded(table: $0) }
+            ?? cutTable(neededBy: missing(ids.subtracting(idle), beside: idle), catalog)
     }
 
     /// The same for operators, whose inputs are in `catalog`.
@@ -48,10 +48,10 @@ extension ControlState {
         let tables = EpochDriver.Inputs(of: nodes, catalog).tables
         let keyed = cutUpsertTables(among: tables)
         if !keyed.isEmpty, snapshots(withRowsOf: keyed).isEmpty { return keyed.min() }
-        return tables.sorted().first { name in
-            guard isCut(name), let cut = self.catalog[name]?.lostRows else { return false }
+        return tables.sorted().first { id in
+            guard isCut(id), let cut = self.catalog[id]?.lostRows else { return false }
             let older = nodes.filter { $0.id.rawValue < cut.nextOperator }
-            return EpochDriver.Inputs(of: older, catalog).tables.contains(name)
+            return EpochDriver.Inputs(of: older, catalog).tables.contains(id)
         }
     }
 
@@ -63,8 +63,8 @@ extension ControlState {
     func snapshots(withRowsOf tables: Set<RelationID>) -> [(epoch: Epoch, frontier: Frontier)] {
         snapshots.compactMap { snapshot in
             let frontier = Frontier(token: snapshot.frontier) ?? Frontier()
-            let hasAll = tables.allSatisfy { name in
-                guard catalog[name].map(snapshot.has) == true, let topic = schema(of: name)?.topic else { return false }
+            let hasAll = tables.allSatisfy { id in
+                guard catalog[id].map(snapshot.has) == true, let topic = schema(of: id)?.topic else { return false }
                 return topics[topic]?.trimmed.allSatisfy { frontier[TopicPartition(topic, $0.key)] >= $0.value } == true
             }
             return hasAll ? (snapshot.epoch, frontier) : nil
