@@ -1,6 +1,6 @@
 // Files of snapshots: finds damage that is read as if it were state, and files that are cut, swapped or of another
 // kind.
-@testable import Actors
+import Actors
 import Dataflow
 import Foundation
 import Log

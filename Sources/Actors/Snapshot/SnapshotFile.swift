@@ -312,7 +312,7 @@ package struct SnapshotError: Error, Equatable, CustomStringConvertible {
         (self.message, self.isTemporary) = (message, isTemporary)
     }
 
-    init(_ path: String, _ problem: String, _ number: Int32 = 0) {
+    package init(_ path: String, _ problem: String, _ number: Int32 = 0) {
         message = "snapshot file \"\(path)\" \(problem)" + (number == 0 ? "" : ": \(String(cString: strerror(number)))")
         isTemporary = Self.passing.contains(number)
     }
