@@ -37,7 +37,7 @@ enum GoldenCalls {
         table: TableSchema(
             name: "", topic: "", columns: [], format: .csv, connector: "file",
             options: ["header": "false", "follow": "true"]), partitions: ["f.csv"], created: 14, layouts: nil)
-    private static let mark: [String: UInt64] = ["bytes": 100, "records": 7, "hash": .max]
+    private static let mark = EarlierFileMark(bytes: 100, records: 7, hash: .max)
     private static let partition = TopicPartition("t", 1)
     private static let plan = StepPlan(
         lane: lane, step: 7, epoch: 9, bounds: [partition: SourceBound(end: 4, readAheadEnd: 6)],

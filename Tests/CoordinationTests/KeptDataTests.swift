@@ -193,7 +193,7 @@ import Testing
     @Test func aDailySnapshotWithoutANewViewGivesWay() async throws {
         log.advance(to: WallClock.microseconds - 4 * Self.day)
         let old = try await Pipeline.with(log) { node in
-            try await Pipeline.deploy([Fixture.table("other", id: 0)], to: node)
+            try await Pipeline.deploy([Fixture.table("other", id: 1)], to: node)
             return await node.status()
         }
         // One of yesterday is kept as a daily one.
@@ -202,9 +202,14 @@ import Testing
             files: [old.committedEpoch])
         daily.time = WallClock.microseconds - Self.day
         try await decide(.snapshot(.init(made: daily)))
-        try await Pipeline.with(log, configure: configure) { [self, daily] node in
-            try await Pipeline.deploy([table, view], to: node)
+        try await Pipeline.with(log, configure: configure) { [self] node in
+            let table = Fixture.table("t", id: 10, options: ["partitions": "1", "retention": "3 days"])
+            try await Pipeline.deploy([table, Fixture.view("v", id: 11, of: table)], to: node)
             try await push(node)
+            try await rotate(node)
+        }
+        // A node looks at once, and then only every ten minutes.
+        try await Pipeline.with(log, configure: configure) { [self, daily] node in
             try await until { try await earliest == 50 }
             #expect(await !node.snapshotLines().contains { $0.epoch == daily.epoch })
             #expect(try await count("v", node) == 50)
@@ -228,6 +233,9 @@ import Testing
             #expect(status.sources["t"]?.retention == 3 * Self.day)
             #expect(status.warnings?.contains { $0.contains(#"retention: "v" is suspended"#) } == true)
             try await Pipeline.drop(["v"], from: node)
+            try await rotate(node)
+        }
+        try await Pipeline.with(log, configure: configure) { [self] _ in
             try await until { try await earliest == 1 }
         }
     }
@@ -274,6 +282,7 @@ import Testing
         var made = Fixture.sink("s", id: 10, of: view)
         made.graph.nodes[0].kind = .sink(
             .init(id: "s", connector: "file", options: ["path": out, "interval": "100 milliseconds"]))
+        made.relation.node = made.graph.nodes[0].id
         let sink = made
         try await Pipeline.with(log, configure: configure) { [self] node in
             try await Pipeline.deploy([table, view, sink], to: node)
@@ -286,8 +295,8 @@ import Testing
         try await Pipeline.with(damaged, configure: configure) { [self] node in
             try await push(node)
             try await rotate(node)
-            let status = await node.status().connectors["s"]
-            #expect(status?.state == .stopped && status?.lastError?.contains("a batch is damaged") == true)
+            try await until { await node.status().connectors["s"]?.state == .stopped }
+            #expect(await node.status().connectors["s"]?.lastError?.contains("a batch is damaged") == true)
         }
         // Once its record is back, it writes each row once.
         try await Pipeline.with(log, configure: configure) { node in

@@ -72,7 +72,11 @@ import Testing
         ("\"name\",\"size\"\n\"x\",\"1\"\n", ["size bigint"]),
         ("\"name\";\"size\"\n\"x\";\"1\"\n", ["size bigint", "semicolons"]),
         ("Date;Time;Until\n17/03/2026;18.05.10;18.00.00\n", ["date  date", "time  text", "until text"]),
-        ("a - [1] \"GET /\" (X; Y)\nb - [2] \"GET /\" (Z; Y)\n", ["format = 'raw')", "line text"]),
+        (
+            String(
+                repeating: "10.0.0.1 - - [17/Mar/2026:10:20:31 +0000] \"GET /\" 200 \"Mozilla (X11; Linux)\"\n",
+                count: 3), ["format = 'raw')", "line text"]
+        ),
         ("1;a;b\n2;c\n3;d;e\n", ["format = 'raw')"]),
         ("id,said\n1,\"a \\\"b\\\", c\\\\\"\n", ["escape = '\\'", "a \"b\", c\\"]),
         ("day,n\n04/05/2026,1\n", ["day text", "set date_order"]),
