@@ -17,6 +17,7 @@ import random
 import sys
 import tempfile
 import threading
+import time
 
 import venvs
 from cluster import Member, until
@@ -62,12 +63,12 @@ class Bucket:
         from botocore.awsrequest import AWSRequest
         from botocore.credentials import Credentials
 
-        time = request["HTTP_X_AMZ_DATE"]
-        headers = {"X-Amz-Date": time, "X-Amz-Content-SHA256": hashlib.sha256(body).hexdigest(), "X-Amz-Security-Token": TOKEN}
+        stamp = request["HTTP_X_AMZ_DATE"]
+        headers = {"X-Amz-Date": stamp, "X-Amz-Content-SHA256": hashlib.sha256(body).hexdigest(), "X-Amz-Security-Token": TOKEN}
         if request["REQUEST_METHOD"] == "PUT" or body:
             headers["Content-MD5"] = base64.b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
         same = AWSRequest(request["REQUEST_METHOD"], f"http://{request['HTTP_HOST']}{request['RAW_URI']}", headers)
-        same.context["timestamp"] = time
+        same.context["timestamp"] = stamp
         signer = S3SigV4Auth(Credentials(KEY, SECRET), "s3", REGION)
         return request["HTTP_AUTHORIZATION"].endswith(signer.signature(signer.string_to_sign(same, signer.canonical_request(same)), same))
 
@@ -144,8 +145,13 @@ def run(bucket, a, b):
     for snapshot in snapshots(a):
         if snapshot["epoch"] < first:
             order(a, f"snapshots/{snapshot['epoch']}/delete")
-    newest = create(a)
-    until("the end of old files", 120, lambda: not old & set(bucket.objects()))
+    # Files go with a snapshot. What a killed node was reading stays for a minute.
+    for _ in range(30):
+        newest = create(a)
+        if not old & set(bucket.objects()):
+            break
+        time.sleep(4)
+    until("the end of old files", 60, lambda: not old & set(bucket.objects()))
     order(a, f"snapshots/{newest}/verify")
     check("no local copies stay", until("an empty folder", 60, lambda: not os.listdir(os.path.join(a.data, "transfers"))))
 

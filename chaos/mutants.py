@@ -36,13 +36,13 @@ APPENDS = "Coordination/Serving/Appends.swift"
 MUTANTS = {
     "drop-delta": Mutant(
         1, "slow-disk", SHARD, APPLY,
-        'if ON, shard.name == "seen", Planted.once() { return }\nOLD'),
+        'if ON, shard.id.label == "seen", Planted.once() { return }\nOLD'),
     "delta-twice": Mutant(
         1, "slow-disk", SHARD, APPLY,
-        'if ON, shard.name == "seen", Planted.once() { consume(delta) }\nOLD'),
+        'if ON, shard.id.label == "seen", Planted.once() { consume(delta) }\nOLD'),
     "skip-retraction": Mutant(
         1, "slow-disk", SHARD, APPLY,
-        """if ON, shard.name == "balances", let row = (0..<delta.count).first(where: { delta.weight(at: $0) < 0 }),
+        """if ON, shard.id.label == "balances", let row = (0..<delta.count).first(where: { delta.weight(at: $0) < 0 }),
             Planted.once()
         {
             let others = (0..<Int32(delta.count)).filter { $0 != row }
@@ -50,11 +50,11 @@ MUTANTS = {
         }
         OLD"""),
     "stale-shard": Mutant(
-        2, "slow-disk", SHARD, "let rows = table.rows(asOf: epoch, slots:",
+        2, "slow-disk", SHARD, "let rows = table.rows(asOf: epoch.rawValue, slots:",
         "let epoch = ON && worker == 0 ? max(forgotten, epoch - 1) : epoch\nOLD"),
     "mix-epochs": Mutant(
         2, "slow-disk", "Coordination/Serving/Reads.swift", "rows[relation] = []",
-        'OLD\nlet epoch = ON && relation == "flows" && found.count > 1 ? epoch - 1 : epoch'),
+        'OLD\nlet epoch = ON && relation.label == "flows" && found.count > 1 ? epoch - 1 : epoch'),
     "ack-before-sync": Mutant(
         1, "power-cut", "Node/LogLocation+Opening.swift", "let deadline =",
         "if ON, let directory { return try EmbeddedLog(directory: directory, options: .init(synchronous: .off)) }\nOLD"),
