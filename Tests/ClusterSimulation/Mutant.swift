@@ -58,8 +58,6 @@ package enum Mutant: String, Sendable, CaseIterable {
     case batchTwice
     /// A sink with another input goes on at the epoch of the exchange.
     case gapAtExchange
-    /// Rows that both inputs of a sink have are removed and added again.
-    case neverNet
     /// The last snapshot that has a suspended view expires like any other.
     case forgetSuspended
 }

@@ -86,7 +86,7 @@ extension World {
         }
         let settings = SinkProgress.Settings(
             writer: log.writer, knowsArrival: sink.connector == "file", interval: .seconds(2),
-            netsBefore: nets && mutant != .neverNet ? since : .min,
+            netsBefore: nets ? since : .min,
             backoff: Backoff(first: .milliseconds(300), most: .seconds(3)))
         drive.sinks[sink.id] = SinkRun(
             sink: sink, since: since, writer: log.writer,

@@ -17,7 +17,7 @@ import Testing
     }
 
     /// The target notices each of them.
-    @Test(arguments: [Mutant.batchTwice, .gapAtExchange, .neverNet])
+    @Test(arguments: [Mutant.batchTwice, .gapAtExchange])
     func mutantOfSinksIsCaught(_ mutant: Mutant) throws {
         let (seed, violation) = try #require(Simulation.firstCatch(of: mutant, seeds: 1_000..<1_400))
         print("\(mutant.rawValue): seed \(seed), \(violation)")

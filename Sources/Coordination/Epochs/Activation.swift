@@ -169,4 +169,9 @@ extension ControlState {
         let absent = Set(nodes(onlyFor: others).map(\.id))
         return nodes(onlyFor: ids.union(others)).filter { !absent.contains($0.id) }
     }
+
+    /// The same for relations that are built again. Their readers have no operators, also those created meanwhile.
+    func missing(again ids: Set<RelationID>, beside others: Set<RelationID>) -> [GraphNode] {
+        missing(ids, beside: others.union(dependents(of: ids).subtracting(ids)))
+    }
 }

@@ -50,7 +50,7 @@ extension EpochDriver {
         }
         let rest = Set(ids).subtracting(coming)
         guard rest.count < ids.count else { return activation }
-        let nodes = fold.missing(rest, beside: fold.idle.union(fold.dependents(of: coming).subtracting(rest)))
+        let nodes = fold.missing(again: rest, beside: fold.idle.union(fold.dependents(of: coming).subtracting(rest)))
         return Activation(building: rest, nodes, version: activation.version, fold: fold)
     }
 
@@ -166,7 +166,7 @@ extension EpochDriver {
     private mutating func split(_ activation: Activation, after group: [Relation], _ fold: ControlState) -> Outcome {
         let first = Set(group.map(\.id))
         let rest = Set(activation.ids).subtracting(first)
-        let nodes = fold.missing(first, beside: fold.idle.union(fold.dependents(of: rest)))
+        let nodes = fold.missing(again: first, beside: fold.idle.union(fold.dependents(of: rest)))
         changes.append(Activation(building: first, nodes, version: activation.version, fold: fold))
         build(again: rest, beside: fold.idle, fold)
         return .done

@@ -115,7 +115,7 @@ extension EpochDriver {
         guard !ids.isEmpty else { return }
         lastRebuild -= 1
         changes.append(
-            Activation(building: ids, fold.missing(ids, beside: others), version: lastRebuild, fold: fold))
+            Activation(building: ids, fold.missing(again: ids, beside: others), version: lastRebuild, fold: fold))
     }
 
     /// The same, each by itself: one that is slow holds up none of the others.
