@@ -67,6 +67,23 @@ def test_safe_node_runs_nothing_and_drops(cluster, folder):
     check_running(node.start(), 1)
 
 
+def test_safe_node_alters(cluster, folder):
+    node = cluster.add()
+    node.listen = None
+    node.start(wait=0).wait_ready()
+    node.sql(pipeline(folder / "out"))
+    node.append("t", [{"a": 1}])
+    node.kill()
+    node.extra = ["--safe"]
+    check_paused(node.start())
+    node.sql("ALTER MATERIALIZED VIEW bad SET (memory = '64MB')")
+    node.sql("ALTER MATERIALIZED VIEW bad RENAME TO better")
+    assert node.stop() == 0
+    node.extra = []
+    node.start()
+    until("the rows", lambda: node.sql("SELECT * FROM better") == [{"a": 1}])
+
+
 def test_one_safe_node_pauses_its_cluster_until_it_leaves(cluster, folder):
     [a] = cluster.start(1)
     until("the pipeline", lambda: a.sql(pipeline(folder / "out")))
