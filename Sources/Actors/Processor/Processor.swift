@@ -335,6 +335,8 @@ package actor Processor {
     func remove(_ names: Set<RelationID>, nodes: Set<OperatorID>, from id: LaneID) {
         guard let lane = lanes.first(where: { $0.id == id }) else { return }
         precondition(!lane.isRunning, "removing from lane \(id.rawValue) within a step")
+        // The message that gives them up may still wait. Later, it would hit whatever has their ids by then.
+        takeMail(isWithinStep: true)
         lane.remove(names, nodes: nodes)
         departed = departed.filter { !names.contains($0.value.sink) }
         for (partition, feed) in lane.feeds where !feed.remove(names) { lane.feeds[partition] = nil }

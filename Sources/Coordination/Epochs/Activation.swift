@@ -63,7 +63,7 @@ package struct Activation: Sendable {
     /// The relations of a build that has ended without them.
     init(again build: Build, _ fold: ControlState) {
         self.init(
-            building: build.ids, fold.missing(build.ids, beside: fold.idle), version: build.version, fold: fold)
+            building: build.ids, fold.missing(again: build.ids, beside: fold.idle), version: build.version, fold: fold)
     }
 
     /// Whether it installs the operator.
