@@ -112,9 +112,11 @@ class Chores:
 
     def views(self, node: Node) -> dict[str, Any]:
         status, _, body = node.request("GET", "/status")
-        if status != 200:
+        views: dict[str, Any] = json.loads(body)["views"] if status == 200 else {}
+        # A node that has just started may not have read the catalogue yet.
+        if model.GREEDY not in views:
             raise Refused(status, body)
-        return json.loads(body)["views"]
+        return views
 
     def tend_view(self) -> None:
         """Gives the view a budget that only its present rows fit into. Once it is suspended, resumes it without one."""
