@@ -138,14 +138,12 @@ extension ClusterFlags {
 
 extension NodeFlags {
     func settings(_ serve: ServeFlags? = nil) async throws -> NodeSettings {
-        let settings = try await NodeSettings.load(
-            NodeSettings.Flags(
-                data: data, log: log, http: serve?.http, workers: workers, memory: memory, stateMemory: stateMemory,
-                stateDisk: stateDisk, backlogDisk: backlogDisk,
-                insecure: serve?.insecure ?? false,
-                allowOrigin: serve?.allowOrigin ?? [], files: files, postTo: postTo,
-                snapshots: snapshots, snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept,
-                configuration: config))
+        var flags: NodeSettings.Flags = NodeSettings.Flags(
+            data: data, log: log, workers: workers, memory: memory, stateMemory: stateMemory, stateDisk: stateDisk,
+            backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots,
+            snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, configuration: config)
+        serve?.add(to: &flags)
+        let settings = try await NodeSettings.load(flags)
         guard check else { return settings }
         // A start would notice these by itself.
         try DataDirectory.check(settings.data, "data")

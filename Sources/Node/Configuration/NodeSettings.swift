@@ -21,8 +21,14 @@ struct NodeSettings: Sendable {
     var state: StateLimit?
     /// The bytes of files that backlogs may take. nil for half of what is free at the start.
     var backlogDisk: Int?
-    /// Without this, the node refuses to serve on an address other than loopback, because there is no authentication.
+    /// The node may serve other machines without TLS, and asks for no log-in only because it serves them.
     var isInsecure: Bool
+    /// Clients must log in, even if no user exists yet.
+    var needsLogIn: Bool = false
+    /// The file with the token of the built-in user `admin`.
+    var adminTokenFile: String?
+    /// The proxies that speak TLS with clients in the node's place.
+    var proxies: [AddressRange] = []
     /// Web pages from these sites may use the node (``OriginCheck``).
     var allowedOrigins: Set<String> = []
     /// The files that sources may read.
@@ -54,6 +60,8 @@ struct NodeSettings: Sendable {
         var stateDisk: String?
         var backlogDisk: String?
         var insecure = false
+        var adminTokenFile: String?
+        var proxy: [String] = []
         var allowOrigin: [String] = []
         var files: [String] = []
         var postTo: [String] = []
@@ -66,6 +74,7 @@ struct NodeSettings: Sendable {
     static let keys = [
         "data", "log", "http", "workers", "memory", "insecure", "allow-origin", "files", "post-to", "snapshots",
         "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk", "safe",
+        "admin-token-file", "proxy",
     ]
 
     /// Searches the places in their order. An invalid value is refused with its place and key.
@@ -112,17 +121,22 @@ struct NodeSettings: Sendable {
                 try await asking("insecure", "true or false") { try await reader.fetchBool(forKey: "insecure") }
                     ?? false
             }
-        let loopback = ["127.0.0.1", "localhost", "::1"]
-        if !insecure, !loopback.contains(host) {
-            throw ConfigurationFailure(
-                "http: \(host) is not a loopback address, and there is no authentication; use 127.0.0.1, or add --insecure"
-            )
-        }
         /// Flags that may be repeated. In the other places, one text lists all values.
         func list(_ key: String, _ given: [String], _ separator: Character) async throws -> [String] {
             if !given.isEmpty { return given }
             return try await text(key)?.split(separator: separator).map { $0.trimmingCharacters(in: .whitespaces) }
                 ?? []
+        }
+        let proxies: [AddressRange] = try await list("proxy", flags.proxy, ",").map { text in
+            guard let range: AddressRange = AddressRange(text) else {
+                throw ConfigurationFailure("proxy: \"\(text)\" is not ADDRESS or ADDRESS/BITS, such as 10.0.0.0/24")
+            }
+            return range
+        }
+        let servesOthers: Bool = !["127.0.0.1", "localhost", "::1"].contains(host) || !proxies.isEmpty
+        if servesOthers, !insecure, proxies.isEmpty {
+            throw ConfigurationFailure(
+                "http: \(host) is not a loopback address, and there is no TLS; use 127.0.0.1, or add --insecure")
         }
         let origins = try await list("allow-origin", flags.allowOrigin, ",").map(OriginCheck.origin)
         let postTo = try await list("post-to", flags.postTo, ",")
@@ -150,9 +164,13 @@ struct NodeSettings: Sendable {
             memory: try memory.map { try MemoryLimit.bytes($0) } ?? MemoryLimit.standard,
             isInsecure: insecure, allowedOrigins: Set(origins), files: files,
             postTargets: try ConfigurationFailure.of {
-                try PostTargets(postTo, servesOthers: !loopback.contains(host))
+                try PostTargets(postTo, servesOthers: servesOthers)
             },
             hasDefaultAddress: http == nil)
+        settings.proxies = proxies
+        settings.adminTokenFile =
+            if let given = flags.adminTokenFile { given } else { try await text("admin-token-file") }
+        settings.needsLogIn = settings.adminTokenFile != nil || (servesOthers && !insecure)
         settings.snapshots = if let given = flags.snapshots { given } else { try await text("snapshots") }
         settings.isSafe =
             try await asking("safe", "true or false") { try await reader.fetchBool(forKey: "safe") } ?? false
@@ -264,6 +282,18 @@ struct ServeFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
+            "A file with the token of the user admin. Clients must then log in. It must be readable only by its owner.",
+            valueName: "file"))
+    var adminTokenFile: String?
+
+    @Option(
+        help: ArgumentHelp(
+            "A proxy that speaks TLS with clients and names them in X-Forwarded-For; may be repeated.",
+            valueName: "address[/bits]"))
+    var proxy: [String] = []
+
+    @Option(
+        help: ArgumentHelp(
             "A site whose web pages may use the node, such as https://app.example.com; may be repeated.",
             valueName: "origin"))
     var allowOrigin: [String] = []
@@ -271,6 +301,8 @@ struct ServeFlags: ParsableArguments {
     func add(to flags: inout NodeSettings.Flags) {
         flags.http = http
         flags.insecure = insecure
+        flags.adminTokenFile = adminTokenFile
+        flags.proxy = proxy
         flags.allowOrigin = allowOrigin
     }
 }

@@ -20,6 +20,7 @@ struct HTTPAPI {
         let router = Router(context: NodeRequestContext.self, options: .autoGenerateHeadEndpoints)
         var bodies = bodies
         bodies.roomBytes = coordinator.memory.others
+        if !settings.proxies.isEmpty { router.add(middleware: ProxyMiddleware()) }
         router.add(middleware: RequestMetricsMiddleware(metrics: requests))
         router.add(middleware: FailureMiddleware(settings: settings))
         router.add(middleware: StartMiddleware(coordinator: coordinator))

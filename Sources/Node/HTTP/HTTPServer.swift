@@ -1,4 +1,5 @@
 internal import Hummingbird
+internal import HummingbirdCore
 internal import Logging
 internal import NIOCore
 
@@ -23,13 +24,7 @@ enum HTTPServer {
             pushes: SmallPushes(api.coordinator), metrics: api.requests, settings: api.settings)
         return Application(
             router: api.router(),
-            server: .http1(
-                configuration: .init(
-                    additionalChannelHandlers: [ConnectionWatchInstaller(connections, way)], idleTimeout: .seconds(300),
-                    httpDecoderConfiguration: .init(
-                        maxHeaderFieldSize: headerBytesMax, maxHeaderListSize: headerBytesMax, maxHeaderFieldCount: 200)
-                )
-            ),
+            server: HTTPServerBuilder { ClientChannel(responder: $0, limits: connections, way: way) },
             configuration: ApplicationConfiguration(
                 address: .hostname(api.settings.host, port: api.settings.port), serverName: name),
             onServerRunning: { channel in

@@ -279,14 +279,17 @@ final class ConnectionWatchInstaller: ChannelInboundHandler, RemovableChannelHan
 
     private let limits: ConnectionWatch.Limits
     private let way: PushShortcut.Way
+    private let connection: ClientConnection
 
-    init(_ limits: ConnectionWatch.Limits, _ way: PushShortcut.Way) { (self.limits, self.way) = (limits, way) }
+    init(_ limits: ConnectionWatch.Limits, _ way: PushShortcut.Way, _ connection: ClientConnection) {
+        (self.limits, self.way, self.connection) = (limits, way, connection)
+    }
 
     func handlerAdded(context: ChannelHandlerContext) {
         let pipeline = context.pipeline.syncOperations
         do {
             let decoder = try pipeline.handler(type: ByteToMessageHandler<HTTPRequestDecoder>.self)
-            try pipeline.addHandler(PushShortcut(way), position: .after(decoder))
+            try pipeline.addHandler(PushShortcut(way, connection), position: .after(decoder))
             try pipeline.addHandler(ConnectionWatch(limits), position: .after(decoder))
         } catch {
             context.fireErrorCaught(error)

@@ -5,10 +5,12 @@ internal import NIOCore
 struct NodeRequestContext: RequestContext {
     var coreContext: CoreRequestContextStorage
     let channel: any Channel
+    var peer: ClientPeer
 
     init(source: ApplicationRequestContextSource) {
         coreContext = .init(source: source)
         channel = source.channel
+        peer = ClientConnection.current?.peer ?? ClientPeer(address: "unknown", isPrivate: false)
     }
 
     /// How often a long request checks that its client is still there.

@@ -48,6 +48,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
     private static let showingInterval: TimeAmount = .seconds(10)
 
     private let way: Way
+    private let connection: ClientConnection
     private var state: State = .passing
     private var held: CircularBuffer<Held> = []
     private var wantsRead: Bool = false
@@ -56,7 +57,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
     private var lastPassed: NIODeadline = .now()
     private var isQuiescing: Bool = false
 
-    init(_ way: Way) { self.way = way }
+    init(_ way: Way, _ connection: ClientConnection) { (self.way, self.connection) = (way, connection) }
 
     // MARK: Incoming
 

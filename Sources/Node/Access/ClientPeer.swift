@@ -1,0 +1,69 @@
+internal import Glibc
+internal import NIOCore
+internal import NIOHTTP1
+internal import Synchronization
+
+/// Where a request comes from.
+struct ClientPeer: Sendable {
+    /// The client's IP address.
+    var address: String
+    /// Whether a secret may travel this way: on loopback, with TLS, or through a proxy that the operator has named.
+    var isPrivate: Bool
+    /// The common name of the client's certificate, if it has shown one that the clients' authority has signed.
+    var certificateName: String?
+}
+
+/// What is known about the other end of one connection. It is worked out once.
+final class ClientConnection: Sendable {
+    /// The connection whose requests this task answers.
+    @TaskLocal static var current: ClientConnection?
+
+    private let direct: ClientPeer
+    /// Empty unless the other end is one of them.
+    private let proxies: [AddressRange]
+    private let certificate: Mutex<(name: String, expires: Int)?> = Mutex(nil)
+
+    init(from remote: SocketAddress?, isEncrypted: Bool, proxies: [AddressRange]) {
+        let address: IPAddress? = remote?.ipAddress.flatMap { IPAddress($0) }
+        let isProxy: Bool = address.map { address in proxies.contains { $0.contains(address) } } ?? false
+        self.proxies = isProxy ? proxies : []
+        direct = ClientPeer(
+            address: address?.description ?? "unknown", isPrivate: isEncrypted || isProxy || address?.isLoopback == true
+        )
+    }
+
+    var isProxy: Bool { !proxies.isEmpty }
+
+    /// The certificate of a proxy says nothing about its clients.
+    func accept(certificateOf name: String, expires: Int) {
+        if !isProxy { certificate.withLock { $0 = (name, expires) } }
+    }
+
+    /// The other end itself. A connection may outlive its certificate, but the name does not.
+    var peer: ClientPeer {
+        var peer: ClientPeer = direct
+        if let shown = certificate.withLock({ $0 }), time(nil) <= shown.expires { peer.certificateName = shown.name }
+        return peer
+    }
+
+    /// The client of one request. A proxy sends the requests of many clients on one connection.
+    func peer(of headers: HTTPHeaders) -> ClientPeer {
+        isProxy ? peer(forwardedFor: headers["x-forwarded-for"], scheme: headers["x-forwarded-proto"]) : peer
+    }
+
+    /// The client that a proxy names in `X-Forwarded-For` and `X-Forwarded-Proto`.
+    func peer(forwardedFor addresses: [String], scheme: [String]) -> ClientPeer {
+        func items(_ values: [String]) -> [String] {
+            values.flatMap { $0.lowercased().split { $0 == "," || $0 == " " || $0 == "\t" }.map(String.init) }
+        }
+        var peer: ClientPeer = direct
+        // Each proxy adds its own client at the end. What comes before the first stranger is the stranger's word.
+        for item in items(addresses).reversed() {
+            guard let address: IPAddress = IPAddress(forwarded: item) else { break }
+            peer.address = address.description
+            guard proxies.contains(where: { $0.contains(address) }) else { break }
+        }
+        peer.isPrivate = !items(scheme).contains("http")
+        return peer
+    }
+}

@@ -1,0 +1,42 @@
+internal import HummingbirdCore
+internal import Logging
+internal import NIOCore
+
+/// Sets up a client's connection: who is at the other end, the node's own handlers, and HTTP.
+struct ClientChannel: ServerChildChannel {
+    struct Value: ServerChildChannelValue {
+        let http: HTTP1Channel.Value
+        let connection: ClientConnection
+
+        var channel: any Channel { http.channel }
+    }
+
+    let responder: HTTPChannelHandler.Responder
+    let limits: ConnectionWatch.Limits
+    let way: PushShortcut.Way
+
+    func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<Value> {
+        let connection: ClientConnection = ClientConnection(
+            from: channel.remoteAddress, isEncrypted: false, proxies: way.settings.proxies)
+        return http(for: connection).setup(channel: channel, logger: logger).map {
+            Value(http: $0, connection: connection)
+        }
+    }
+
+    func handle(value: Value, logger: Logger) async {
+        await ClientConnection.$current.withValue(value.connection) {
+            await http(for: value.connection).handle(value: value.http, logger: logger)
+        }
+    }
+
+    private func http(for connection: ClientConnection) -> HTTP1Channel {
+        HTTP1Channel(
+            responder: responder,
+            configuration: .init(
+                additionalChannelHandlers: [ConnectionWatchInstaller(limits, way, connection)],
+                idleTimeout: .seconds(300),
+                httpDecoderConfiguration: .init(
+                    maxHeaderFieldSize: HTTPServer.headerBytesMax, maxHeaderListSize: HTTPServer.headerBytesMax,
+                    maxHeaderFieldCount: 200)))
+    }
+}
