@@ -37,6 +37,10 @@ package protocol EventLog: Sendable {
     /// append.
     func bounds(_ partitions: [TopicPartition]) async throws(LogError) -> [TopicPartition: PartitionBounds]
 
+    /// Makes sure that the partition's next bounds cover all appends that any process has finished. Otherwise they may
+    /// come from a server that is behind.
+    func confirmEnd(of partition: TopicPartition) async throws(LogError)
+
     /// The largest offsets up to `wanted` that cut no append. If they are not beyond `previous`, the smallest ones that
     /// are. `ends` come from ``bounds(_:)``. Neither they nor `previous` may cut an append. `limited` are the
     /// partitions in which `wanted` is below the end.
@@ -77,6 +81,8 @@ extension EventLog {
 
     package func release(writers prefix: String, except living: Set<String>) async throws(LogError) {}
 
+    package func confirmEnd(of partition: TopicPartition) async throws(LogError) {}
+
     package func checkRoom() async throws(LogError) {}
 
     package func lendRoom(toSnapshotsIn folder: String?) async {}
@@ -85,6 +91,7 @@ extension EventLog {
     package func last(_ count: Int, of partition: TopicPartition, below end: Int64? = nil) async throws(LogError)
         -> [RecordBatch]
     {
+        try await confirmEnd(of: partition)
         guard let bounds = try await bounds([partition])[partition] else { return [] }
         let end = min(end ?? .max, bounds.end)
         var reach = Int64(count)

@@ -129,7 +129,7 @@ package enum LogLocation: Sendable, Hashable {
     package var problem: String? {
         switch self {
         case .embedded(let directory): LogAccess.problem(directory)
-        case .kafka(let settings, _, _): settings.problem
+        case .kafka: KafkaLibrary.shortcomings
         }
     }
 

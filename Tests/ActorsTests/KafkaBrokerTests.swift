@@ -167,7 +167,9 @@ private let brokers = ProcessInfo.processInfo.environment["KAFKA_BROKERS"]
         let writer = try await ConnectorWriter(
             log: log, topic: topic, partitionCount: 1, appended: { _, _ in bell.ring() })
         let run = Task { try await source.run(writer) }
-        while !Task.isCancelled, await writer.position != KafkaPosition(next: [end]).bytes { await bell.wait() }
+        while !Task.isCancelled, await writer.position != KafkaPosition(places: [KafkaPlace(next: end)]).bytes {
+            await bell.wait()
+        }
         run.cancel()
         try await run.value
         #expect(try await log.last(9, of: partition).flatMap { $0.records.records }.count == 1)

@@ -182,20 +182,31 @@ import Testing
 
     /// The bug: a partition that a broker does not name for a moment is read again from its beginning.
     @Test func aPartitionThatIsNotNamedStaysWhereItWas() {
-        #expect(KafkaPosition(next: [7, 20, 3]).moved(to: [9, 21]) == KafkaPosition(next: [9, 21, 3]))
-        #expect(KafkaPosition(next: [7]).moved(to: [7, 0]) == KafkaPosition(next: [7, 0]))
+        let landmark = KafkaLandmark(offset: 5, epoch: 2, hash: .max)
+        var position = KafkaPosition(places: [KafkaPlace(next: 7, landmark: landmark), KafkaPlace(next: 20)])
+        position.move(to: [KafkaPlace(next: 9)])
+        #expect(position.places == [KafkaPlace(next: 9, landmark: landmark), KafkaPlace(next: 20)])
+        position.move(to: [9, 20, 0].map { KafkaPlace(next: $0) })
+        #expect(position.places.map(\.next) == [9, 20, 0])
     }
 
-    @Test func aGapIsNamed() throws {
-        let position = KafkaPosition(next: [7, 20])
-        #expect(try KafkaPosition(position.bytes) == position)
-        #expect(try KafkaPosition(nil).next.isEmpty)
-        #expect(throws: ConnectorError.self) { try KafkaPosition(Array("2 7".utf8)) }
-        #expect(position.gap(0, earliest: 7, end: 7) == nil)
-        #expect(
-            position.gap(0, earliest: 12, end: 30)?.text
-                == "the records 7 to 11 of partition 0 were deleted before they were read")
-        #expect(position.gap(1, earliest: 0, end: 4)?.text.contains("was made anew") == true)
+    @Test func aPositionKeepsTheFormThatOlderReleasesRead() throws {
+        let landmark = KafkaLandmark(offset: 18, epoch: -1, hash: .max)
+        let position = KafkaPosition(
+            id: "a+b/c", places: [KafkaPlace(next: 7), KafkaPlace(next: 20, landmark: landmark)])
+        #expect(position.bytes == Array("1 7 20".utf8))
+        #expect(try KafkaPosition(position.bytes, identity: position.identity) == position)
+        #expect(try KafkaPosition(position.bytes, identity: nil).places == [7, 20].map { KafkaPlace(next: $0) })
+        #expect(try KafkaPosition(nil, identity: nil).places.isEmpty)
+        #expect(throws: ConnectorError.self) { try KafkaPosition(Array("2 7".utf8), identity: nil) }
+    }
+
+    @Test func aGapIsNamed() {
+        let position = KafkaPosition(id: "x", places: [7, 20].map { KafkaPlace(next: $0) })
+        let gaps = position.gaps([1: .truncated(at: 4), 0: .deleted(earliest: 12)])
+        #expect(gaps[0].text == "the records 7 to 11 of partition 0 were deleted before they were read")
+        #expect(gaps[1].partition == 1 && gaps[1].text.hasSuffix("have lost its records from 4 on"))
+        #expect(position.gaps([0: .madeAnew, 1: .madeAnew]).count == 1)
     }
 
     @Test(arguments: [

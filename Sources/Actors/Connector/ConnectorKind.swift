@@ -8,6 +8,9 @@ package import Reading
 package protocol ConnectorKind: Sendable {
     var description: ConnectorDescription { get }
 
+    /// What does not work on this node, such as with an old library. The status of each source and sink says it.
+    var shortcomings: String? { get }
+
     /// The task that appends records to a stored topic.
     func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource
 
@@ -23,6 +26,8 @@ package protocol ConnectorKind: Sendable {
 }
 
 extension ConnectorKind {
+    package var shortcomings: String? { nil }
+
     package func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource {
         throw OptionError(table: table.name, option: "connector", "has no task")
     }

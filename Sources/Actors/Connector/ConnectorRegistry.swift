@@ -22,6 +22,10 @@ package struct ConnectorRegistry: Sendable {
 
     // MARK: Tables
 
+    package func shortcomings(of connector: String) -> String? {
+        index(of: connector).flatMap { kinds[$0].shortcomings }
+    }
+
     private func kind(
         of table: TableSchema
     ) throws(OptionError) -> (kind: any ConnectorKind, source: ConnectorDescription.Source) {

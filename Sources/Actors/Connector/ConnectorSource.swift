@@ -44,6 +44,8 @@ package actor ConnectorWriter {
     private let positions: TopicPartition
     /// The last recorded position. nil before the first append.
     package private(set) var position: [UInt8]?
+    /// What the position points into, if the source has said so.
+    package private(set) var identity: [UInt8]?
     private let appended: @Sendable (_ records: Int, _ bytes: Int) -> Void
     private let noted: @Sendable (String) -> Void
 
@@ -63,7 +65,8 @@ package actor ConnectorWriter {
         do throws(LogError) {
             try await log.createTopic(positions.topic, TopicConfiguration(partitions: 1))
             writer = try await log.openWriter("_dataprism.connector." + topic)
-            position = try await log.last(1, of: positions).last?.records.records.last?.value
+            let last = try await log.last(1, of: positions).last?.records.records.last
+            (position, identity) = (last?.value, last?.key)
         } catch {
             throw ConnectorError(error)
         }
@@ -84,7 +87,7 @@ package actor ConnectorWriter {
     /// Appends records to partitions together with the position that covers them, all or none. Records of one partition
     /// keep their order.
     package func append(
-        _ records: [(partition: Int, records: RecordSet)], position: [UInt8]
+        _ records: [(partition: Int, records: RecordSet)], position: [UInt8], identity: [UInt8]? = nil
     ) async throws(ConnectorError) {
         var appends: [PartitionAppend] = []
         var count = 0
@@ -95,14 +98,14 @@ package actor ConnectorWriter {
             bytes += set.bytes.count
         }
         var state = RecordSet()
-        state.append(value: position)
+        state.append(key: identity, value: position)
         appends.append(PartitionAppend(partition: positions, records: state))
         do throws(LogError) {
             _ = try await writer.append(appends, idempotency: nil)
         } catch {
             throw ConnectorError(error)
         }
-        self.position = position
+        (self.position, self.identity) = (position, identity)
         appended(count, bytes)
     }
 }

@@ -124,6 +124,8 @@ package struct TopicLook: Sendable {
     package var nextLook: Duration?
     /// Why the other system does not answer at the moment.
     package var outage: String?
+    /// Whether there was an outage since the watcher was made. A source whose reads have failed begins again once it is over.
+    package var hadOutage = false
     /// Why the topic is not read any further.
     package var stop: TopicStop?
     /// Findings about the input, for the user.

@@ -9,6 +9,8 @@ struct KafkaConnector: ConnectorKind {
 
     init(secrets: Secrets) { self.secrets = secrets }
 
+    var shortcomings: String? { KafkaLibrary.shortcomings }
+
     static let tables = ConnectorDescription.Source(
         help:
             "Copies each record of the Kafka topic `topic` once, also from partitions that are added later. A record without a value removes the row with its key.",

@@ -45,14 +45,17 @@ actor KafkaTopicOutput: KafkaOutput {
     func open(hasMarks: Bool) async throws(LogError) {
         producer = nil
         try await using(try KafkaConsumer(try access.settings())) { [topic] (consumer) async throws(LogError) in
-            guard try await consumer.partitionCounts(of: topic)[topic] != nil else {
+            guard let state = try await consumer.state(of: topic) else {
                 throw LogError(.topicUnknown, "there is no topic \"\(topic)\": create it there")
             }
             let marks = Self.marks.topic
             guard hasMarks, try await consumer.partitionCounts(of: marks)[marks] == nil else { return }
+            // All sinks of the cluster need it, whatever their own topics have.
+            let replicas = max(
+                state.partitions.values.map(\.replicas).max() ?? 1, min(3, try await consumer.addresses().count))
             do throws(LogError) {
                 try await consumer.createTopic(
-                    marks, partitions: 1, replicas: nil, configuration: ["cleanup.policy": "compact"])
+                    marks, partitions: 1, replicas: replicas, configuration: ["cleanup.policy": "compact"])
             } catch  where error.code == .topicExists {
                 return
             } catch {
@@ -85,7 +88,9 @@ actor KafkaTopicOutput: KafkaOutput {
     func marksEnd() async throws(LogError) -> Int64 {
         // Others' transactions may be open: their marks lie below those to come.
         try await using(try KafkaConsumer(try access.settings(), seesOpen: true)) { (consumer) async throws(LogError) in
-            try await consumer.offsets([Self.marks], at: .end)[Self.marks] ?? 0
+            // An old end would hide marks, and their rows would be written again.
+            try await consumer.confirmLeaders(of: [Self.marks])
+            return try await consumer.offsets([Self.marks], at: .end)[Self.marks] ?? 0
         }
     }
 
@@ -116,7 +121,8 @@ actor KafkaTopicOutput: KafkaOutput {
                 }
             } catch {
                 await consumer.end(cursor)
-                throw error
+                // A broker that has lost the lead may not have the offset.
+                throw error.code == .offsetOutOfRange ? LogError(.busy, error.message) : error
             }
             await consumer.end(cursor)
             // Compaction leaves the newest mark, and nothing else may delete any.

@@ -1,10 +1,9 @@
-package import Actors
+internal import Actors
 internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Copies the records of a Kafka topic to the table's topic. The position holds the next offset of each Kafka
-/// partition.
+/// Copies the records of a Kafka topic to the table's topic, each batch with its ``KafkaPosition``.
 struct KafkaSource: ConnectorSource {
     private let schema: TableSchema
     private let format: any RecordFormat
@@ -32,11 +31,12 @@ struct KafkaSource: ConnectorSource {
 
     func run(_ writer: ConnectorWriter) async throws(ConnectorError) {
         let consumer: KafkaConsumer
+        // Its questions do not wait behind those for records.
+        let asker: KafkaConsumer
         do throws(LogError) {
             let settings = try access.settings()
-            let asker = try KafkaConsumer(settings)
+            asker = try KafkaConsumer.asker(settings)
             let partitions = try await asker.partitionCounts(of: schema.topic)[schema.topic] ?? 1
-            await asker.close()
             consumer = try KafkaConsumer(settings, aheadBytes: Self.share(of: Self.aheadBytes, among: partitions))
         } catch {
             throw ConnectorError(kafka: error)
@@ -44,13 +44,14 @@ struct KafkaSource: ConnectorSource {
         var cursors: [KafkaCursor] = []
         var failure: ConnectorError?
         do throws(ConnectorError) {
-            try await copy(consumer, &cursors, to: writer)
+            try await copy(consumer, asker, &cursors, to: writer)
         } catch {
             failure = error
         }
         // Left to themselves, they would end on this thread, and wait for librdkafka's.
         for cursor in cursors { await consumer.end(cursor) }
         await consumer.close()
+        await asker.close()
         if let failure { throw failure }
     }
 
@@ -59,30 +60,32 @@ struct KafkaSource: ConnectorSource {
     }
 
     private func copy(
-        _ consumer: KafkaConsumer, _ cursors: inout [KafkaCursor], to writer: ConnectorWriter
+        _ consumer: KafkaConsumer, _ asker: KafkaConsumer, _ cursors: inout [KafkaCursor], to writer: ConnectorWriter
     ) async throws(ConnectorError) {
         let placement = schema.primaryKey.isEmpty ? nil : KeyPlacement(schema, partitionCount: writer.partitionCount)
         let messages = KafkaMessages(schema, format)
-        let recorded = try KafkaPosition(await writer.position)
-        var written = recorded
+        var position = try KafkaPosition(await writer.position, identity: await writer.identity)
+        var written = position
         var looked: ContinuousClock.Instant?
         while !Task.isCancelled {
             var batches: [(partition: Int, records: RecordSet)] = []
             var isDue = false
             if looked.map({ ContinuousClock.now - $0 > Self.partitionsInterval }) ?? true {
-                for gap in try await open(&cursors, recorded, consumer) {
+                for gap in try await open(&cursors, &position, consumer, asker) {
                     writer.note(gap.text)
                     batches.append((gap.partition % writer.partitionCount, KafkaMessages.refusal(gap.text)))
                 }
                 looked = ContinuousClock.now
                 // Where a table begins is settled before its first record comes. And the end of a transaction is no
                 // record: once it is deleted, it must not look like one that was missed.
-                isDue = recorded.moved(to: cursors.map(\.position)) != written
+                position.move(to: cursors.map(\.place))
+                isDue = position != written || !batches.isEmpty
             }
             if !isDue {
-                var count = 0
+                var (count, senders) = (0, Set<Int32>())
                 for (cursor, records) in zip(cursors, try await next(cursors, withHeaders: messages.hasHeaders))
                 where records.records.count > 0 {
+                    if let broker = cursor.broker { senders.insert(broker) }
                     let records = messages.records(records, partition: cursor.partition)
                     if let placement {
                         let placed = placement.place(records, from: count)
@@ -92,44 +95,63 @@ struct KafkaSource: ConnectorSource {
                         batches.append((cursor.partition % writer.partitionCount, records))
                     }
                 }
+                try await check(position.id, knownTo: senders, asker)
             }
             guard isDue || !batches.isEmpty else { continue }
-            let position = recorded.moved(to: cursors.map(\.position))
-            try await writer.append(batches, position: position.bytes)
+            position.move(to: cursors.map(\.place))
+            try await writer.append(batches, position: position.bytes, identity: position.identity)
             written = position
+        }
+    }
+
+    /// librdkafka would go on at the same offsets in a topic that was made anew. The next try finds out what was lost.
+    private func check(_ id: String?, knownTo brokers: Set<Int32>, _ asker: KafkaConsumer) async throws(ConnectorError)
+    {
+        for broker in brokers where id != nil {
+            do throws(LogError) {
+                guard try await asker.state(of: schema.topic, knownTo: broker)?.id != id else { continue }
+            } catch {
+                throw ConnectorError(kafka: error)
+            }
+            throw ConnectorError("Kafka: the topic \"\(schema.topic)\" seems to be another one than before")
         }
     }
 
     /// Begins to read partitions that are not read yet; what is missing there.
     private func open(
-        _ cursors: inout [KafkaCursor], _ recorded: KafkaPosition, _ consumer: KafkaConsumer
-    ) async throws(ConnectorError) -> [KafkaPosition.Gap] {
+        _ cursors: inout [KafkaCursor], _ position: inout KafkaPosition, _ consumer: KafkaConsumer,
+        _ asker: KafkaConsumer
+    ) async throws(ConnectorError) -> [(partition: Int, text: String)] {
         do throws(LogError) {
-            guard let count = try await consumer.partitionCounts(of: schema.topic)[schema.topic] else {
-                throw LogError(.topicUnknown, "there is no topic \"\(schema.topic)\"")
+            let places = cursors.isEmpty ? position.places : []
+            let (state, losses) = try await asker.losses(of: schema.topic, id: position.id, at: places)
+            guard cursors.isEmpty || !state.isOther(than: position.id) else {
+                throw LogError(.busy, "the topic \"\(schema.topic)\" seems to be another one than before")
             }
-            let new = (cursors.count..<max(count, cursors.count)).map { TopicPartition(schema.topic, $0) }
-            guard !new.isEmpty else { return [] }
-            // What was added while the table was read is read from its beginning.
-            let isNew = cursors.isEmpty && recorded.next.isEmpty
-            let earliest = try await consumer.offsets(new, at: .earliest)
-            let starts = isNew && start != .earliest ? try await consumer.offsets(new, at: start) : earliest
-            let ends = try await consumer.offsets(new, at: .end)
-            var gaps: [KafkaPosition.Gap] = []
-            for partition in new {
-                let number = partition.partition
-                var from = starts[partition] ?? 0
-                if recorded.next.indices.contains(number) {
-                    let gap = recorded.gap(number, earliest: earliest[partition] ?? 0, end: ends[partition] ?? 0)
-                    if let gap { gaps.append(gap) } else { from = recorded.next[number] }
-                }
-                cursors.append(try await consumer.cursor(schema.topic, number, from: from))
-            }
+            let gaps = position.gaps(losses)
             guard continuesAfterGaps || gaps.isEmpty else {
                 throw LogError(
                     .offsetOutOfRange,
                     gaps.map(\.text).joined(separator: "; ")
                         + ". Create the source anew, with on_gap = 'continue' if it shall go on next time")
+            }
+            let new = (cursors.count..<max(state.partitions.count, cursors.count)).map {
+                TopicPartition(schema.topic, $0)
+            }
+            // What was added while the table was read is read from its beginning.
+            let starts = try await asker.offsets(new, at: position.places.isEmpty ? start : .earliest)
+            if state.isOther(than: position.id) { position.places = [] }
+            position.id = state.id ?? position.id
+            for partition in new {
+                let number = partition.partition
+                var place = KafkaPlace(next: starts[partition] ?? 0)
+                if number == position.places.count {
+                    position.places.append(place)
+                } else if let loss = losses[number] {
+                    if case .truncated(let offset) = loss { place.next = max(place.next, offset) }
+                    position.places[number] = place
+                }
+                cursors.append(try await consumer.cursor(schema.topic, number, from: position.places[number].next))
             }
             return gaps
         } catch {
@@ -147,7 +169,7 @@ struct KafkaSource: ConnectorSource {
             }
             if found.contains(where: { $0.records.count > 0 }) { return found }
         } catch {
-            // Where records were deleted before they were read, the next try finds out which.
+            // If records are missing, the next try finds out which.
             throw ConnectorError(error.message)
         }
         do {
@@ -156,54 +178,5 @@ struct KafkaSource: ConnectorSource {
             // Cancelled. The loop will notice.
         }
         return []
-    }
-}
-
-/// How far a topic is read: the next offset of each partition.
-package struct KafkaPosition: Equatable {
-    package var next: [Int64]
-
-    package init(next: [Int64]) { self.next = next }
-
-    /// `1` and the offsets, separated by spaces.
-    package var bytes: [UInt8] { Array(("1 " + next.map(String.init).joined(separator: " ")).utf8) }
-
-    /// nil stands for a table that has read nothing.
-    package init(_ bytes: [UInt8]?) throws(ConnectorError) {
-        guard let bytes else {
-            next = []
-            return
-        }
-        let fields = String(decoding: bytes, as: UTF8.self).split(separator: " ").map { Int64($0) }
-        guard fields.first == 1, fields.allSatisfy({ $0 != nil }) else {
-            throw ConnectorError("the recorded position is not that of a Kafka topic", isFinal: true)
-        }
-        next = fields.dropFirst().compactMap { $0 }
-    }
-
-    /// The position once the first partitions were read up to these offsets. Right after a topic got more partitions,
-    /// a broker may not know the last ones yet: they stay where they were.
-    package func moved(to read: [Int64]) -> KafkaPosition { KafkaPosition(next: read + next.dropFirst(read.count)) }
-
-    /// Records that can never be read.
-    package struct Gap: Equatable {
-        package var partition: Int
-        package var text: String
-    }
-
-    /// What is missing of a partition that has these offsets now; nil if nothing is.
-    package func gap(_ partition: Int, earliest: Int64, end: Int64) -> Gap? {
-        let next = next[partition]
-        if next < earliest {
-            return Gap(
-                partition: partition,
-                text:
-                    "the records \(next) to \(earliest - 1) of partition \(partition) were deleted before they were read"
-            )
-        }
-        guard next > end else { return nil }
-        return Gap(
-            partition: partition,
-            text: "partition \(partition) ends at offset \(end), and was read up to \(next): the topic was made anew")
     }
 }

@@ -36,7 +36,9 @@ struct KafkaTopic: OutsideTopic {
         return starts.map { "\($0)" }
     }
 
-    func watcher(name: String, created: Int64) -> any TopicWatcher { KafkaWatcher(KafkaTopicEnds(self)) }
+    func watcher(name: String, created: Int64) -> any TopicWatcher {
+        KafkaWatcher(KafkaTopicEnds(self), partitions: starts.count)
+    }
 
     func reader(name: String) -> any TopicReader { KafkaReader(self) }
 }
@@ -44,25 +46,40 @@ struct KafkaTopic: OutsideTopic {
 /// Asks a Kafka cluster again and again how many records a topic has.
 private actor KafkaWatcher: TopicWatcher {
     private let ends: KafkaTopicEnds
-    private var last = TopicLook(ends: [])
+    private var last: TopicLook
+    /// How many records of each partition epochs have covered.
+    private var covered: [Int64] = []
     private var isClosed = false
 
     /// How often to ask for new records.
     private static let interval = Duration.milliseconds(50)
-    /// How long a topic that must be read again may be out of reach.
+    /// How long a topic that must be read again may be missing.
     private static let patience = Duration.seconds(60)
 
-    init(_ ends: KafkaTopicEnds) { self.ends = ends }
+    init(_ ends: KafkaTopicEnds, partitions: Int) {
+        self.ends = ends
+        last = TopicLook(ends: Array(repeating: 0, count: partitions))
+    }
+
+    nonisolated var keepsMemo: Bool { true }
+
+    func memo() async -> [UInt8]? { await ends.memo() }
 
     func prepare(memo: [UInt8]?, wasRead: Bool) async throws(TopicStop) -> TopicOpening? {
         var backoff = Backoff(first: .milliseconds(20), most: .seconds(2))
-        let deadline = ContinuousClock.now + Self.patience
+        let began = ContinuousClock.now
         while true {
             do throws(ConnectorError) {
-                last.ends = try await ends.counts()
+                try await ends.remember(memo)
+                last.ends = try await ends.counts(covered: [])
                 return nil
             } catch {
-                guard !error.isFinal, .now < deadline, await pause(backoff.next()) else {
+                if !error.isFinal, !error.isMissing, .now - began > Self.patience / 12 {
+                    // Reads have a patience of their own.
+                    (last.outage, last.hadOutage) = (error.message, true)
+                    return nil
+                }
+                guard !error.isFinal, .now - began < Self.patience, await pause(backoff.next()) else {
                     throw TopicStop(error.message, isLost: wasRead)
                 }
             }
@@ -70,30 +87,24 @@ private actor KafkaWatcher: TopicWatcher {
     }
 
     func look(covered: [Int64]) -> TopicLook {
+        self.covered = covered
         var look = last
-        // A topic that was deleted and made again has fewer records than before.
-        for (partition, (count, read)) in zip(last.ends, covered).enumerated() where count < read {
-            look.stop = TopicStop(
-                "partition \(partition) has \(count) records, but \(read) were read before: the topic was made anew",
-                isLost: true)
-            break
-        }
-        if look.stop != nil { isClosed = true }
+        // The next count finds out why there seem to be fewer.
+        look.ends = zip(last.ends, covered).map { max($0, $1) }
         return look
     }
 
     func follow(changed: @escaping @Sendable () -> Void) async {
-        var backoff = Backoff(first: .milliseconds(100), most: .seconds(5))
+        var backoff = Backoff(first: .milliseconds(100), most: .seconds(2))
         while !isClosed, last.stop == nil {
             let before = last
             do throws(ConnectorError) {
-                last.ends = try await ends.counts()
+                last.ends = try await ends.counts(covered: covered)
                 last.outage = nil
                 backoff.reset()
             } catch {
-                // What was read is right, and stays.
-                if error.isFinal { last.stop = TopicStop(error.message, isLost: false) }
-                last.outage = error.message
+                if error.isFinal { last.stop = TopicStop(error.message, isLost: await ends.isReplaced) }
+                (last.outage, last.hadOutage) = (error.message, true)
             }
             if last.ends != before.ends || last.outage != before.outage { changed() }
             guard await pause(last.outage == nil ? Self.interval : backoff.next()) else { break }

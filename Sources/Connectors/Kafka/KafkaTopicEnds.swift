@@ -8,10 +8,37 @@ package actor KafkaTopicEnds {
     private var consumer: KafkaConsumer?
     /// When the topic itself was last checked.
     private var checked: ContinuousClock.Instant?
+    /// The highest ends that were seen or read, and by what to know the topic again.
+    private var position: KafkaPosition
+    /// Whether the topic was compared with the position since the last error.
+    private var isCompared = false
+    /// Whether other records may have the offsets of those that were read.
+    private(set) var isReplaced = false
+    private var lastMemo: [UInt8]?
+    /// The ends below which landmarks were last looked for.
+    private var marked: [Int: Int64] = [:]
 
     private static let checkInterval = Duration.seconds(10)
 
-    init(_ source: KafkaTopic) { self.source = source }
+    init(_ source: KafkaTopic) {
+        self.source = source
+        position = KafkaPosition(places: source.starts.map { KafkaPlace(next: $0) })
+    }
+
+    /// What the log shall keep to know the topic again. nil for nothing new.
+    func memo() -> [UInt8]? {
+        guard position.identity != lastMemo, isCompared else { return nil }
+        lastMemo = position.identity
+        return lastMemo
+    }
+
+    func remember(_ memo: [UInt8]?) throws(ConnectorError) {
+        position = try KafkaPosition(position.bytes, identity: memo)
+        lastMemo = memo
+        for (partition, place) in position.places.enumerated() {
+            position.places[partition].next = max(place.next, (place.landmark?.offset ?? -1) + 1)
+        }
+    }
 
     private var topic: String { source.table.topic }
 
@@ -50,16 +77,54 @@ package actor KafkaTopicEnds {
         return nil
     }
 
-    /// How many records each partition has.
-    func counts() async throws(ConnectorError) -> [Int64] {
-        try await asking { (consumer) async throws(LogError) in
+    /// How many records each partition has. It is never less than before, or than what epochs have `covered`.
+    ///
+    /// - Throws: a final error if the topic has lost records.
+    func counts(covered: [Int64]) async throws(ConnectorError) -> [Int64] {
+        for (partition, count) in zip(position.places.indices, covered) {
+            position.places[partition].next = max(position.places[partition].next, source.starts[partition] + count)
+        }
+        return try await asking { (consumer) async throws(LogError) in
             let partitions = source.starts.indices.map { TopicPartition(topic, $0) }
-            if checked.map({ .now - $0 > Self.checkInterval }) ?? true {
-                try await check(partitions, consumer)
-                checked = .now
+            let isDue = checked.map { .now - $0 > Self.checkInterval } ?? true
+            if !isCompared { try await compare(consumer) }
+            if isDue { try await check(partitions, consumer) }
+            let found = try await consumer.offsets(partitions, at: .end)
+            let (ends, before) = (partitions.map { found[$0] ?? 0 }, position.places.map(\.next))
+            var isDoubted = zip(ends, before).contains { $0 < $1 }
+            if position.id != nil, !isDoubted, isDue || ends != before {
+                isDoubted = try await consumer.state(of: topic)?.id != position.id
             }
-            let ends = try await consumer.offsets(partitions, at: .end)
-            return zip(partitions, source.starts).map { max(0, (ends[$0] ?? 0) - $1) }
+            if isDoubted { try await compare(consumer) }
+            position.move(to: zip(ends, before).map { KafkaPlace(next: max($0, $1)) })
+            try await findLandmarks(consumer, renewing: isDue)
+            if isDue { checked = .now }
+            return zip(position.places, source.starts).map { $0.next - $1 }
+        }
+    }
+
+    /// Fails if the topic no longer has all that it had.
+    private func compare(_ consumer: KafkaConsumer) async throws(LogError) {
+        let (state, losses) = try await consumer.losses(of: topic, id: position.id, at: position.places)
+        let gaps = position.gaps(losses)
+        guard gaps.isEmpty else {
+            isReplaced = losses.values.contains { if case .deleted = $0 { false } else { true } }
+            throw LogError(.offsetOutOfRange, gaps.map(\.text).joined(separator: "; ") + ". Create the source anew")
+        }
+        (position.id, isCompared) = (state.id ?? position.id, true)
+    }
+
+    /// Notes a recent record of each partition that has grown and has none, or also of those that have one.
+    private func findLandmarks(_ consumer: KafkaConsumer, renewing: Bool) async throws(LogError) {
+        var offsets: [TopicPartition: Int64] = [:]
+        for (partition, (place, start)) in zip(position.places, source.starts).enumerated()
+        where place.next > marked[partition] ?? start && (renewing || place.landmark == nil) {
+            // The last offset may be the end of a transaction.
+            offsets[TopicPartition(topic, partition)] = max(start, place.next - 2)
+            marked[partition] = place.next
+        }
+        for (partition, landmark) in try await consumer.landmarks(from: offsets) {
+            position.places[partition.partition].landmark = landmark
         }
     }
 
@@ -67,7 +132,8 @@ package actor KafkaTopicEnds {
         guard let count = try await consumer.partitionCount(of: topic) else { throw missing }
         guard count == partitions.count else {
             throw LogError(
-                .offsetOutOfRange,
+                // A broker that is behind may name fewer.
+                count > partitions.count ? .offsetOutOfRange : .busy,
                 "topic \"\(topic)\" has \(count) partitions, and had \(partitions.count) when the source was created. Create it anew"
             )
         }
@@ -91,7 +157,7 @@ package actor KafkaTopicEnds {
             if let consumer {
                 open = consumer
             } else {
-                open = try KafkaConsumer(try source.access.settings())
+                open = try KafkaConsumer.asker(try source.access.settings())
                 consumer = open
             }
             return try await body(open)
@@ -103,7 +169,7 @@ package actor KafkaTopicEnds {
 
     func close() async {
         let open = consumer
-        (consumer, checked) = (nil, nil)
+        (consumer, checked, isCompared) = (nil, nil, false)
         await open?.close()
     }
 }

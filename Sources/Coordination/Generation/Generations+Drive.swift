@@ -19,7 +19,10 @@ extension Generations {
             recovery = context.now - began
             context.logger.info("ready", metadata: ["frontier": "\(current.progress.committed.frontier.token)"])
         case .publish(let notice): publish(notice)
-        case .finish, .hurry, .sourceStopped: current.announce(effect)
+        case .finish, .hurry: current.announce(effect)
+        case .sourceStopped:
+            current.announce(effect)
+            sources.outside.news.ring()
         case .buildFailed(let names, let error):
             context.logger.error(
                 "relations cannot be built",

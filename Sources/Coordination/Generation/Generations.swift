@@ -170,6 +170,7 @@ internal import Synchronization
                     await self.sources.outside.run()
                     return .background
                 }
+                group.addTask { await self.untilSourceIsBack() }
             }
             group.addTask { await self.untilOver(part) }
             var effects = current.runsEpochs ? current.handle(.begin(with: part.remotes.map(\.node))) : []
@@ -212,6 +213,14 @@ internal import Synchronization
             assignment.generation == part.generation
         else { return }
         try await cluster.openEdges(exchange, assignment.nodes)
+    }
+
+    /// The views over a source that could not be read have missed records. New workers read them.
+    private func untilSourceIsBack() async -> Outcome {
+        guard let topic = await sources.outside.untilBack() else { return .background }
+        context.logger.info("a stopped source can be read again", metadata: ["topic": "\(topic)"])
+        mayBeginAgain = true
+        return .broken(CoordinationError(.superseded, "the topic \"\(topic)\" can be read again"))
     }
 
     private func untilOver(_ part: Part) async -> Outcome {

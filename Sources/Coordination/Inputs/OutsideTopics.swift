@@ -17,6 +17,8 @@ internal import Logging
     private var isMemoDue = false
     /// Rings when there are other topics to follow.
     private nonisolated let bell = Doorbell()
+    /// Rings when a watcher has news, or a source has stopped.
+    nonisolated let news = Doorbell()
 
     private struct Watched {
         let watcher: any TopicWatcher
@@ -108,11 +110,26 @@ internal import Logging
             var followed: Set<String> = []
             while !Task.isCancelled {
                 for (name, topic) in watched where followed.insert(name).inserted {
-                    group.addTask { [bell = generation.bell] in await topic.watcher.follow { bell.ring() } }
+                    group.addTask { [bells = [generation.bell, news]] in
+                        await topic.watcher.follow { for bell in bells { bell.ring() } }
+                    }
                 }
                 await bell.wait()
             }
         }
+    }
+
+    /// Waits until a topic is back that has stopped after an outage, and returns its name. nil if the task is cancelled.
+    func untilBack() async -> String? {
+        while !Task.isCancelled {
+            for topic in control.state.orderedTopics where epochs.stoppedSources[topic.frontierName] != nil {
+                let covered = topic.partitions.map { epochs.covered[$0] }
+                let look = await watched[topic.frontierName]?.watcher.look(covered: covered)
+                if let look, look.hadOutage, look.outage == nil, look.stop == nil { return topic.plan.name }
+            }
+            await news.wait()
+        }
+        return nil
     }
 
     /// Where a topic's partitions end now. A stopped topic ends with what epochs have covered.

@@ -167,6 +167,10 @@ struct WatchedLog: EventLog {
         try await watching(.reading) { () async throws(LogError) in try await log.bounds(partitions) }
     }
 
+    func confirmEnd(of partition: TopicPartition) async throws(LogError) {
+        try await watching(.reading) { () async throws(LogError) in try await log.confirmEnd(of: partition) }
+    }
+
     func offset(_ partition: TopicPartition, atOrAfter time: Int64) async throws(LogError) -> Int64 {
         try await watching(.reading) { () async throws(LogError) in try await log.offset(partition, atOrAfter: time) }
     }

@@ -79,6 +79,10 @@ extension Reports {
                 found[name] = own[name] ?? others[name] ?? status
             }
         }
+        for (name, status) in found {
+            guard let note = context.connectors.shortcomings(of: status.connector) else { continue }
+            found[name]?.notes = (status.notes ?? []) + [note]
+        }
         guard seat.pause != nil else { return found }
         return found.mapValues { status in
             var status = status

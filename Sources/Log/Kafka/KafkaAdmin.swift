@@ -162,7 +162,7 @@ extension KafkaConsumer {
     }
 
     /// Sends a request and waits for its event. The caller must destroy the event.
-    private func ask(
+    func ask(
         _ operation: rd_kafka_admin_op_t, _ attempt: String, _ send: (OpaquePointer?, OpaquePointer?) -> Void
     ) throws(LogError) -> OpaquePointer {
         let options = rd_kafka_AdminOptions_new(client.pointer, operation)

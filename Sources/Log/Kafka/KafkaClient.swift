@@ -12,6 +12,9 @@ final class KafkaClient: @unchecked Sendable {
     private final class Context: Sendable {
         /// The last line of its log. It gives the reason for a time-out.
         let complaint = Mutex("")
+        /// Whether the brokers have forgotten this producer, as they do after a week without a transaction. librdkafka
+        /// says so only in its log.
+        let isForgotten = Atomic(false)
         let deliveries: KafkaDeliveries?
 
         init(_ deliveries: KafkaDeliveries?) { self.deliveries = deliveries }
@@ -34,6 +37,9 @@ final class KafkaClient: @unchecked Sendable {
             guard level <= 5, let client, let text, let opaque = rd_kafka_opaque(client) else { return }
             let line = String(cString: text)
             Context.of(opaque).complaint.withLock { $0 = line }
+            if strstr(text, "INVALID_PRODUCER_ID_MAPPING") != nil {
+                Context.of(opaque).isForgotten.store(true, ordering: .releasing)
+            }
         }
         if deliveries != nil {
             rd_kafka_conf_set_dr_msg_cb(configuration) { _, message, opaque in
@@ -61,11 +67,16 @@ final class KafkaClient: @unchecked Sendable {
 
     /// An error of librdkafka, with the attempt that failed.
     func error(_ code: rd_kafka_resp_err_t, _ attempt: String) -> LogError {
+        if code == RD_KAFKA_RESP_ERR_INVALID_PRODUCER_ID_MAPPING || context.isForgotten.load(ordering: .acquiring) {
+            return LogError(
+                .fenced, "Kafka: \(attempt): the brokers have forgotten this producer, so another one follows")
+        }
         let isGivenUp = code == RD_KAFKA_RESP_ERR__PURGE_QUEUE || code == RD_KAFKA_RESP_ERR__PURGE_INFLIGHT
         let reason = isGivenUp ? "no broker took the records in time" : String(cString: rd_kafka_err2str(code))
         let known = context.complaint.withLock { $0 }
         let kind = Self.kind(code)
-        let detail = kind.isOutage && !known.isEmpty ? "\(reason); \(known)" : reason
+        var detail = kind.isOutage && !known.isEmpty ? "\(reason); \(known)" : reason
+        if known.contains("SASL"), let shortcomings = KafkaLibrary.shortcomings { detail += ". \(shortcomings)" }
         return LogError(kind, "Kafka: \(attempt): \(detail)")
     }
 

@@ -10,6 +10,7 @@ internal import Synchronization
 /// blocks a thread of Swift's pool.
 package final class KafkaConsumer: Sendable {
     let client: KafkaClient
+    let settings: KafkaSettings
     /// Runs librdkafka's calls that wait for a broker.
     private let calls: LogThread<@Sendable () -> Void>
     private let bells = Mutex<(bells: [ObjectIdentifier: KafkaBell], isClosed: Bool)>(([:], false))
@@ -45,6 +46,7 @@ package final class KafkaConsumer: Sendable {
                 "isolation.level": seesOpen ? "read_uncommitted" : "read_committed", "enable.partition.eof": "true",
                 "enable.auto.commit": "false", "enable.auto.offset.store": "false",
             ])
+        self.settings = settings
         client = try KafkaClient(RD_KAFKA_CONSUMER, configuration)
         calls = LogThread(name: "kafka-calls", jobsMax: Self.callsMax) { jobs in for job in jobs { job() } }
         let bells = WeakConsumer(self)
@@ -177,7 +179,7 @@ package final class KafkaConsumer: Sendable {
     }
 
     /// How long a new topic or leader may be unknown to some brokers.
-    private static let newTopicPatience = Duration.seconds(1)
+    static let newTopicPatience = Duration.seconds(1)
 
     /// The number of partitions of a topic. nil if no broker has heard of it for a while.
     package func partitionCount(of topic: String) async throws(LogError) -> Int? {
@@ -191,6 +193,25 @@ package final class KafkaConsumer: Sendable {
 
     /// The number of partitions of a topic, or of all topics if `topic` is nil. Unknown topics are left out.
     package func partitionCounts(of topic: String? = nil) async throws(LogError) -> [String: Int] {
+        try await metadata(of: topic, "cannot ask for the topics") { (metadata) throws(LogError) in
+            var counts: [String: Int] = [:]
+            for found in UnsafeBufferPointer(start: metadata.topics, count: Int(metadata.topic_cnt)) {
+                guard let name = found.topic, found.err != RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART else { continue }
+                guard found.partition_cnt > 0 else {
+                    // Among all topics there may be broken ones that do not belong to this log.
+                    if topic == nil { continue }
+                    throw self.client.error(found.err, "cannot ask for the partitions of \(String(cString: name))")
+                }
+                counts[String(cString: name)] = Int(found.partition_cnt)
+            }
+            return counts
+        }
+    }
+
+    /// Reads what any broker says about a topic, or about all topics if `topic` is nil.
+    func metadata<Value: Sendable>(
+        of topic: String?, _ attempt: String, _ read: @escaping @Sendable (rd_kafka_metadata) throws(LogError) -> Value
+    ) async throws(LogError) -> Value {
         try await call { () throws(LogError) in
             let client = self.client
             var metadata: UnsafePointer<rd_kafka_metadata>?
@@ -201,22 +222,9 @@ package final class KafkaConsumer: Sendable {
             defer { if let handle { rd_kafka_topic_destroy(handle) } }
             let result = rd_kafka_metadata(
                 client.pointer, topic == nil ? 1 : 0, handle, &metadata, Self.answerMilliseconds)
-            guard result == RD_KAFKA_RESP_ERR_NO_ERROR, let metadata else {
-                throw client.error(result, "cannot ask for the topics")
-            }
+            guard result == RD_KAFKA_RESP_ERR_NO_ERROR, let metadata else { throw client.error(result, attempt) }
             defer { rd_kafka_metadata_destroy(metadata) }
-            var counts: [String: Int] = [:]
-            for index in 0..<Int(metadata.pointee.topic_cnt) {
-                let topic = metadata.pointee.topics[index]
-                guard let name = topic.topic, topic.err != RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART else { continue }
-                guard topic.partition_cnt > 0 else {
-                    // Among all topics there may be broken ones that do not belong to this log.
-                    if handle == nil { continue }
-                    throw client.error(topic.err, "cannot ask for the partitions of \(String(cString: name))")
-                }
-                counts[String(cString: name)] = Int(topic.partition_cnt)
-            }
-            return counts
+            return try read(metadata.pointee)
         }
     }
 

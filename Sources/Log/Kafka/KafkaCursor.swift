@@ -8,6 +8,12 @@ package final class KafkaCursor: @unchecked Sendable {
     package let partition: Int
     /// The offset from which to read on.
     package private(set) var position: Int64
+    /// The last record that was taken.
+    package private(set) var landmark: KafkaLandmark?
+    /// The broker that sent it.
+    package private(set) var broker: Int32?
+    /// The offset from which a new leader has lost records that this had read.
+    private(set) var truncation: Int64?
     let bell = KafkaBell()
     private let consumer: KafkaConsumer
     private var handle: OpaquePointer?
@@ -45,6 +51,25 @@ package final class KafkaCursor: @unchecked Sendable {
             release()
             throw client.error(error, "cannot read \(topic)/\(partition) from offset \(position)")
         }
+    }
+
+    /// Goes on behind a record, once the leader has said that it has that one. This may wait for librdkafka's threads.
+    func seek(behind landmark: KafkaLandmark) throws(LogError) {
+        let list = rd_kafka_topic_partition_list_new(1)
+        defer { rd_kafka_topic_partition_list_destroy(list) }
+        let place = rd_kafka_topic_partition_list_add(list, topic, Int32(partition))
+        position = landmark.offset + 1
+        place?.pointee.offset = position
+        KafkaLibrary.setEpoch?(place, landmark.epoch)
+        var code = RD_KAFKA_RESP_ERR_NO_ERROR
+        if let failure = rd_kafka_seek_partitions(consumer.client.pointer, list, KafkaConsumer.answerMilliseconds) {
+            code = rd_kafka_error_code(failure)
+            rd_kafka_error_destroy(failure)
+        } else if let place {
+            code = place.pointee.err
+        }
+        guard code != RD_KAFKA_RESP_ERR_NO_ERROR else { return }
+        throw consumer.client.error(code, "cannot read \(topic)/\(partition) from offset \(position)")
     }
 
     /// Whether records have been read ahead. One entry may be just the news of the end.
@@ -107,6 +132,9 @@ package final class KafkaCursor: @unchecked Sendable {
                 let taken = rd_kafka_consume_batch_queue(queue, 0, messages.baseAddress, size)
                 guard taken > 0 else { break }
                 var payload = 0
+                if let last = messages[..<taken].last(where: { $0?.pointee.err == RD_KAFKA_RESP_ERR_NO_ERROR }) ?? nil {
+                    (landmark, broker) = (KafkaLandmark(last), rd_kafka_message_broker_id(last))
+                }
                 for index in 0..<taken {
                     guard let message = messages[index] else { continue }
                     defer { rd_kafka_message_destroy(message) }
@@ -128,8 +156,7 @@ package final class KafkaCursor: @unchecked Sendable {
                         position = max(position, message.pointee.offset)
                         isAtEnd = true
                     } else if failure == nil {
-                        failure = consumer.client.error(
-                            message.pointee.err, "cannot read \(topic)/\(partition) at offset \(position)")
+                        failure = error(in: message)
                     }
                 }
                 bytes += payload
@@ -142,6 +169,18 @@ package final class KafkaCursor: @unchecked Sendable {
             throw failure
         }
         return isAtEnd ? .end : nil
+    }
+
+    private func error(in message: UnsafePointer<rd_kafka_message_t>) -> LogError {
+        let attempt = "cannot read \(topic)/\(partition) at offset \(position)"
+        // Only its text tells a truncation from other offsets that are out of range.
+        let text = rd_kafka_message_errstr(message).map { String(cString: $0) } ?? ""
+        guard message.pointee.err == RD_KAFKA_RESP_ERR__AUTO_OFFSET_RESET, text.contains("truncation detected at"),
+            let start = text.firstRange(of: "broker end offset is ")?.upperBound,
+            let end = Int64(text[start...].prefix(while: \.isNumber))
+        else { return consumer.client.error(message.pointee.err, attempt) }
+        truncation = end
+        return LogError(.offsetOutOfRange, "Kafka: \(attempt): a new leader has lost the records from \(end) on")
     }
 }
 

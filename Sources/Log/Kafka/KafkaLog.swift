@@ -255,6 +255,9 @@ package final class KafkaLog: EventLog {
         try await check(partition)
         if offset >= known.withLock({ $0.ends[partition] ?? 0 }) {
             guard let bounds = try await bounds([partition])[partition] else { return [] }
+            if offset > bounds.end, try await hasReached(offset, partition) {
+                throw LogError(.busy, "Kafka: \(kafka(partition)) cannot be read from offset \(offset) on yet")
+            }
             guard offset <= bounds.end, offset >= bounds.earliest else {
                 throw LogError(
                     .offsetOutOfRange, "\(partition) has offsets \(bounds.earliest) to \(bounds.end), and not \(offset)"
@@ -265,6 +268,16 @@ package final class KafkaLog: EventLog {
         let reader = BatchReader(from: offset)
         let position = try await readers.read(kafka(partition), from: offset, bytesMax: bytesMax) { reader.append($0) }
         return reader.end(at: position)
+    }
+
+    /// Whether a partition's true end is at least this offset.
+    private func hasReached(_ offset: Int64, _ partition: TopicPartition) async throws(LogError) -> Bool {
+        try await asker.ends([kafka(partition)], reached: [kafka(partition): offset])[kafka(partition)] ?? 0 >= offset
+    }
+
+    package func confirmEnd(of partition: TopicPartition) async throws(LogError) {
+        try await check(partition)
+        try await asker.confirmLeaders(of: [kafka(partition)])
     }
 
     package func bounds(_ partitions: [TopicPartition]) async throws(LogError) -> [TopicPartition: PartitionBounds] {
@@ -279,6 +292,10 @@ package final class KafkaLog: EventLog {
             while let committed, ends[partition] ?? 0 < committed.end, .now < committed.until {
                 try await KafkaConsumer.pause(.milliseconds(2))
                 ends = try await self.ends(of: Set(partitions), and: open)
+            }
+            if let reached = before[partition], ends[partition] ?? 0 < reached, try await hasReached(reached, partition)
+            {
+                ends[partition] = reached
             }
             try check(partition, endsAt: ends[partition] ?? 0, before: before)
         }

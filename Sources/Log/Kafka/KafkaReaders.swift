@@ -65,7 +65,8 @@ final class KafkaReaders: Sendable {
             }
         } catch {
             await giveBack(loan, isBroken: true)
-            throw error
+            guard error.code == .offsetOutOfRange, loan.cursor.truncation == nil else { throw error }
+            throw try await isOutOfRange(position, partition) ? error : LogError(.busy, error.message)
         }
         // A slow broker may still be reading. Its answer then is for the next try, which takes the same cursor.
         await giveBack(loan, isBroken: false)
@@ -73,6 +74,13 @@ final class KafkaReaders: Sendable {
             throw LogError(.busy, "Kafka: nothing of \(partition) came from offset \(offset) on in \(patience)")
         }
         return position
+    }
+
+    /// A broker that has lost the lead says so, too.
+    private func isOutOfRange(_ offset: Int64, _ partition: TopicPartition) async throws(LogError) -> Bool {
+        let asker = try KafkaConsumer(settings)
+        if try await asker.offsets([partition], at: .earliest)[partition] ?? 0 > offset { return true }
+        return try await asker.ends([partition], reached: [partition: offset])[partition] ?? 0 < offset
     }
 
     /// A cursor that is borrowed for one read. Return it with ``giveBack(_:isBroken:)``.

@@ -21,15 +21,6 @@ package struct KafkaSettings: Sendable, Hashable {
     /// Longer files of secrets are refused.
     private static let fileBytesMax = 65_536
 
-    /// Warns about older versions. They misread what newer brokers send, or send a login that these refuse.
-    var problem: String? {
-        let isScram = properties.contains { $0.key.hasPrefix("sasl.mechanism") && $0.value.hasPrefix("SCRAM") }
-        guard rd_kafka_version() < (isScram ? 0x0206_0100 : 0x0202_0000) else { return nil }
-        let (what, needed) = isScram ? ("log in to Kafka 4 with SCRAM", "2.6.1") : ("talk to some brokers", "2.2")
-        return
-            "librdkafka \(String(cString: rd_kafka_version_str())) cannot \(what); install \(needed) or newer, or put it on LD_LIBRARY_PATH"
-    }
-
     /// Fails if librdkafka does not know a property or refuses its value.
     func check() throws(LogError) {
         rd_kafka_conf_destroy(try configuration(defaults: [:], fixed: [:]))

@@ -207,10 +207,10 @@ struct StatusCommand: AsyncParsableCommand {
     private static func notes(_ status: [String: Any]) -> [InputNotes] {
         let connectors = status["connectors"] as? [String: [String: Any]] ?? [:]
         let sources = status["sources"] as? [String: [String: Any]] ?? [:]
-        return sources.sorted { $0.key < $1.key }.compactMap { name, source in
+        return Set(sources.keys).union(connectors.keys).sorted().compactMap { name in
             InputNotes(
                 table: name, notes: connectors[name]?["notes"] as? [String] ?? [],
-                fields: (source["unknownFields"] as? [String: NSNumber] ?? [:]).mapValues(\.int64Value))
+                fields: (sources[name]?["unknownFields"] as? [String: NSNumber] ?? [:]).mapValues(\.int64Value))
         }
     }
 

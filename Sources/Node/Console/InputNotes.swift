@@ -34,10 +34,10 @@ struct InputNotes: Sendable {
 }
 
 extension PipelineStatus {
-    /// The notes of all tables, in order of their names.
+    /// The notes of all tables and sinks, in order of their names.
     var inputNotes: [InputNotes] {
-        sources.sorted { $0.key < $1.key }.compactMap { name, source in
-            InputNotes(table: name, notes: connectors[name]?.notes ?? [], fields: source.unknownFields ?? [:])
+        Set(sources.keys).union(connectors.keys).sorted().compactMap { name in
+            InputNotes(table: name, notes: connectors[name]?.notes ?? [], fields: sources[name]?.unknownFields ?? [:])
         }
     }
 }

@@ -1,0 +1,68 @@
+package import Actors
+package import Log
+
+/// How far a topic is read, and by what to know that it is still the same topic.
+package struct KafkaPosition: Equatable, Sendable {
+    /// The topic's id. nil if it is not known.
+    package var id: String?
+    /// By partition.
+    package var places: [KafkaPlace]
+
+    package init(id: String? = nil, places: [KafkaPlace]) { (self.id, self.places) = (id, places) }
+
+    /// `1` and the next offsets, separated by spaces.
+    package var bytes: [UInt8] { Array(("1 " + places.map { "\($0.next)" }.joined(separator: " ")).utf8) }
+
+    /// The id and each landmark, separated by spaces. `-` stands for none.
+    package var identity: [UInt8] {
+        let landmarks = places.map { place in place.landmark.map { "\($0.offset),\($0.epoch),\($0.hash)" } ?? "-" }
+        return Array(([id ?? "-"] + landmarks).joined(separator: " ").utf8)
+    }
+
+    /// Without bytes, it stands for a table that has read nothing.
+    package init(_ bytes: [UInt8]?, identity: [UInt8]?) throws(ConnectorError) {
+        let fields = String(decoding: bytes ?? Array("1".utf8), as: UTF8.self).split(separator: " ").map { Int64($0) }
+        guard fields.first == 1, fields.allSatisfy({ $0 != nil }) else {
+            throw ConnectorError("the recorded position is not that of a Kafka topic", isFinal: true)
+        }
+        places = fields.dropFirst().map { KafkaPlace(next: $0 ?? 0) }
+        let words = String(decoding: identity ?? [], as: UTF8.self).split(separator: " ")
+        id = words.first.flatMap { $0 == "-" ? nil : String($0) }
+        for (partition, word) in zip(places.indices, words.dropFirst()) {
+            let parts = word.split(separator: ",")
+            guard parts.count == 3, let offset = Int64(parts[0]), let epoch = Int32(parts[1]),
+                let hash = UInt64(parts[2])
+            else { continue }
+            places[partition].landmark = KafkaLandmark(offset: offset, epoch: epoch, hash: hash)
+        }
+    }
+
+    /// Notes how far the first partitions were read. Right after a topic got more partitions, a broker may not know the
+    /// last ones yet: they stay where they were.
+    package mutating func move(to read: [KafkaPlace]) {
+        for (partition, place) in read.enumerated() {
+            if partition == places.count { places.append(place) }
+            places[partition] = KafkaPlace(next: place.next, landmark: place.landmark ?? places[partition].landmark)
+        }
+    }
+
+    /// Says what was lost, with the partition. A topic that was made anew is told once.
+    package func gaps(_ losses: [Int: KafkaLoss]) -> [(partition: Int, text: String)] {
+        if losses.values.contains(.madeAnew) {
+            return [(0, "the topic was deleted and made anew: it had the id \(id ?? "?"), and has another one now")]
+        }
+        return losses.sorted { $0.key < $1.key }.map { partition, loss in
+            let next = places[partition].next
+            let text =
+                switch loss {
+                case .deleted(let earliest):
+                    "the records \(next) to \(earliest - 1) of partition \(partition) were deleted before they were read"
+                case .truncated(let offset):
+                    "partition \(partition) was truncated: it was read up to offset \(next), and the brokers have lost its records from \(offset) on"
+                case .replaced, .madeAnew:
+                    "partition \(partition) no longer has the records that were read up to offset \(next): the topic was made anew, or has lost records"
+                }
+            return (partition, text)
+        }
+    }
+}

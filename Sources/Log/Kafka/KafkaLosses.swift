@@ -1,0 +1,164 @@
+internal import CRdkafka
+internal import CXXHash
+
+/// A record that was read. While it is still there, so are all that came before it, unless they were deleted by age.
+package struct KafkaLandmark: Sendable, Equatable {
+    package var offset: Int64
+    /// The epoch of the leader that took it. −1 if the brokers or librdkafka have no epochs.
+    package var epoch: Int32
+    /// Of its time, key and value.
+    package var hash: UInt64
+
+    package init(offset: Int64, epoch: Int32, hash: UInt64) {
+        (self.offset, self.epoch, self.hash) = (offset, epoch, hash)
+    }
+
+    init(_ message: UnsafePointer<rd_kafka_message_t>) {
+        let time = UInt64(bitPattern: rd_kafka_message_timestamp(message, nil))
+        let key = XXH3_64bits_withSeed(message.pointee.key, message.pointee.key_len, time)
+        self.init(
+            offset: message.pointee.offset, epoch: KafkaLibrary.epochOfMessage?(message) ?? -1,
+            hash: XXH3_64bits_withSeed(message.pointee.payload, message.pointee.len, key))
+    }
+
+    func isSame(as other: KafkaLandmark) -> Bool {
+        hash == other.hash && (epoch == other.epoch || min(epoch, other.epoch) < 0)
+    }
+}
+
+/// How far a partition was read.
+package struct KafkaPlace: Sendable, Equatable {
+    /// The offset from which to read on.
+    package var next: Int64
+    /// The last record below that, or a recent one.
+    package var landmark: KafkaLandmark?
+
+    package init(next: Int64, landmark: KafkaLandmark? = nil) { (self.next, self.landmark) = (next, landmark) }
+}
+
+/// Why a partition cannot be read on from a place.
+package enum KafkaLoss: Sendable, Equatable {
+    /// The records up to this offset were deleted.
+    case deleted(earliest: Int64)
+    /// The topic is another one of the same name.
+    case madeAnew
+    /// The brokers have lost the records from this offset on. Others may have got their offsets.
+    case truncated(at: Int64)
+    /// One of the last two.
+    case replaced
+}
+
+extension KafkaConsumer {
+    /// A consumer for ``losses(of:id:at:)`` and other questions. It reads little ahead.
+    package static func asker(_ settings: KafkaSettings) throws(LogError) -> KafkaConsumer {
+        try KafkaConsumer(settings, wait: .milliseconds(5), aheadBytes: 16 << 10)
+    }
+
+    /// What has happened to a topic since it had this id and was read up to these places, by partition.
+    ///
+    /// - Throws: `busy` while nobody can tell.
+    package func losses(
+        of topic: String, id: String?, at places: [KafkaPlace]
+    ) async throws(LogError) -> (state: KafkaTopicState, losses: [Int: KafkaLoss]) {
+        guard try await partitionCount(of: topic) != nil, var state = try await state(of: topic) else {
+            throw LogError(.topicUnknown, "there is no topic \"\(topic)\"")
+        }
+        if state.isOther(than: id) { state = try await confirmedState(of: topic, Array(state.partitions.keys)) }
+        if state.isOther(than: id) { return (state, places.indices.reduce(into: [:]) { $0[$1] = .madeAnew }) }
+        let partitions = (0..<min(places.count, state.partitions.count)).map { TopicPartition(topic, $0) }
+        let reached = Dictionary(uniqueKeysWithValues: zip(partitions, places.map(\.next)))
+        let ends = try await ends(partitions, reached: reached)
+        let starts = try await offsets(partitions, at: .earliest)
+        var kept: [TopicPartition: Int64] = [:]
+        for (partition, place) in zip(partitions, places) {
+            guard let offset = place.landmark?.offset else { continue }
+            if offset >= starts[partition] ?? 0, offset < ends[partition] ?? 0 { kept[partition] = offset }
+        }
+        let found = try await landmarks(from: kept)
+        var losses: [Int: KafkaLoss] = [:]
+        for (partition, place) in zip(partitions, places) {
+            let (earliest, end) = (starts[partition] ?? 0, ends[partition] ?? 0)
+            var cut: Int64? = end < place.next ? end : nil
+            if let landmark = place.landmark {
+                // Compaction may have deleted it.
+                let there = found[partition].flatMap { $0.offset == landmark.offset ? $0 : nil }
+                if there?.isSame(as: landmark) != true {
+                    if there != nil { cut = landmark.offset }
+                    if cut != nil || place.next >= earliest {
+                        cut = try await truncation(of: partition, before: landmark, earliest: earliest) ?? cut
+                    }
+                }
+            }
+            if let cut {
+                losses[partition.partition] = id != nil && state.id == id ? .truncated(at: cut) : .replaced
+            } else if place.next < earliest {
+                losses[partition.partition] = .deleted(earliest: earliest)
+            }
+        }
+        return (state, losses)
+    }
+
+    /// The first record from an offset on in each partition, if there is one.
+    package func landmarks(
+        from offsets: [TopicPartition: Int64]
+    ) async throws(LogError) -> [TopicPartition: KafkaLandmark] {
+        var found: [TopicPartition: KafkaLandmark] = [:]
+        try await reading(from: offsets) { (partition, cursor) async throws(LogError) in
+            var first: KafkaLandmark?
+            try await cursor.takeFirst { if first == nil { first = KafkaLandmark($0) } }
+            found[partition] = first
+        }
+        return found
+    }
+
+    /// Where the records of a landmark's epoch end, if that is before it. The leader knows.
+    private func truncation(
+        of partition: TopicPartition, before landmark: KafkaLandmark, earliest: Int64
+    ) async throws(LogError) -> Int64? {
+        guard landmark.epoch >= 0, KafkaLibrary.setEpoch != nil else { return nil }
+        var end: Int64?
+        try await reading(from: [partition: earliest]) { (_, cursor) async throws(LogError) in
+            try await call { () throws(LogError) in try cursor.seek(behind: landmark) }
+            do throws(LogError) {
+                try await cursor.takeFirst { _ in }
+            } catch  where error.code == .offsetOutOfRange {
+                end = cursor.truncation
+            }
+        }
+        return end
+    }
+
+    private func reading(
+        from offsets: [TopicPartition: Int64], _ each: (TopicPartition, KafkaCursor) async throws(LogError) -> Void
+    ) async throws(LogError) {
+        var cursors: [(TopicPartition, KafkaCursor)] = []
+        var failure: LogError?
+        do throws(LogError) {
+            for (partition, offset) in offsets {
+                cursors.append((partition, try await cursor(partition.topic, partition.partition, from: offset)))
+            }
+            for (partition, cursor) in cursors { try await each(partition, cursor) }
+        } catch {
+            // The bounds have moved meanwhile.
+            failure = error.code == .offsetOutOfRange ? LogError(.busy, error.message) : error
+        }
+        for (_, cursor) in cursors { await end(cursor) }
+        if let failure { throw failure }
+    }
+}
+
+extension KafkaTopicState {
+    /// Whether it is known not to be the topic with this id.
+    package func isOther(than other: String?) -> Bool { id != nil && other != nil && id != other }
+}
+
+extension KafkaCursor {
+    package var place: KafkaPlace { KafkaPlace(next: position, landmark: landmark) }
+
+    /// Waits for a record, or for the end.
+    fileprivate func takeFirst(_ each: (UnsafePointer<rd_kafka_message_t>) -> Void) async throws(LogError) {
+        let limit = Duration.milliseconds(KafkaConsumer.answerMilliseconds)
+        guard case .nothing = try await take(bytesMax: 1, atMost: limit, each) else { return }
+        throw LogError(.busy, "Kafka: nothing of \(topic)/\(partition) came from offset \(position) on in \(limit)")
+    }
+}
