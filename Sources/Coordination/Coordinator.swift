@@ -212,6 +212,9 @@ package import Logging
         try await changes.ask(.resume([view], askedOf: seat.own?.incarnation))
     }
 
+    /// Whether a view or sink is suspended itself.
+    package func isSuspended(_ id: RelationID) -> Bool { control.state.suspended[id] != nil }
+
     // MARK: Snapshots
 
     /// The snapshots that are kept, the newest last.

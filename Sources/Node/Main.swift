@@ -21,7 +21,7 @@ struct Dataprism: AsyncParsableCommand {
             DevCommand.self, RunCommand.self, DescribeCommand.self, NodeCommand.self, SQLCommand.self,
             StatusCommand.self,
             ClusterCommand.self,
-            AdminCommand.self, SnapshotCommand.self, BackupCommand.self, LogCommand.self,
+            AdminCommand.self, SinkCommand.self, SnapshotCommand.self, BackupCommand.self, LogCommand.self,
         ])
 
     /// The text of `--version`.

@@ -9,7 +9,7 @@ import Synchronization
 import Testing
 
 /// A topic and its marks. An append may fail before it is committed or after, or be decided when its producer is ended.
-private final class ModelKafka: Sendable {
+final class ModelKafka: Sendable {
     private struct State {
         var rng: SinkRandom
         /// By transactional id, the newest who has begun with it.
@@ -44,7 +44,10 @@ private final class ModelKafka: Sendable {
     /// The mutant: transactions lack the marks with their epochs.
     private let skipsMarks: Bool
 
-    init(seed: UInt64, skipsMarks: Bool = false) {
+    private let isTooLarge: @Sendable ([UInt8]) -> Bool
+
+    init(seed: UInt64, skipsMarks: Bool = false, isTooLarge: @escaping @Sendable ([UInt8]) -> Bool = { _ in false }) {
+        self.isTooLarge = isTooLarge
         state = Mutex(State(rng: SinkRandom(seed: seed)))
         self.skipsMarks = skipsMarks
     }
@@ -75,6 +78,9 @@ private final class ModelKafka: Sendable {
     fileprivate func append(_ rows: RecordSet, _ marks: RecordSet, _ id: String?, _ number: Int) throws(LogError)
         -> Int64
     {
+        if rows.records.contains(where: { $0.value.map(isTooLarge) == true }) {
+            throw LogError(.recordTooLarge, "too large")
+        }
         let marks = skipsMarks ? RecordSet() : marks
         let result: Result<Int64, LogError> = state.withLock { state in
             if let id, state.producers[id] != number { return .failure(LogError(.fenced, "a newer producer")) }
@@ -97,7 +103,7 @@ private final class ModelKafka: Sendable {
 }
 
 /// One process's way to it.
-private actor ModelOutput: KafkaOutput {
+actor ModelOutput: KafkaOutput {
     private let kafka: ModelKafka
     private var producer: (id: String?, number: Int)?
 
@@ -339,7 +345,7 @@ private actor SlowOutput: KafkaOutput {
         let record = SinkRecord(writer: 3, from: nil, to: point, note: note.text)
         #expect(SinkRecord(record.encoded) == record)
         #expect(SinkRecord(record.encoded)?.note.flatMap { KafkaSinkNote($0) } == note)
-        for text in ["", "a,1,2", "a,1,2,3", "a,x,2,1", "a,1,0,0", "a,1,2,1,5"] {
+        for text in ["", "a,1,2", "a,1,2,3", "a,x,2,1", "a,1,0,0", "a,1,2,1,-5", "a,1,2,1,5,6"] {
             #expect(KafkaSinkNote(text) == nil, "\(text)")
         }
         let mark = KafkaSinkMark(epoch: 12, arrived: 4)

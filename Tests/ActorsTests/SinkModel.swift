@@ -77,6 +77,13 @@ final class ModelInput: SinkFeed {
         return (end, changes(after: epoch, upTo: end.epoch))
     }
 
+    func laterChanges(after epoch: Epoch) throws(ConnectorError) -> [Delta] {
+        changes(after: epoch, upTo: try newest().epoch)
+    }
+
+    /// Whether all epochs are committed.
+    var isExhausted: Bool { state.withLock { $0.epochs.count > epochsMax } }
+
     func changes(after epoch: Epoch, upTo end: Epoch) -> [Delta] {
         state.withLock { state in
             let (before, after) = (state.epochs[Int(epoch.rawValue)], state.epochs[Int(end.rawValue)])
@@ -104,15 +111,17 @@ final class Mortal: SinkTarget {
     private let target: any SinkTarget
     private let rng: Mutex<SinkRandom>
 
-    init(_ target: any SinkTarget, seed: UInt64) {
-        self.target = target
+    private let odds: Int
+
+    init(_ target: any SinkTarget, seed: UInt64, oneIn odds: Int = 6) {
+        (self.target, self.odds) = (target, odds)
         rng = Mutex(SinkRandom(seed: seed))
     }
 
     var knowsArrival: Bool { target.knowsArrival }
 
     private func live() throws(ConnectorError) {
-        if rng.withLock({ Int.random(in: 0..<6, using: &$0) }) == 0 { throw ConnectorError("died", isFinal: true) }
+        if rng.withLock({ Int.random(in: 0..<odds, using: &$0) }) == 0 { throw ConnectorError("died", isFinal: true) }
     }
 
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {

@@ -14,7 +14,7 @@ package enum RareState: Int, Sendable, CaseIterable {
     case viewBuiltAside, viewFedIn, statementRefusedForOlderMember, newStatementAccepted
     case snapshotRestored, snapshotPassedOver, inputTrimmed
     case viewTooLarge, viewSlow, laneRestored
-    case sinkDeparted, rowsRemembered, differenceWritten, batchMadeAgain, sinkFenced
+    case sinkDeparted, rowsRemembered, differenceWritten, rowLeftToNextBatch, batchMadeAgain, sinkFenced
 }
 
 /// What occurred in one seed or many: printed, and asserted to be complete.

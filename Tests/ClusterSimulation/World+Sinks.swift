@@ -36,6 +36,9 @@ struct SinkWorld {
     let isOn: Bool
     var random: SeededRandom
     var logs: [Int64: (writer: Int64, last: SinkRecord?)] = [:]
+    /// What the logs keep of batches that have left their rows to the next one.
+    var left: [Int64: [Epoch: Rows]] = [:]
+    var refusals: SeededRandom
     var targets: [Key: Target] = [:]
     /// The relation of each node, and what each sink reads, by its place in the order of creation.
     var relations: [OperatorID: RelationID] = [:]
@@ -46,7 +49,7 @@ struct SinkWorld {
     var due: Int64 = 0
 
     init(seed: UInt64) {
-        random = .stream(seed, 7)
+        (random, refusals) = (.stream(seed, 7), .stream(seed, 71))
         isOn = random.chance(500)
     }
 
@@ -74,7 +77,8 @@ extension World {
         guard let log = drive.logs.removeValue(forKey: sink.id) else {
             return fail("O1", "\(sink.name) runs without an open log")
         }
-        var last = log.last
+        var (sink, last) = (sink, log.last)
+        sink.hasOlderNodes = !nets
         switch mutant {
         case .batchTwice: if let from = last?.from { last?.to = from }
         case .gapAtExchange where last?.to.input != sink.input:
@@ -105,7 +109,12 @@ extension World {
     mutating func sinkStep(_ index: Int, _ drive: Drive, _ id: Int64) {
         guard var run = drive.sinks.removeValue(forKey: id) else { return }
         if run.isStopping { return self.drive(index, .sinkEnded(id, .stopped)) }
-        if case .record = run.progress.step, sinks.logs[id]?.writer != run.writer {
+        let appends =
+            switch run.progress.step {
+            case .record, .pass: true
+            default: false
+            }
+        if appends, sinks.logs[id]?.writer != run.writer {
             occurred(.sinkFenced)
             return self.drive(index, .sinkEnded(id, .fenced))
         }
@@ -138,18 +147,37 @@ extension World {
             let newest = SinkPoint(
                 epoch: committed.epoch, frontier: committed.frontier.token, clock: nil, input: sink.input)
             let point = end ?? newest
-            guard let rows = drive.shards.take(sink.relation, after: epoch, upTo: point.epoch) else {
+            guard var rows = drive.shards.take(sink.relation, after: epoch, upTo: point.epoch) else {
                 fail("O1", "the workers do not have epoch \(point.epoch) of \(sink.name)")
                 return nil
             }
-            run.rows = nets ? rows.netted : rows
-            return .taken(upTo: point, count: run.rows.count, gross: rows.count)
+            let left = sinks.left[sink.id]?[epoch] ?? Rows()
+            let gross = rows.count + left.count
+            rows.add(left)
+            run.rows = nets || left.count > 0 ? rows.netted : rows
+            return .taken(upTo: point, count: run.rows.count, gross: gross)
+        case .examine(let record): return fails ? failure : .examined(hasChanged: committed.epoch > record.to.epoch)
         case .prepare: return fails ? failure : .prepared(note: nil)
-        case .record(let record):
+        case .record(let record), .pass(let record, _, _):
+            if fails, !isDone { return failure }
             // As the log has it.
-            if !fails || isDone { sinks.logs[sink.id]?.last = SinkRecord(record.encoded) }
+            sinks.logs[sink.id]?.last = SinkRecord(record.encoded)
+            sinks.left[sink.id] = sinks.left[sink.id, default: [:]].filter { record.epochsWithRows.contains($0.key) }
+            if case .pass = run.progress.step {
+                occurred(.rowLeftToNextBatch)
+                sinks.left[sink.id]?[record.to.epoch] = run.rows
+            }
             if fails { return failure }
         case .publish(let record):
+            // A batch is one row here, so nothing is behind that.
+            if record.part?.slice == 1 { break }
+            if !isLiveness, sinks.targets[.init(sink)]?.batches[record.to.epoch] == nil, sinks.refusals.chance(50) {
+                var error = ConnectorError("it is not wanted")
+                error.refusal = SinkRefusal(
+                    part: SinkPart(slices: 1, slice: 0, rows: 0..<1, size: 1), row: Delta(columns: [], count: 1),
+                    name: "", isTooLarge: false)
+                return .failed(error)
+            }
             if !fails || isDone { receive(run.rows, record, of: sink) }
             if fails { return failure }
         }

@@ -17,6 +17,8 @@ package struct ConnectorError: Error, Sendable, Equatable, CustomStringConvertib
     package var isFinal: Bool
     /// Whether the input is missing. It may appear later, but a command that reads to the end need not wait for it.
     package var isMissing: Bool
+    /// The rows that a sink's target will not take as they are. nil for any other failure.
+    package var refusal: SinkRefusal?
 
     package init(_ message: String, isFinal: Bool = false, isMissing: Bool = false) {
         self.message = message

@@ -9,6 +9,8 @@ package struct ConnectorStatus: Sendable, Hashable, Codable {
         /// There is nothing more to do.
         case finished
         case stopped
+        /// A sink that an operator has paused.
+        case paused
     }
 
     package var connector: String
@@ -23,6 +25,10 @@ package struct ConnectorStatus: Sendable, Hashable, Codable {
     package var notes: [String]?
     /// For a sink: how many microseconds the oldest unwritten changes have been waiting.
     package var lag: Int64?
+    /// For a sink that waits at a refused row: the row's place (``SinkOrders/skipped``).
+    package var refusedAt: String?
+    /// For a sink: how many rows have become dead letters since its task began. nil for none.
+    package var skipped: Int64?
 
     /// It does not go on: ``lastError`` says why.
     package var isFailing: Bool { (state == .waiting || state == .stopped) && lastError != nil }

@@ -41,7 +41,9 @@ final class StoredFeed: SourceFeed {
             } else {
                 worker.push(batch.rows, source: table.node) { decoder.wholeRows(records) }
             }
-            if batch.dead.count > 0, let dead = table.dead { dead.assumeIsolated { $0.apply(batch.dead) } }
+            guard batch.dead.count > 0 else { return }
+            table.dead?.assumeIsolated { $0.apply(batch.dead) }
+            worker.push(deadLetters: batch.dead, source: table.node)
         }
     }
 

@@ -190,6 +190,9 @@ package actor ViewShard {
         return taken?.table.backlog(asOf: end.rawValue)
     }
 
+    /// The net change that was not taken, up to an epoch. nil if that was forgotten.
+    package func untaken(upTo end: Epoch) -> [Delta]? { end >= forgotten ? table.backlog(asOf: end.rawValue) : nil }
+
     /// Adds older changes back to the later ones.
     private func putBack(_ changes: [Delta], epoch: Epoch) {
         let whole = ViewTable(types: table.types, key: table.key, in: table.home)

@@ -7,7 +7,7 @@ internal import Reading
 /// sent one after the other.
 ///
 /// A request is repeated until the answer is 2xx. Repeated requests, even after a crash, have the same rows and the
-/// same `Idempotency-Key`, so that the server can recognise them.
+/// same `Idempotency-Key`, so that the server can recognise them. No other rows ever get that key.
 actor HTTPSink: SinkTarget {
     private let sink: SinkDefinition
     private let url: String
@@ -19,11 +19,14 @@ actor HTTPSink: SinkTarget {
     private let headers: String?
     /// The batch that is on its way, and how many of its slices have arrived.
     private var begun: (epoch: Epoch, slices: Int) = (0, 0)
+    private var kept: KeptText?
     /// The server has asked not to come back before this.
     private var notBefore: ContinuousClock.Instant?
 
     /// How much of a refusal is shown.
     private static let refusalShownMax = 200
+    /// The answers that blame the rows of a request, and the one that blames their size.
+    private static let (rowStatuses, tooLarge): ([Int], Int) = ([400, 413, 422], 413)
 
     init(_ sink: SinkDefinition, _ context: SinkContext, _ poster: any Poster, _ secrets: Secrets) throws(OptionError) {
         let options = context.options
@@ -39,31 +42,61 @@ actor HTTPSink: SinkTarget {
     /// It is unknown whether the last batch arrived.
     func open(_ last: SinkRecord?) -> Bool { last == nil }
 
-    /// The note is the number of requests. With other workers, the same batch may count its rows otherwise.
+    /// The note is the number of requests, because with other workers the same batch may count its rows otherwise. A comma
+    /// and a random text for its keys follow. So no copy of this log and no other log makes the same keys.
     ///
-    /// It begins with a plus, unless a build up to wire version 6 began the batch. Those read the number all the same.
-    func prepare(_ batch: SinkBatch) -> String? { (isOld(batch) ? "" : "+") + "\(slices(of: batch))" }
-
-    private func isOld(_ batch: SinkBatch) -> Bool { batch.record.note?.first?.isNumber == true }
-
-    private func slices(of batch: SinkBatch) -> Int {
-        batch.record.note.flatMap { Int($0) }.map { max($0, 1) }
-            ?? SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax)
+    /// Builds up to wire version 6 know only the number. For them it has a plus instead, unless one of them began the batch.
+    func prepare(_ batch: SinkBatch) -> String? {
+        if let note: String = batch.record.note { return note }
+        let count: Int = SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax)
+        if sink.hasOlderNodes { return "+\(count)" }
+        return "\(count),\(String(UInt128.random(in: 0...UInt128.max), radix: 36))"
     }
 
     func publish(_ batch: SinkBatch) async throws(ConnectorError) {
-        let epoch = batch.record.to.epoch
-        if begun.epoch != epoch { begun = (epoch, 0) }
-        let text = SinkText(batch, of: sink, format, slices: slices(of: batch), repeatsOldBatch: isOld(batch))
-        while begun.slices < text.sliceCount {
-            var body = text.header
-            let count = text.rows(ofSlice: begun.slices).append(to: &body)
-            if count > 0 { try await post(body, key: "\(sink.plainName)-\(sink.id)-\(epoch)-\(begun.slices)") }
+        let (epoch, part): (Epoch, SinkPart?) = (batch.record.to.epoch, batch.record.part)
+        let note: [Substring] = batch.record.note?.split(separator: ",") ?? []
+        if begun.epoch != epoch { (begun, kept) = ((epoch, 0), nil) }
+        let count: Int =
+            part?.slices ?? note.first.flatMap { Int($0) } ?? SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax)
+        let isOld: Bool = note.count == 1 && note[0].first != "+"
+        let kept: KeptText =
+            kept ?? KeptText(SinkText(batch, of: sink, format, slices: max(count, 1), repeatsOldBatch: isOld))
+        self.kept = kept
+        let name: String = "\(sink.plainName)-\(note.count > 1 ? String(note[1]) : "\(sink.id)")-\(epoch)"
+        begun.slices = max(begun.slices, part?.slice ?? 0)
+        if let rows: Range<Int> = part?.rows { return try await post(rows, ofSlice: begun.slices, kept, name: name) }
+        while begun.slices < kept.text.sliceCount {
+            try await post(nil, ofSlice: begun.slices, kept, name: name)
             begun.slices += 1
         }
+        self.kept = nil
     }
 
-    private func post(_ body: [UInt8], key: String) async throws(ConnectorError) {
+    /// Posts some rows of a slice, or all.
+    private func post(_ range: Range<Int>?, ofSlice slice: Int, _ kept: KeptText, name: String)
+        async throws(ConnectorError)
+    {
+        let rows: SinkRows = kept.rows(ofSlice: slice)
+        var body: [UInt8] = kept.text.header
+        let count: Int = rows.append(range, to: &body)
+        guard count > 0 else { return }
+        var key: String = "\(name)-\(slice)"
+        if let range, count < rows.count { key += "-\(range.lowerBound)-\(count)" }
+        let answer: PostAnswer = try await post(body, key: key)
+        guard !(200...299).contains(answer.status) else { return }
+        notBefore = answer.retryAfter.map { .now + $0 }
+        let wait = answer.retryAfter.map { " and asks to wait \($0.components.seconds) s" } ?? ""
+        var error = ConnectorError(
+            "\(url) answers \(answer.status)\(wait): \(answer.text.prefix(Self.refusalShownMax))")
+        if Self.rowStatuses.contains(answer.status) {
+            error.refusal = kept.text.refusal(
+                of: range ?? 0..<count, in: rows, slice: slice, isTooLarge: answer.status == Self.tooLarge)
+        }
+        throw error
+    }
+
+    private func post(_ body: [UInt8], key: String) async throws(ConnectorError) -> PostAnswer {
         let given = try headers.map { (place) throws(ConnectorError) in try Self.headers(secrets.value(place)) } ?? []
         let own = [
             (name: "Content-Type", value: format.description.output?.mediaType ?? "application/octet-stream"),
@@ -76,12 +109,8 @@ actor HTTPSink: SinkTarget {
                 throw ConnectorError("the sink has stopped")
             }
         }
-        let answer = try await poster.post(body, to: url, headers: own + given)
         notBefore = nil
-        guard !(200...299).contains(answer.status) else { return }
-        notBefore = answer.retryAfter.map { .now + $0 }
-        let wait = answer.retryAfter.map { " and asks to wait \($0.components.seconds) s" } ?? ""
-        throw ConnectorError("\(url) answers \(answer.status)\(wait): \(answer.text.prefix(Self.refusalShownMax))")
+        return try await poster.post(body, to: url, headers: own + given)
     }
 
     /// The headers of a text with a line for each. What is wrong is said without them: they are secret.

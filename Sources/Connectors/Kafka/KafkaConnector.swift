@@ -40,7 +40,7 @@ struct KafkaConnector: ConnectorKind {
                     "delivery", .oneOf(["exactly_once", "at_least_once"]),
                     "`exactly_once` needs readers of committed records. It creates the topic `_dataprism.sinks`.",
                     standard: "exactly_once"),
-                .interval("100 milliseconds"),
+                .interval("100 milliseconds"), .onError,
             ] + KafkaAccess.writing + KafkaAccess.properties))
 
     @Sendable private static func complete(_ options: inout [String: String], _ table: String) throws(OptionProblem) {

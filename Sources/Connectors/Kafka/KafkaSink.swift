@@ -22,6 +22,8 @@ package actor KafkaSink: SinkTarget {
     /// Where the next mark will lie at the earliest.
     private var marksEnd: Int64 = 0
     private var progress = Progress(epoch: .min, slices: 0, arrived: 0)
+    /// Of the batch that `progress` is of.
+    private var kept: KeptText?
 
     /// How much of the batch that ends with an epoch has arrived.
     private struct Progress {
@@ -29,6 +31,16 @@ package actor KafkaSink: SinkTarget {
         /// Into how many its rows are cut.
         var slices: Int
         var arrived: Int
+        /// Of the slice after those.
+        var rows: Int = 0
+
+        /// All before a batch's part has arrived, or shall never.
+        mutating func reach(_ part: SinkPart?) {
+            guard let part else { return }
+            slices = part.slices
+            let start: (Int, Int) = (part.slice, part.rows?.lowerBound ?? 0)
+            if (arrived, rows) < start { (arrived, rows) = start }
+        }
     }
 
     private let sliceRowsMax: Int
@@ -76,9 +88,13 @@ package actor KafkaSink: SinkTarget {
             let mark = try await output.mark(of: note.producer, from: note.marksFrom, to: marksEnd)
             // Others can write to the topic of marks, too.
             let arrived = mark.flatMap { KafkaSinkMark($0) }.flatMap {
-                $0.epoch == last.to.epoch && (0...note.slices).contains($0.arrived) ? $0.arrived : nil
+                $0.epoch == last.to.epoch && (0...note.slices).contains($0.arrived) ? $0 : nil
             }
-            progress = Progress(epoch: last.to.epoch, slices: note.slices, arrived: arrived ?? note.arrived)
+            progress = Progress(
+                epoch: last.to.epoch, slices: note.slices, arrived: arrived?.arrived ?? note.arrived,
+                rows: arrived?.rows ?? note.rows)
+            progress.reach(last.part)
+            if progress.arrived == progress.slices { kept = nil }
             // One that never got a record through leaves nothing, however often that happens.
             if hasMarks || mark != nil, !former.contains(note.producer) { former.append(note.producer) }
             return progress.arrived == progress.slices
@@ -93,7 +109,9 @@ package actor KafkaSink: SinkTarget {
             let slices = max(
                 SinkText.sliceCount(batch.rowCount, rowsMax: sliceRowsMax), batch.byteCount / sliceBytesMax)
             progress = Progress(epoch: epoch, slices: slices, arrived: 0)
+            kept = nil
         }
+        progress.reach(batch.record.part)
         let name: String
         if let producer {
             name = producer
@@ -108,28 +126,36 @@ package actor KafkaSink: SinkTarget {
         }
         guard isExact else { return nil }
         return KafkaSinkNote(
-            producer: name, marksFrom: marksEnd, slices: progress.slices, arrived: progress.arrived
+            producer: name, marksFrom: marksEnd, slices: progress.slices, arrived: progress.arrived, rows: progress.rows
         ).text
     }
 
     package func publish(_ batch: SinkBatch) async throws(ConnectorError) {
         guard let producer else { throw ConnectorError("Kafka: a batch was not prepared") }
-        let text = SinkText(batch, of: sink, format, slices: progress.slices, isMessages: true)
-        let hasKey = !sink.key.isEmpty
+        let kept: KeptText =
+            kept ?? KeptText(SinkText(batch, of: sink, format, slices: progress.slices, isMessages: true))
+        self.kept = kept
+        let (hasKey, part): (Bool, Range<Int>?) = (!sink.key.isEmpty, batch.record.part?.rows)
         while progress.arrived < progress.slices {
+            if let part, progress.rows >= part.upperBound { return }
             // The first rows may take minutes. Whoever writes the sink next goes on behind the last mark.
             guard !Task.isCancelled else { throw ConnectorError("Kafka: the sink has stopped") }
             var (rows, next) = (RecordSet(), progress.arrived)
+            // The slices that have rows.
+            var filled: [Int] = []
             repeat {
-                text.rows(ofSlice: next).forEach { key, line, isRemoved in
+                let before: Int = rows.count
+                kept.rows(ofSlice: next).forEach(in: part) { key, line, isRemoved in
                     rows.append(key: hasKey ? key : nil, value: isRemoved && hasKey ? nil : line)
                 }
+                if rows.count > before { filled.append(next) }
                 next += 1
-            } while next < progress.slices && rows.bytes.count < transactionBytes
+            } while part == nil && next < progress.slices && rows.bytes.count < transactionBytes
+            let mark = KafkaSinkMark(
+                epoch: progress.epoch, arrived: part == nil ? next : progress.arrived, rows: part?.upperBound ?? 0)
             var marks = RecordSet()
             if isExact {
                 for former in former { marks.append(key: Array(former.utf8), value: nil) }
-                let mark = KafkaSinkMark(epoch: progress.epoch, arrived: next)
                 marks.append(key: Array(producer.utf8), value: Array(mark.text.utf8))
             }
             do throws(LogError) {
@@ -137,11 +163,22 @@ package actor KafkaSink: SinkTarget {
                 if isExact { (marksEnd, former, hasMarks) = (end, [], true) }
                 transactionBytes = min(transactionBytes + transactionBytesMax / 64, transactionBytesMax)
             } catch {
-                transactionBytes = max(1, min(transactionBytes, rows.bytes.count) / 2)
-                throw ConnectorError(kafka: error)
+                var failure = ConnectorError(kafka: error)
+                if error.code != .recordTooLarge {
+                    transactionBytes = max(1, min(transactionBytes, rows.bytes.count) / 2)
+                } else if filled.count == 1 {
+                    failure.refusal = kept.text.refusal(
+                        of: part ?? 0..<rows.count, in: kept.rows(ofSlice: filled[0]), slice: filled[0],
+                        isTooLarge: true)
+                } else {
+                    // One slice at a time shows which has the row.
+                    transactionBytes = 1
+                }
+                throw failure
             }
-            progress.arrived = next
+            (progress.arrived, progress.rows) = (mark.arrived, mark.rows)
         }
+        self.kept = nil
     }
 }
 
@@ -153,36 +190,47 @@ package struct KafkaSinkNote: Equatable {
     package var marksFrom: Int64
     package var slices: Int
     package var arrived: Int
+    /// Of the slice after those. Not 0 only after a refusal.
+    package var rows: Int
 
-    package var text: String { "\(producer),\(marksFrom),\(slices),\(arrived)" }
+    package var text: String { "\(producer),\(marksFrom),\(slices),\(arrived)" + (rows > 0 ? ",\(rows)" : "") }
 
-    package init(producer: String, marksFrom: Int64, slices: Int, arrived: Int) {
-        (self.producer, self.marksFrom, self.slices, self.arrived) = (producer, marksFrom, slices, arrived)
+    package init(producer: String, marksFrom: Int64, slices: Int, arrived: Int, rows: Int = 0) {
+        (self.producer, self.marksFrom, self.slices, self.arrived, self.rows) = (
+            producer, marksFrom, slices, arrived, rows
+        )
     }
 
     /// nil for a text that is none.
     package init?(_ text: String) {
         let fields = text.split(separator: ",")
-        guard fields.count == 4, let marksFrom = Int64(fields[1]), let slices = Int(fields[2]),
-            let arrived = Int(fields[3]), slices > 0, (0...slices).contains(arrived)
+        guard (4...5).contains(fields.count), let marksFrom = Int64(fields[1]), let slices = Int(fields[2]),
+            let arrived = Int(fields[3]), slices > 0, (0...slices).contains(arrived),
+            let rows = fields.count > 4 ? Int(fields[4]) : 0, rows >= 0
         else { return nil }
-        self.init(producer: String(fields[0]), marksFrom: marksFrom, slices: slices, arrived: arrived)
+        self.init(producer: String(fields[0]), marksFrom: marksFrom, slices: slices, arrived: arrived, rows: rows)
     }
 }
 
-/// What a transaction says in the topic of marks: of the batch that ends with an epoch, so many slices have arrived.
+/// What a transaction says in the topic of marks: of the batch that ends with an epoch, so many slices have arrived, and
+/// so many rows of the next.
 package struct KafkaSinkMark: Equatable {
     package var epoch: Epoch
     package var arrived: Int
+    package var rows: Int
 
-    package var text: String { "\(epoch) \(arrived)" }
+    package var text: String { "\(epoch) \(arrived)" + (rows > 0 ? " \(rows)" : "") }
 
-    package init(epoch: Epoch, arrived: Int) { (self.epoch, self.arrived) = (epoch, arrived) }
+    package init(epoch: Epoch, arrived: Int, rows: Int = 0) {
+        (self.epoch, self.arrived, self.rows) = (epoch, arrived, rows)
+    }
 
     /// nil for bytes that are none.
     package init?(_ bytes: [UInt8]) {
         let fields = String(decoding: bytes, as: UTF8.self).split(separator: " ")
-        guard fields.count == 2, let epoch = Int64(fields[0]), let arrived = Int(fields[1]) else { return nil }
-        self.init(epoch: Epoch(epoch), arrived: arrived)
+        guard (2...3).contains(fields.count), let epoch = Int64(fields[0]), let arrived = Int(fields[1]),
+            let rows = fields.count > 2 ? Int(fields[2]) : 0, rows >= 0
+        else { return nil }
+        self.init(epoch: Epoch(epoch), arrived: arrived, rows: rows)
     }
 }

@@ -58,6 +58,9 @@ package struct ControlHistory: Sendable {
         case .bind(let id, let name, _): "rename \(catalog.name(of: id)) to \(name)"
         case .setDeadLetters(let id, let areDropped):
             "keep dead letters of \(catalog.name(of: id)) " + (areDropped ? "as long as their records" : "for ever")
+        case .order(let id, let orders):
+            (orders.isPaused ? "pause " : "run ") + catalog.name(of: id)
+                + (orders.skipped.map { " without row \($0)" } ?? "")
         case .limit(let id, let bytes):
             "limit \(catalog.name(of: id)) to \(bytes.map { "\($0) bytes" } ?? "the node's memory")"
         }

@@ -298,7 +298,7 @@ package struct ControlState: Sendable {
                     next.add(deployment, change, sequence, start: start, offset: offset, appendTime: appendTime)
                 case .drop(let ids): next.drop(ids)
                 case .bind(let id, let name, _): next.update(id, operation, naming: name)
-                case .setDeadLetters(let id, _), .limit(let id, _): next.update(id, operation)
+                case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
                 }
             if let reason { return .rejected(reason) }
         }

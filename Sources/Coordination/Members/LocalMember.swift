@@ -45,8 +45,11 @@ package actor LocalMember: Member {
         let room = memory.share(.queries)
         for shard in shards.compactMap({ $0.shard(kind, of: name) }) {
             // Made at once, so there must be room before.
-            guard room.set(room.bytes + (await shard.size.bytes)) else { throw Self.tooLarge(name, room.queryError) }
-            guard let found = await shard.rows(asOf: epoch) else {
+            // The changes of a sink have a budget of their own.
+            if kind != .sinks, !room.set(room.bytes + (await shard.size.bytes)) {
+                throw Self.tooLarge(name, room.queryError)
+            }
+            guard let found = await kind == .sinks ? shard.untaken(upTo: epoch) : shard.rows(asOf: epoch) else {
                 throw await Self.missing(name, epoch, in: [shard])
             }
             rows += found

@@ -21,7 +21,8 @@ internal import Logging
     private struct Run {
         /// Rung at each commit, and when it may have to begin or end.
         let committed = Doorbell()
-        let stopped = Doorbell()
+        /// Rung when it has to end, and when its orders may have changed.
+        let told = Doorbell()
         var isStopping = false
         /// nil until it has begun.
         var task: SinkTask?
@@ -36,6 +37,10 @@ internal import Logging
         self.seat = seat
         self.generation = generation
         self.served = served
+        control.accepted.listen(self) { sinks, accepted in
+            guard case .change = accepted.record else { return }
+            for run in sinks.runs.values { run.told.ring() }
+        }
     }
 
     private var state: ControlState { control.state }
@@ -96,6 +101,8 @@ internal import Logging
 
     func run(_ sink: SinkDefinition, since: Epoch, nets: Bool, _ part: Part) async -> SinkRoster.Ending {
         defer { runs[sink.id] = nil }
+        var sink: SinkDefinition = sink
+        sink.hasOlderNodes = !nets
         // A sink that came while the generation began has no open log yet.
         guard let run = runs[sink.id], let log = logs.removeValue(forKey: sink.id) else { return .stopped }
         if let reason = hold(of: sink) { noteFailure(of: sink, reason) }
@@ -119,11 +126,14 @@ internal import Logging
             netsBefore: nets ? since : .min)
         runs[sink.id]?.task = task
         due[sink.id] = nil
-        await withTaskGroup(of: Void.self) { group in
-            group.addTask { await task.run() }
-            group.addTask { await run.stopped.wait() }
-            await group.next()
-            group.cancelAll()
+        while await !task.hasEnded, !Task.isCancelled, runs[sink.id]?.isStopping == false {
+            let orders: SinkOrders? = orders(of: sink)
+            await withTaskGroup(of: Void.self) { [sink] group in
+                if let orders, !orders.isPaused { group.addTask { await task.run(skipping: orders.skipped) } }
+                group.addTask { await self.wait(run, of: sink, while: orders) }
+                await group.next()
+                group.cancelAll()
+            }
         }
         if await task.isFenced { return .fenced }
         let status = await task.status
@@ -131,9 +141,21 @@ internal import Logging
         return status.state == .stopped ? .failed(status.lastError ?? "it has stopped") : .stopped
     }
 
+    /// nil if the sink was dropped, or goes on with another input.
+    private func orders(of sink: SinkDefinition) -> SinkOrders? {
+        state.catalog[sink.relation].map { $0.orders ?? SinkOrders() }
+    }
+
+    /// Until the run has to stop, or has other orders. A sink that is gone keeps its orders until it is stopped.
+    private func wait(_ run: Run, of sink: SinkDefinition, while given: SinkOrders?) async {
+        while !Task.isCancelled, runs[sink.id]?.isStopping == false, (orders(of: sink) ?? given) == given {
+            await run.told.wait()
+        }
+    }
+
     func stop(_ id: Int64) {
         runs[id]?.isStopping = true
-        runs[id]?.stopped.ring()
+        runs[id]?.told.ring()
         runs[id]?.committed.ring()
     }
 
@@ -172,7 +194,8 @@ internal import Logging
         while served.phase != .stopped, !Task.isCancelled {
             let (sinks, epochs) = (state.sinks, generation.progress)
             for sink in sinks {
-                guard let reason = failure(of: sink) else { continue }
+                let pause: String? = orders(of: sink)?.isPaused == true ? "it is paused" : nil
+                guard let reason = failure(of: sink) ?? pause else { continue }
                 throw CoordinationError(
                     .sourceFailed, "sink \"\(state.catalog.name(of: sink.relation))\" cannot start: \(reason)")
             }
@@ -196,6 +219,7 @@ internal import Logging
         var found: [String: ConnectorStatus] = [:]
         for sink in state.sinks {
             var status = await runs[sink.id]?.task?.status ?? statusWithoutTask(sink)
+            if status.state != .stopped, orders(of: sink)?.isPaused == true { status.state = .paused }
             status.node = seat.own?.name.text
             found[state.catalog.name(of: sink.relation)] = status
         }
@@ -262,5 +286,16 @@ private struct CommittedChanges: SinkFeed {
         // The input may have been built again meanwhile.
         _ = try newest()
         return (point, changes)
+    }
+
+    @NodeActor func laterChanges(after epoch: Epoch) async throws(ConnectorError) -> [Delta] {
+        let end: Epoch = try newest().epoch
+        served.pin(end)
+        defer { served.release(end) }
+        do throws(CoordinationError) {
+            return try await group.rows(.sinks, of: sink, asOf: end)
+        } catch {
+            throw ConnectorError(error.message)
+        }
     }
 }

@@ -151,10 +151,11 @@ package struct ViewRead: Sendable {
     private func read(
         _ relations: [RelationID], _ tables: [RelationID], _ query: QueryPlan?, at serving: Serving
     ) async throws(CoordinationError) -> ViewRead {
-        let split = query?.at(clock: serving.clock).split { !tables.contains($0) }
+        let split = query?.at(clock: serving.clock).split { !tables.contains($0) && sink(withDeadLetters: $0) == nil }
         var failure: QueryError?
         var rows = try await rows(of: relations, split?.fragments ?? [:], &failure, at: serving)
         rows.merge(try await tableReads.replayed(tables, to: serving.frontier)) { $1 }
+        for relation in relations { rows[relation]? += try await skippedRows(in: relation) }
         let stopped = Set((relations + tables).flatMap { connectors.staleTables(under: $0) }).sorted()
         // This must come after the rows are read. The epoch that this node considers the newest may be long out of
         // date.
@@ -208,6 +209,20 @@ package struct ViewRead: Sendable {
             }
         }
         return rows
+    }
+
+    private func sink(withDeadLetters id: RelationID) -> SinkDefinition? {
+        id.ownerOfDeadLetters.flatMap { catalog[RelationID($0)] }.flatMap { SinkDefinition($0, state.catalog) }
+    }
+
+    /// The part of a sink's dead letters that its target has refused. No epoch covers it.
+    private func skippedRows(in id: RelationID) async throws(CoordinationError) -> [Delta] {
+        guard let sink: SinkDefinition = sink(withDeadLetters: id) else { return [] }
+        let room = context.configuration.memory.share(.queries)
+        defer { room.set(0) }
+        return try await context.once { () async throws(LogError) in
+            try await SinkLog.deadLetters(of: sink, context.log) { room.set($0) }
+        }
     }
 
     private func isTable(_ name: RelationID) -> Bool {

@@ -124,6 +124,7 @@ package struct StateMove: Sendable, Equatable {
         for node in nodes {
             places.add(node)
             switch node.kind {
+            case .sink(let sink) where sink.deadLetters != nil: break
             case .view, .sink, .temporal, .join:
                 if node.inputs.indices.contains(where: { places.place(ofTable: $0, node) == .unmovable }) {
                     spread.insert(node.id)

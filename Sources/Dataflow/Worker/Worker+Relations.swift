@@ -19,8 +19,9 @@ extension Worker {
             add(node.readers, behind: node)
         }
         unrouted = []
+        let sinks: [RelationID: any Outlet] = sinksOfErrors
         for node in touched.values {
-            let outlets = node.readers.sorted().compactMap(outlet)
+            let outlets = node.readers.sorted().compactMap { sinks[$0] ?? outlet($0) }
             node.operation.errors = outlets.count == 1 ? outlets[0] : ManyOutlet(outlets)
         }
     }

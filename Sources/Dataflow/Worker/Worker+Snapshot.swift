@@ -47,6 +47,7 @@ extension Worker {
         for case let node? in order.lazy.map({ self.nodes[$0] }) {
             switch node.spec.kind {
             case .view(let view): found[view.id] = places.place(of: node.spec.inputs[0])
+            case .sink(let sink) where sink.deadLetters != nil: found[sink.id] = .anywhere
             case .sink(let sink): found[sink.id] = places.place(of: node.spec.inputs[0])
             default: break
             }

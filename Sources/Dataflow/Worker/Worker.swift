@@ -128,7 +128,9 @@ package final class Worker {
             let operation: Operator
             switch spec.kind {
             case .view(let view): operation = OutletOperator(outlets.outlet(view: view, types: spec.types))
-            case .sink(let sink): operation = OutletOperator(outlets.outlet(sink: sink, types: spec.types))
+            case .sink(let sink):
+                let outlet: any Outlet = outlets.outlet(sink: sink, types: spec.types)
+                operation = sink.deadLetters.map { DeadLetterSink(outlet, $0) } ?? OutletOperator(outlet)
             default: operation = try makeOperator(spec, inputs)
             }
             operation.errors = outlets.errorOutlet(owner: spec.owner)

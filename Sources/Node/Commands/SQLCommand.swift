@@ -14,6 +14,7 @@ struct SQLCommand: AsyncParsableCommand {
               dataprism sql -c 'SELECT * FROM revenue ORDER BY total DESC LIMIT 5'
               dataprism sql -f more-views.sql --url http://127.0.0.1:7070
               dataprism sql --csv -c 'SELECT * FROM revenue' > revenue.csv
+              dataprism sql --spreadsheet -c 'SELECT * FROM comments' > comments.csv
               echo 'SELECT * FROM revenue;' | dataprism sql --json
             """)
 
@@ -23,17 +24,21 @@ struct SQLCommand: AsyncParsableCommand {
     @Option(name: .shortAndLong, help: ArgumentHelp("A file of statements to run.", valueName: "file"))
     var file: String?
 
-    @Flag(help: "Print rows as comma-separated values with a header.")
+    @Flag(help: "Print rows as comma-separated values with a header, exactly as they are. For scripts.")
     var csv = false
+
+    @Flag(help: "The same for spreadsheets: a ' comes before each text that they would run as a formula, such as =1+1.")
+    var spreadsheet: Bool = false
 
     @OptionGroup var flags: ClientFlags
 
     func validate() throws {
         if csv, flags.json { throw ValidationError("--csv and --json cannot be combined") }
+        if spreadsheet, flags.json { throw ValidationError("--spreadsheet and --json cannot be combined") }
     }
 
     func run() async throws {
-        let style = AnswerStyle(rows: csv ? .csv : .fitting)
+        let style = AnswerStyle(rows: spreadsheet ? .spreadsheet : csv ? .csv : .fitting)
         var isRight = true
         let text: String? = if let file, command == nil { try SQLConsole.read(file) } else { command }
         if let text {

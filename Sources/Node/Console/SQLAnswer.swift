@@ -1,5 +1,6 @@
 internal import Dataflow
 internal import Foundation
+internal import Reading
 
 /// A node's answer to statements: the rows of the last query, or one word for each statement without rows.
 struct SQLAnswer {
@@ -7,6 +8,8 @@ struct SQLAnswer {
     /// The values by row. nil stands for NULL.
     var cells: [[String?]] = []
     private var isNumber: [Bool] = []
+    /// For each row, which of its values are numbers. Empty if that is not known.
+    private var numbers: [[Bool]] = []
     /// Such as `CREATE TABLE`; empty for a query.
     var results: [String] = []
     /// The number of rows, and how long the query took.
@@ -22,7 +25,7 @@ struct SQLAnswer {
         }
         let columns = answer.headers["dataprism-columns"]?.split(separator: ",", omittingEmptySubsequences: false)
         names = rows.first?.names ?? columns?.map { $0.removingPercentEncoding ?? String($0) } ?? []
-        cells = rows.map(\.values)
+        (cells, numbers) = (rows.map(\.values), rows.map(\.isNumber))
         isNumber = names.indices.map { index in
             rows.allSatisfy { $0.values[index] == nil || $0.isNumber[index] }
         }
@@ -42,6 +45,26 @@ struct SQLAnswer {
         self.summary = summary
     }
 
+    /// The names, and then the rows. Each cell is as `formula` returns it if spreadsheets would run it.
+    func grid(_ formula: (String) -> String) -> [[String?]] {
+        ([names] + cells).enumerated().map { row, values in
+            values.enumerated().map { column, value in
+                guard let value, SpreadsheetText.isFormula(value.utf8) else { return value }
+                return numbers.indices.contains(row - 1) && numbers[row - 1][column] ? value : formula(value)
+            }
+        }
+    }
+
+    /// The first name or text that spreadsheets would run. nil if there is none.
+    var firstFormula: String? {
+        var first: String?
+        _ = grid { formula in
+            first = first ?? formula
+            return formula
+        }
+        return first
+    }
+
     var table: [String] {
         TableText.lines(names, cells.map { $0.map { $0 ?? TableText.null } }, isNumber: isNumber)
     }
@@ -55,6 +78,8 @@ struct AnswerStyle {
         case table, columnByColumn
         /// As comma-separated values with a header, and nothing else.
         case csv
+        /// The same, but spreadsheets run none of the texts.
+        case spreadsheet
     }
 
     var rows = Rows.fitting
@@ -62,9 +87,10 @@ struct AnswerStyle {
     /// The answer as lines for a screen of this width.
     func lines(_ answer: SQLAnswer, columns: Int) -> [String] {
         guard answer.results.isEmpty else { return answer.results.map(TableText.printable) }
-        guard !answer.names.isEmpty else { return rows == .csv ? [] : [answer.summary] }
+        guard !answer.names.isEmpty else { return rows == .csv || rows == .spreadsheet ? [] : [answer.summary] }
         switch rows {
-        case .csv: return CSVText.lines(answer.names, answer.cells)
+        case .csv: return CSVText.lines([answer.names] + answer.cells)
+        case .spreadsheet: return CSVText.lines(answer.grid { "'" + $0 }, quoting: SpreadsheetText.isDelimiter)
         case .columnByColumn: return Self.columnByColumn(answer, columns) + [answer.summary]
         case .table: return answer.table + [answer.summary]
         case .fitting:
@@ -102,14 +128,16 @@ struct AnswerStyle {
 
 /// Rows as in RFC 4180, but with plain line ends. NULL is an empty field, an empty text is `""`.
 enum CSVText {
-    static func lines(_ names: [String], _ rows: [[String?]]) -> [String] {
-        [names.map(field).joined(separator: ",")] + rows.map { $0.map(field).joined(separator: ",") }
+    /// - Parameter quoting: the further bytes that need quotes.
+    static func lines(_ rows: [[String?]], quoting: (UInt8) -> Bool = { _ in false }) -> [String] {
+        rows.map { row in row.map { field($0, quoting) }.joined(separator: ",") }
     }
 
-    private static func field(_ value: String?) -> String {
+    private static func field(_ value: String?, _ quoting: (UInt8) -> Bool) -> String {
         guard let value else { return "" }
-        let isPlain = value.utf8.allSatisfy { $0 != 0x22 && $0 != 0x2C && $0 != 0x0A && $0 != 0x0D }
-        if isPlain, !value.isEmpty { return value }
-        return "\"" + value.replacing("\"", with: "\"\"") + "\""
+        let isPlain = value.utf8.allSatisfy { $0 != 0x22 && $0 != 0x2C && $0 != 0x0A && $0 != 0x0D && !quoting($0) }
+        // Without quotes, readers take these for NULL or for the end of the data.
+        if isPlain, !["", "\\N", "\\."].contains(value) { return value }
+        return "\"" + value.replacingOccurrences(of: "\"", with: "\"\"", options: .literal) + "\""
     }
 }

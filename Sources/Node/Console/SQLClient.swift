@@ -55,7 +55,14 @@ final class SQLClient {
         if isJSON {
             if !answer.body.isEmpty { try output.show([answer.body.trimmingCharacters(in: .newlines)]) }
         } else {
-            try output.show(style.lines(SQLAnswer(answer, time: time), columns: output.columns))
+            let rows = SQLAnswer(answer, time: time)
+            try output.show(style.lines(rows, columns: output.columns))
+            if style.rows == .csv, let formula: String = rows.firstFormula {
+                let shown: String = TableText.printable(String(formula.prefix(40)))
+                complain(
+                    "dataprism: warning: spreadsheets run a text such as \"\(shown)\" as a formula; for them, use --spreadsheet"
+                )
+            }
         }
         return true
     }

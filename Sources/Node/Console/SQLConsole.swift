@@ -102,6 +102,7 @@ final class SQLConsole {
           \\d NAME       shows the columns of a table or view
           \\x            turns on rows shown column by column, or off (\\x off: always tables)
           \\csv          turns on comma-separated values, or off
+          \\spreadsheet  the same for spreadsheets, which then run no text as a formula
           \\watch [S]    repeats the last statement every S seconds (default 2) until Ctrl-C
           \\o [FILE]     sends answers to a file; without a name, to the screen again
           \\i FILE       runs the statements in a file
@@ -129,6 +130,7 @@ final class SQLConsole {
         case "\\dt": return .done(try await execute("SHOW TABLES"))
         case "\\x": return .done(setRows(argument, .columnByColumn))
         case "\\csv": return .done(setRows(argument, .csv))
+        case "\\spreadsheet": return .done(setRows(argument, .spreadsheet))
         case "\\o":
             return .done(
                 try await forgiving {
@@ -175,6 +177,7 @@ final class SQLConsole {
         case .table: print("Rows are shown as a table.")
         case .columnByColumn: print("Rows are shown column by column.")
         case .csv: print("Rows are shown as comma-separated values.")
+        case .spreadsheet: print("Rows are shown as comma-separated values for spreadsheets.")
         }
         return true
     }

@@ -74,6 +74,7 @@ package struct Catalog: Sendable {
             (bindings[before], bindings[name]) = (nil, id)
             update(id) { $0.rename(to: name, statement: statement) }
         case .setDeadLetters(let id, let areDropped): update(id) { $0.dropsDeadLetters = areDropped ? true : nil }
+        case .order(let id, let orders): update(id) { $0.orders = orders == SinkOrders() ? nil : orders }
         }
     }
 
@@ -191,6 +192,8 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case setDeadLetters(RelationID, areDropped: Bool)
     /// Sets ``Relation/memory``.
     case limit(RelationID, memory: Int?)
+    /// Sets ``Relation/orders``.
+    case order(RelationID, SinkOrders)
 }
 
 extension [CatalogOperation] {

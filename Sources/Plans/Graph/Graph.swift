@@ -182,10 +182,19 @@ package enum OperatorKind: Hashable, Sendable, Codable {
         package var id: RelationID
         package var connector: String
         package var options: [String: String]
+        /// Set if it takes dead letters instead of the rows of its inputs. Its node has their types.
+        package var deadLetters: DeadLetters?
+
+        package enum DeadLetters: String, Hashable, Sendable, Codable {
+            /// What its inputs, which are sources, refuse.
+            case ofTable
+            /// The row errors of the operators that it needs. These do the same as those of a view.
+            case ofView
+        }
 
         private enum CodingKeys: String, CodingKey {
             case id = "name"
-            case connector, options
+            case connector, options, deadLetters
         }
 
         package init(id: RelationID, connector: String, options: [String: String]) {

@@ -54,6 +54,8 @@ package struct Relation: Hashable, Sendable, Codable {
     package var memory: Int?
     /// For a sink that goes on where another one has stopped. nil if it is the first.
     package var history: SinkHistory?
+    /// For a sink. nil if it has none.
+    package var orders: SinkOrders?
 
     package struct Cut: Hashable, Sendable, Codable {
         /// Operators with lower ids have seen the deleted records.
@@ -82,7 +84,7 @@ package struct Relation: Hashable, Sendable, Codable {
 
     /// This new sink goes on where `sink` stops, which the same change drops. If it `beginsAnew`, it writes all its rows.
     package mutating func follow(_ sink: Relation, beginsAnew: Bool, _ catalog: Catalog) {
-        (formerName, history) = (sink.formerName, sink.history)
+        (formerName, history, orders) = (sink.formerName, sink.history, sink.orders)
         // One that has no place yet comes from the same change, and never runs.
         if sink.sequence > 0 {
             let inputs: [SinkInput] = SinkInput.all(of: sink, catalog).suffix(SinkHistory.inputsMax)

@@ -86,6 +86,8 @@ package struct TableSchema: Hashable, Sendable, Codable {
     /// Whether a source's rows have a last column with their place in the request that brought them; nil means no. They
     /// have it if one request can go to several partitions, except for tables of the first releases.
     package var hasPlaces: Bool?
+    /// Whether the key's columns may be NULL, as after `UNIQUE NULLS NOT DISTINCT`; nil means no.
+    package var hasNullKeys: Bool?
 
     package enum Format: String, Hashable, Sendable, Codable {
         /// Each record is one JSON object.

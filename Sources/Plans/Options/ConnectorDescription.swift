@@ -18,6 +18,8 @@ package struct ConnectorDescription: Sendable {
         if source?.hasFormat == true { description.source?.formats = formats }
         if sink?.hasFormat == true {
             description.sink?.options.append(.format(among: formats.filter { $0.output != nil }))
+            description.sink?.options += formats.flatMap { $0.output?.options ?? [] }
+            description.sink?.formats = formats
         }
         return description
     }
@@ -85,6 +87,8 @@ package struct ConnectorDescription: Sendable {
         package var options: [ConnectorOption]
         /// Whether it moves bytes, which a format writes. The registry then adds the option `format`.
         package var hasFormat: Bool
+        /// The formats that the node knows. The registry fills this in.
+        package var formats: [FormatDescription] = []
         /// Refuses options that cannot be combined.
         package var check: (@Sendable (_ options: [String: String]) throws(OptionProblem) -> Void)?
 

@@ -80,6 +80,12 @@ package struct ConnectorOption: Sendable {
             standard: standard)
     }
 
+    /// For sinks whose target can refuse single rows.
+    package static let onError: ConnectorOption = ConnectorOption(
+        "on_error", .oneOf(["retry", "skip"]),
+        "What to do with a [row that the target refuses](#refused-rows). `skip` makes it a dead letter of the sink.",
+        standard: "retry")
+
     /// The option that chooses one of these formats.
     package static func format(among formats: [FormatDescription]) -> ConnectorOption {
         ConnectorOption(

@@ -26,8 +26,11 @@ package struct FormatDescription: Sendable {
         package var mediaType: String
         /// Of the names of files, with its dot.
         package var ending: String
+        /// The options that only sinks of this format have.
+        package var options: [ConnectorOption]
 
-        package init(mediaType: String, ending: String) {
+        package init(mediaType: String, ending: String, options: [ConnectorOption] = []) {
+            self.options = options
             self.mediaType = mediaType
             self.ending = ending
         }

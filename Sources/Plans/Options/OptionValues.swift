@@ -57,11 +57,14 @@ package struct OptionValues: Sendable {
     package func flag(_ key: String) throws(OptionError) -> Bool? {
         switch text(key) {
         case nil: return nil
-        case "true", "on", "yes", "1": return true
+        case _ where isOn(key): return true
         case "false", "off", "no", "0": return false
         case .some(let text): throw OptionError(table: owner, option: key, "must be true or false, not '\(text)'")
         }
     }
+
+    /// Whether an option that was checked before is true.
+    package func isOn(_ key: String) -> Bool { ["true", "on", "yes", "1"].contains(text(key)) }
 
     /// Microseconds since 1970.
     package func time(_ key: String) throws(OptionError) -> Int64? {

@@ -51,7 +51,8 @@ final class TextRecordParser: RecordParser {
                 return dp_column(
                     name: text.baseAddress.map { $0 + position }, name_length: names[index].count,
                     type: Self.type(column), detail: detail, limit: limit, stride: column.type.storage.stride,
-                    is_nullable: column.isNullable && !isKey ? 1 : 0, is_key: isKey ? 1 : 0,
+                    is_nullable: column.isNullable && (!isKey || schema.hasNullKeys == true) ? 1 : 0,
+                    is_key: isKey ? 1 : 0,
                     precision: Int32(column.numeric?.precision ?? 0), scale: Int32(column.numeric?.scale ?? 0))
             }
             let parseTime: dp_parse_time = { text, length, kind, out in

@@ -3,6 +3,8 @@ internal import CRecords
 /// The mark that deletes a row of an upsert table: a JSON line `{"_deleted": true, …}` with the key's columns.
 package enum TombstoneMark {
     package static let name = "_deleted"
+    /// What sinks write if a column has the usual name. Of two marks in a record, the last one counts.
+    package static let otherName: String = "__deleted"
 
     /// Whether a record is a JSON object with this mark as one of its own fields. False if it is not a valid JSON
     /// object.

@@ -119,6 +119,14 @@ package struct FormatOutput: Sendable {
     package let isMessages: Bool
     /// Whether the batch was begun by a build up to wire version 6, whose bytes must come again.
     package var repeatsOldBatch = false
+    /// The sink's options, of which some may be the format's.
+    package var options: OptionValues?
+
+    /// The column that readers would take for the mark of a removed row. nil if there is none, or if no reader looks
+    /// for the mark.
+    var markColumn: Int? {
+        repeatsOldBatch || !hasRemovals && key.isEmpty ? nil : columns.firstIndex { $0.name == TombstoneMark.name }
+    }
 
     package init(columns: [ColumnSchema], key: [Int], hasRemovals: Bool, isMessages: Bool) {
         (self.columns, self.key, self.hasRemovals, self.isMessages) = (columns, key, hasRemovals, isMessages)

@@ -43,7 +43,8 @@ extension TreeReader {
             case PG_QUERY__NODE__NODE_CONSTRAINT:
                 let constraint = element.pointee.constraint.pointee
                 let location = Int(constraint.location)
-                guard constraint.contype == PG_QUERY__CONSTR_TYPE__CONSTR_PRIMARY else {
+                table.hasNullKeys = Self.isKeyWithNulls(constraint)
+                guard constraint.contype == PG_QUERY__CONSTR_TYPE__CONSTR_PRIMARY || table.hasNullKeys else {
                     throw Self.unsupported(constraint)
                 }
                 try Self.setPrimaryKey(
@@ -55,6 +56,11 @@ extension TreeReader {
             throw Self.unsupported(node.pointee.constraint.pointee)
         }
         return table
+    }
+
+    /// `UNIQUE NULLS NOT DISTINCT` is a primary key in which NULL is a value like any other.
+    private static func isKeyWithNulls(_ constraint: PgQuery__Constraint) -> Bool {
+        constraint.contype == PG_QUERY__CONSTR_TYPE__CONSTR_UNIQUE && constraint.nulls_not_distinct != 0
     }
 
     private static func setPrimaryKey(
@@ -91,7 +97,8 @@ extension TreeReader {
             case PG_QUERY__CONSTR_TYPE__CONSTR_NOTNULL: column.isNotNull = true
             case PG_QUERY__CONSTR_TYPE__CONSTR_NULL: break
             case PG_QUERY__CONSTR_TYPE__CONSTR_DEFAULT: column.defaultValue = try optional(constraint.raw_expr)
-            case PG_QUERY__CONSTR_TYPE__CONSTR_PRIMARY:
+            case let type where type == PG_QUERY__CONSTR_TYPE__CONSTR_PRIMARY || Self.isKeyWithNulls(constraint):
+                table.hasNullKeys = Self.isKeyWithNulls(constraint)
                 try Self.setPrimaryKey([(column.name, column.location)], Int(constraint.location), of: &table)
             default: throw Self.unsupported(constraint)
             }

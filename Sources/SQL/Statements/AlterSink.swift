@@ -2,14 +2,14 @@ internal import Dataflow
 
 /// Gives a sink another input, of which it writes the difference. Or lets it write all rows of its input anew.
 struct AlterSink: OwnStatement {
-    static let form = "ALTER SINK name SET FROM view | RESTART"
+    static let form = "ALTER SINK name SET FROM view | RESYNC"
     private let name: NameSyntax
-    /// nil to restart.
+    /// nil to write all rows anew.
     private var input: NameSyntax?
 
     init(_ parser: inout StatementParser) throws(Failure) {
         name = try parser.name()
-        if parser.take("RESTART") { return }
+        if parser.take("RESYNC") || parser.take("RESTART") { return }
         try parser.expect("SET FROM")
         input = try parser.name()
     }
@@ -21,10 +21,14 @@ struct AlterSink: OwnStatement {
             let own = catalog.ordered.last(where: { old.dependencies.contains($0.id) })
         else { preconditionFailure("a sink has a node and an input") }
         catalog.apply(.drop([old.id]))
-        let read = input ?? NameSyntax(qualifier: nil, name: own.name, location: name.location)
+        if let input, target.deadLetters != nil || RelationID(input.text).ownerOfDeadLetters != nil {
+            throw .unsupported("SET FROM with dead letters", at: input.location, hint: "Create another sink.")
+        }
+        let ownName: String = own.name + (target.deadLetters == nil ? "" : RelationID.deadSuffix)
+        let read = input ?? NameSyntax(qualifier: nil, name: ownName, location: name.location)
         var new = try CreateSink.deployment(
             old.name, from: read, connector: target.connector, options: target.options,
-            Self.statement(old.statement, from: read.text), catalog
+            target.deadLetters == nil ? Self.statement(old.statement, from: read.text) : old.statement, catalog
         ).0
         if input != nil {
             try check(new.relation, follows: old, format: target.options["format"], at: read)

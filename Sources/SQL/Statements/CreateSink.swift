@@ -32,8 +32,10 @@ struct CreateSink: OwnStatement {
                     "sink \"\(other.name)\" has kept its former name \"\(sinkName.text)\" for what it writes",
                     at: sinkName.location, hint: "Create this one with another name. You can rename it afterwards.")
             }
-            return try Self.deployment(
+            let made: (Deployment, Lowering) = try Self.deployment(
                 sinkName.text, from: input, connector: connector, options: options, binder.text, binder.catalog)
+            try checkMark(made.0.relation, connector: connector, options)
+            return made
         }
     }
 
@@ -42,24 +44,45 @@ struct CreateSink: OwnStatement {
         _ catalog: Catalog
     ) throws(Failure) -> (Deployment, Lowering) {
         let id: RelationID = catalog.newID(for: name)
-        let binder = QueryBinder(catalog: catalog, mode: .maintained)
+        let lowering = Lowering(mode: .maintained, owner: id, catalog: catalog)
+        let source: SinkSource =
+            if let dead = try DeadLetterInput(input, catalog) { dead.lower(lowering) } else {
+                try rows(of: input, lowering)
+            }
+        var sink = OperatorKind.Sink(id: id, connector: connector, options: options)
+        sink.deadLetters = source.deadLetters
+        let node = lowering.node(.sink(sink), source.inputs, source.columns.map(\.type), "Sink \(name): \(connector)")
+        lowering.finish(node)
+        let relation = Relation(
+            id: id, name: name, kind: .sink, columns: source.columns, node: node, key: source.key,
+            isAppendOnly: source.isAppendOnly, dependencies: source.dependencies, statement: statement)
+        return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
+    }
+
+    private static func rows(of input: NameSyntax, _ lowering: Lowering) throws(Failure) -> SinkSource {
+        let binder = QueryBinder(catalog: lowering.catalog, mode: .maintained)
         let (plan, columns) = try binder.relation(input)
         let visible = columns.indices.filter { !columns[$0].isHidden }
-        let lowering = Lowering(mode: .maintained, owner: id, catalog: catalog)
         let result = try lowering.lower(
             try Optimiser.optimise(
                 ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained))
-        let node = lowering.node(
-            .sink(OperatorKind.Sink(id: id, connector: connector, options: options)), [result.id], result.types,
-            "Sink \(name): \(connector)")
-        lowering.finish(node)
         let schema = visible.map {
             ColumnSchema(name: columns[$0].name, type: columns[$0].type, isNullable: columns[$0].isNullable)
         }
-        let relation = Relation(
-            id: id, name: name, kind: .sink, columns: schema, node: node, key: result.bestKey ?? [],
-            isAppendOnly: result.isAppendOnly, dependencies: binder.dependencies, statement: statement)
-        return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
+        return SinkSource(
+            inputs: [result.id], columns: schema, key: result.bestKey ?? [], isAppendOnly: result.isAppendOnly,
+            dependencies: binder.dependencies)
+    }
+
+    /// Refuses columns that leave no name for the mark of a removed row.
+    private func checkMark(_ sink: Relation, connector: String, _ options: [String: String]) throws(Failure) {
+        guard connector != "blackhole", ["json", "csv"].contains(options["format"] ?? FormatDescription.standardName),
+            !sink.isAppendOnly, Set(sink.columns.map(\.name)).isSuperset(of: ["_deleted", "__deleted"])
+        else { return }
+        throw Failure(
+            .duplicateColumn,
+            "\"\(input.text)\" has the columns \"_deleted\" and \"__deleted\", and the sink needs one of these names to mark removed rows",
+            at: input.location, hint: "Give one of them another name in a view.")
     }
 
     private func options(
@@ -94,6 +117,12 @@ struct CreateSink: OwnStatement {
                     at: connector.location,
                     hint: example)
             }
+        }
+        for format in sink.formats where format.name != options["format"] ?? FormatDescription.standardName {
+            guard let option = format.output?.options.lazy.compactMap({ given[$0.name] }).first else { continue }
+            throw Failure(
+                .invalidParameterValue, "option \"\(option.name)\" is only for \(format.title)", at: option.location,
+                hint: "Add format = '\(format.name)'.")
         }
         do throws(OptionProblem) {
             try sink.check?(options)

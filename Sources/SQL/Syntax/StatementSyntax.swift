@@ -33,6 +33,7 @@ package struct CreateTableSyntax: Sendable {
     var columns: [ColumnSyntax] = []
     var primaryKey: [(name: String, location: Int)] = []
     var primaryKeyLocation = -1
+    var hasNullKeys: Bool = false
     package var options: [OptionSyntax] = []
 }
 

@@ -4,6 +4,6 @@ extension SQLSession {
     /// The statements that Dataprism has besides PostgreSQL's.
     package static let ownStatements: [any OwnStatement.Type] =
         SQLCompiler.definitions + [
-            ResumeView.self, Rename.self, SetDeadLetters.self, ResumeSink.self,
+            ResumeView.self, Rename.self, SetDeadLetters.self, OrderSink.self,
         ]
 }

@@ -18,6 +18,8 @@ package struct SinkDefinition: Sendable, Equatable {
     package var input: Int64?
     /// See ``SinkHistory/forgetsUpTo``.
     package var forgetsUpTo: Int64?
+    /// Whether a node of wire version 6 or earlier may take the sink over. Its records then stay as that node knows them.
+    package var hasOlderNodes: Bool = false
 
     /// The last batch, unless the sink has begun anew since.
     package func written(_ last: SinkRecord?) -> SinkRecord? {

@@ -1,37 +1,176 @@
+package import Dataflow
 package import Log
 
 /// The log's record of a sink: the last batch that was written. Only its newest writer can add to it.
 ///
-/// The topic `_dataprism.sink.<name>.<id>` holds one record, the last ``SinkRecord``.
-package struct SinkLog: Sendable {
+/// The topic `_dataprism.sink.<name>.<id>` ends with the last ``SinkRecord``. Before it are the rows that a batch has left
+/// to the next one, in pieces, with the key `<place> <piece>`. The rows that the sink has skipped are in a second topic,
+/// whose name ends with `.dead`, with their place as the key. An append may be repeated, so equal keys count once.
+package actor SinkLog {
+    private let log: any EventLog
     private let writer: any LogWriter
     private let partition: TopicPartition
+    private let deadLetters: TopicPartition
+    private var hasDeadLetters: Bool = false
+    /// By the last epoch of the batch that has left them.
+    private var left: [Epoch: LeftRows] = [:]
     /// The last batch when this was opened.
-    package let last: SinkRecord?
+    package nonisolated let last: SinkRecord?
+
+    private struct LeftRows {
+        var firstOffset: Int64
+        var byteCount: Int = 0
+        /// By place.
+        var encoded: [Substring: [UInt8]] = [:]
+    }
+
+    /// The most bytes of rows that one batch may leave to the next.
+    static let leftBytesMax: Int = 64 << 20
+    /// Any log takes a record of this size.
+    private static let pieceBytes: Int = 256 << 10
+
+    /// The names of a sink's topics. The second exists once it has skipped a row.
+    package static func topics(of sink: SinkDefinition, in log: any EventLog) -> (batches: String, deadLetters: String)
+    {
+        let name: String = "_dataprism.sink.\(sink.plainName).\(sink.id)"
+        return (log.ownTopic(name), log.ownTopic(name + RelationID.deadSuffix))
+    }
 
     /// Fences earlier writers of the sink.
     package init(_ sink: SinkDefinition, _ log: any EventLog) async throws(LogError) {
-        let name = log.ownTopic("_dataprism.sink.\(sink.plainName).\(sink.id)")
-        partition = TopicPartition(name, 0)
+        let (name, dead): (String, String) = Self.topics(of: sink, in: log)
+        let partition = TopicPartition(name, 0)
         try await log.createTopic(name, TopicConfiguration(partitions: 1))
-        writer = try await log.openWriter(name)
-        guard let bytes = try await log.last(1, of: partition).last?.records.records.last?.value else {
-            last = nil
-            return
-        }
-        guard let record = SinkRecord(bytes) else {
+        let writer: any LogWriter = try await log.openWriter(name)
+        let bytes: [UInt8]? = try await log.last(1, of: partition).last?.records.records.last?.value
+        let last: SinkRecord? = bytes.flatMap { SinkRecord($0) }
+        guard bytes == nil || last != nil else {
             throw LogError(.formatUnknown, "the record of sink \"\(sink.name)\" is of a later release")
         }
-        last = record
+        var left: [Epoch: LeftRows] = [:]
+        if let epochs: [Epoch] = last?.epochsWithRows, !epochs.isEmpty {
+            try await Self.read(partition, log) { key, value, offset in Self.add(key, value, at: offset, to: &left) }
+            left = left.filter { epochs.contains($0.key) }
+        }
+        (self.log, self.writer, self.partition, self.last, self.left) = (log, writer, partition, last, left)
+        deadLetters = TopicPartition(dead, 0)
+    }
+
+    /// Passes on all records that have a key.
+    private static func read(
+        _ partition: TopicPartition, _ log: any EventLog, isolation: isolated (any Actor)? = #isolation,
+        _ body: (_ key: String, _ value: [UInt8], _ offset: Int64) throws(LogError) -> Void
+    ) async throws(LogError) {
+        guard let bounds: PartitionBounds = try await log.bounds([partition])[partition] else { return }
+        var offset: Int64 = bounds.earliest
+        while offset < bounds.end {
+            let batches: [RecordBatch] = try await log.read(partition, from: offset, bytesMax: 1 << 20)
+            for batch in batches.compactMap({ $0.slice(offset..<bounds.end) }) {
+                for case (let key?, let value?) in batch.records.records {
+                    try body(String(decoding: key, as: UTF8.self), value, batch.firstOffset)
+                }
+            }
+            offset = batches.last?.end ?? bounds.end
+        }
+    }
+
+    private static func add(_ key: String, _ piece: [UInt8], at offset: Int64, to left: inout [Epoch: LeftRows]) {
+        guard let epoch = Int64(key.prefix { $0 != "." }).map({ Epoch($0) }) else { return }
+        let place: Substring = key.prefix { $0 != " " }
+        var rows: LeftRows = left.removeValue(forKey: epoch) ?? LeftRows(firstOffset: offset)
+        if key.hasSuffix(" 0") { rows.encoded[place] = [] }
+        rows.encoded[place]? += piece
+        rows.byteCount += piece.count
+        left[epoch] = rows
+    }
+
+    private static func decode(_ bytes: [UInt8]) throws(LogError) -> [Delta] {
+        do throws(DeltaCodecError) {
+            return try DeltaCodec.decodeAll(bytes)
+        } catch {
+            throw LogError(.corrupt, "a row that a sink has kept cannot be read: \(error)")
+        }
     }
 
     /// The number of this writer.
-    var number: Int64 { writer.epoch }
+    nonisolated var number: Int64 { writer.epoch }
 
-    func append(_ record: SinkRecord) async throws(LogError) {
-        var records = RecordSet()
+    // MARK: Appends
+
+    func append(_ record: SinkRecord) async throws(LogError) { try await append(record, after: RecordSet(), with: []) }
+
+    /// Also keeps the rows at a place for the next batch.
+    func append(_ record: SinkRecord, leaving rows: [Delta], at place: String) async throws(LogError) {
+        var (bytes, pieces): ([UInt8], RecordSet) = ([], RecordSet())
+        for delta in rows { DeltaCodec.encode(delta, to: &bytes) }
+        for start in stride(from: 0, to: bytes.count, by: Self.pieceBytes) {
+            pieces.append(key: Array("\(place) \(start)".utf8), value: Array(bytes[start...].prefix(Self.pieceBytes)))
+        }
+        try await append(record, after: pieces, with: [])
+    }
+
+    /// Also adds a row of ``TableSchema/rowErrorColumns`` to the dead letters.
+    func append(_ record: SinkRecord, deadLetter: Delta, at place: String) async throws(LogError) {
+        if !hasDeadLetters { try await log.createTopic(deadLetters.topic, TopicConfiguration(partitions: 1)) }
+        hasDeadLetters = true
+        var (bytes, letter): ([UInt8], RecordSet) = ([], RecordSet())
+        DeltaCodec.encode(deadLetter, to: &bytes)
+        letter.append(key: Array(place.utf8), value: bytes)
+        try await append(record, after: RecordSet(), with: [PartitionAppend(partition: deadLetters, records: letter)])
+    }
+
+    private func append(_ record: SinkRecord, after pieces: RecordSet, with others: [PartitionAppend])
+        async throws(LogError)
+    {
+        var records: RecordSet = pieces
         records.append(value: record.encoded)
-        _ = try await writer.append(
-            [PartitionAppend(partition: partition, records: records, neededFrom: .max)], idempotency: nil)
+        let epochs: [Epoch] = record.epochsWithRows
+        let needed: Int64 = epochs.compactMap { left[$0]?.firstOffset }.min() ?? .max
+        let own = PartitionAppend(partition: partition, records: records, neededFrom: needed)
+        let offset: Int64 = try await writer.append([own] + others, idempotency: nil).firstOffsets[0]
+        left = left.filter { epochs.contains($0.key) }
+        for case (let key?, let piece?) in pieces.records {
+            Self.add(String(decoding: key, as: UTF8.self), piece, at: offset, to: &left)
+        }
+    }
+
+    // MARK: Reads
+
+    /// The rows that the batch which ends with an epoch has left to the next one.
+    func rows(leftAt epoch: Epoch) throws(LogError) -> [Delta] {
+        var rows: [Delta] = []
+        for bytes in (left[epoch]?.encoded ?? [:]).values { rows += try Self.decode(bytes) }
+        return rows
+    }
+
+    func byteCount(leftAt epoch: Epoch) -> Int { left[epoch]?.byteCount ?? 0 }
+
+    /// The rows that a sink has skipped, as rows of ``TableSchema/rowErrorColumns``. Any node can read them.
+    ///
+    /// - Throws: `recordTooLarge` once `fits` refuses their bytes.
+    package static func deadLetters(
+        of sink: SinkDefinition, _ log: any EventLog, fits: @Sendable (_ bytes: Int) -> Bool
+    ) async throws(LogError) -> [Delta] {
+        let topic: String = topics(of: sink, in: log).deadLetters
+        var (rows, places, bytes): ([Delta], Set<String>, Int) = ([], [], 0)
+        do throws(LogError) {
+            try await read(TopicPartition(topic, 0), log) { (place, value, _) throws(LogError) in
+                guard places.insert(place).inserted else { return }
+                let letter: [Delta] = try decode(value)
+                bytes += letter.reduce(0) { $0 + $1.byteCount }
+                guard fits(bytes) else { throw LogError(.recordTooLarge, "the dead letters do not fit in memory") }
+                rows += letter
+            }
+        } catch  where error.code == .topicUnknown {
+            return []
+        }
+        return rows
+    }
+}
+
+extension SinkRecord {
+    /// The ends of the batches whose left rows are still needed.
+    package var epochsWithRows: [Epoch] {
+        [inheritsRows ? from?.epoch : nil, leavesRows ? to.epoch : nil].compactMap { $0 }
     }
 }

@@ -8,8 +8,12 @@ package import Log
 /// open ──the last batch may be missing──► take it again ──► prepare
 /// look ──nothing new──► release ──► wait ──► take
 /// publish ──it fails──► open ──► look, or prepare
+/// publish ──rows are refused──► open, with the first half of them as the part
+/// publish ──a part has arrived──► prepare, with the next part
+/// publish ──one row is refused──► (examine) ──► pass ──► open, with the next part; or else pause ──► open
 /// ```
-/// A step that fails is tried again after a pause.
+/// A step that fails is tried again after a pause. Each part is recorded before it goes out, so after a crash no row goes
+/// out together with other rows than before. A row is passed only right after a refusal, when it has surely not arrived.
 package struct SinkProgress: Sendable {
     package enum Step: Sendable, Equatable {
         /// Make the target ready, and ask whether this batch has arrived. Outcome: `opened`.
@@ -22,15 +26,26 @@ package struct SinkProgress: Sendable {
         case wait(after: Epoch)
         case pause(Duration)
         /// Fetch the changes after an epoch, up to a point or else the newest one. If it `nets`, let the rows of different
-        /// workers cancel each other. Outcome: `taken`.
+        /// workers cancel each other. The rows that the batch before has left come with them. Outcome: `taken`.
         case take(after: Epoch, upTo: SinkPoint?, nets: Bool)
         /// Have the target prepare the changes that were taken. Outcome: `prepared`.
         case prepare(SinkRecord)
         /// Append to the sink's log.
         case record(SinkRecord)
         case publish(SinkRecord)
+        /// Find out whether the refused row has changed since the end of its batch. Outcome: `examined`.
+        case examine(SinkRecord)
+        /// Append to the sink's log that the batch goes on without the refused row, which is at this place.
+        case pass(SinkRecord, place: String, Fate)
         /// It has failed for good.
         case end
+    }
+
+    /// What becomes of a refused row.
+    package enum Fate: Sendable, Equatable {
+        case deadLetter
+        /// There it meets its correction.
+        case nextBatch
     }
 
     package enum Outcome: Sendable {
@@ -41,7 +56,10 @@ package struct SinkProgress: Sendable {
         /// `count` rows come or go. Before they were netted, they were `gross`.
         case taken(upTo: SinkPoint, count: Int64, gross: Int64)
         case prepared(note: String?)
+        case examined(hasChanged: Bool)
         case failed(ConnectorError)
+        /// It was cancelled, and may have been done or not.
+        case interrupted
     }
 
     package struct Settings: Sendable {
@@ -74,12 +92,23 @@ package struct SinkProgress: Sendable {
     private var taken: Int64?
     private var complete: Int64
     private var report: ConnectorStatus
+    /// Whether the batch that ends at `position` has left rows to the next one.
+    private var hasLeftRows: Bool
+    private let sink: SinkDefinition
+    /// See ``SinkOrders/skipped``.
+    package var skipped: String?
+    /// The last refusal of a single row.
+    package private(set) var refused: ConnectorError?
+
+    /// A refused row is tried again at least this often, so that a correction is soon noticed.
+    private static let refusalPauseMax: Duration = .seconds(5)
 
     /// - Parameters:
     ///   - last: the newest record of the sink's log.
     ///   - now: in nanoseconds, as all times here.
     package init(_ sink: SinkDefinition, last: SinkRecord?, settings: Settings, now: Int64) {
-        self.settings = settings
+        (self.sink, self.settings) = (sink, settings)
+        hasLeftRows = sink.written(last)?.leavesRows == true
         step = .open(last?.note == SinkRecord.arrived ? nil : sink.written(last))
         recorded = last
         position = sink.written(last)?.to
@@ -103,7 +132,22 @@ package struct SinkProgress: Sendable {
 
     package mutating func handle(_ outcome: Outcome, now: Int64) {
         switch (step, outcome) {
+        case (.publish(let batch), .failed(let error)) where error.refusal != nil && !sink.hasOlderNodes:
+            return narrow(batch, error)
+        case (.examine(let batch), .examined(hasChanged: true)): return pass(batch, .nextBatch)
+        case (.examine(let batch), .examined): return wait(at: batch, nil)
+        case (.examine(let batch), .failed(let error)) where !error.isFinal: return wait(at: batch, error.message)
         case (_, .failed(let error)): return fail(error)
+        case (_, .interrupted): return step = again
+        case (.pass(let batch, _, let fate), .done):
+            (recorded, hasLeftRows, step) = (batch, batch.leavesRows, .open(batch))
+            pendingCount = pendingCount.map { $0 - 1 }
+            if fate == .deadLetter { report.skipped = (report.skipped ?? 0) + 1 }
+            return goOn()
+        case (.publish(var batch), .done) where batch.part?.rows != nil:
+            batch.part = batch.part?.next(times: 2)
+            step = .prepare(batch)
+            return goOn()
         case (.pause, .done): return step = afterPause
         case (.open(let last), .opened(let hasArrived)): step = opened(hasArrived ? nil : last)
         case (.look, .looked(let newest)):
@@ -124,14 +168,17 @@ package struct SinkProgress: Sendable {
             recorded = batch
             step = batch.note == SinkRecord.arrived ? arrived() : .publish(batch)
         case (.publish(var batch), .done):
-            batch.note = SinkRecord.arrived
+            (batch.note, batch.part) = (SinkRecord.arrived, nil)
             step = settings.knowsArrival ? arrived() : .record(batch)
         default: preconditionFailure("\(outcome) is no outcome of \(step)")
         }
         // A batch that was tried in vain comes to its last step again and again.
-        guard !hasBatch else { return }
+        if !hasBatch { goOn() }
+    }
+
+    private mutating func goOn() {
         settings.backoff.reset()
-        report.state = .running
+        (report.state, report.refusedAt, refused) = (.running, nil, nil)
     }
 
     /// - Parameter missing: the recorded batch, unless it is known to have arrived.
@@ -151,6 +198,7 @@ package struct SinkProgress: Sendable {
     private mutating func took(upTo end: SinkPoint, _ count: Int64, _ gross: Int64, _ now: Int64) -> Step {
         var batch = SinkRecord(writer: settings.writer, from: position, to: end)
         batch.isNetted = count < gross
+        (batch.inheritsRows, hasLeftRows) = (hasLeftRows, false)
         position = end
         guard count == 0 else {
             (pendingCount, taken) = (count, now)
@@ -182,8 +230,48 @@ package struct SinkProgress: Sendable {
         report.state = error.isFinal ? .stopped : .waiting
         guard !error.isFinal else { return step = .end }
         report.restarts += 1
-        // A batch whose publication has failed may have arrived or not.
-        afterPause = if case .publish(let batch) = step { .open(batch) } else { step }
-        step = .pause(settings.backoff.next())
+        (afterPause, step) = (again, .pause(settings.backoff.next()))
+    }
+
+    /// What to do after a step that may have been done or not.
+    private var again: Step {
+        switch step {
+        case .publish(let batch), .examine(let batch): .open(batch)
+        default: step
+        }
+    }
+
+    // MARK: Refused rows
+
+    private mutating func narrow(_ batch: SinkRecord, _ error: ConnectorError) {
+        var batch = batch
+        batch.part = error.refusal?.part
+        guard batch.part?.rows?.count == 1 else {
+            batch.part = batch.part?.firstHalf
+            return step = .open(batch)
+        }
+        refused = error
+        guard sink.options["on_error"] == "skip" || skipped == batch.place else { return step = .examine(batch) }
+        pass(batch, .deadLetter)
+    }
+
+    private var refusalText: String { "the row \(refused?.refusal?.name ?? "") is refused: \(refused?.message ?? "")" }
+
+    private mutating func pass(_ batch: SinkRecord, _ fate: Fate) {
+        var rest = batch
+        // Refused rows often follow each other.
+        rest.part = batch.part?.next(times: 1)
+        if fate == .nextBatch { rest.leavesRows = true }
+        report.lastError = refusalText + (fate == .nextBatch ? ". It has changed since" : ". It was skipped")
+        step = .pass(rest, place: batch.place, fate)
+    }
+
+    /// - Parameter problem: why a correction cannot help now. nil if it can.
+    private mutating func wait(at batch: SinkRecord, _ problem: String?) {
+        let remedy: String = problem.map { "Corrections are not seen: \($0). Mend" } ?? "Correct it, mend"
+        report.lastError = "\(refusalText). \(remedy) the target, or skip it with ALTER SINK … SKIP"
+        (report.state, report.refusedAt) = (.waiting, batch.place)
+        report.restarts += 1
+        (afterPause, step) = (.open(batch), .pause(min(settings.backoff.next(), Self.refusalPauseMax)))
     }
 }

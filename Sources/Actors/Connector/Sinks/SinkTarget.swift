@@ -16,6 +16,9 @@ package protocol SinkTarget: Sendable {
     func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String?
 
     /// Makes the batch visible. A second call has no further effect.
+    ///
+    /// A target that can refuse rows says which in ``ConnectorError/refusal``. From then on the record has a
+    /// ``SinkRecord/part``, and only that goes out.
     func publish(_ batch: SinkBatch) async throws(ConnectorError)
 
     /// Whether ``open(_:)`` can find out that a batch has arrived. If not, the log notes it. After that the workers may
@@ -56,6 +59,14 @@ package struct SinkRecord: Sendable, Hashable {
     package var note: String?
     /// Whether rows of different workers cancel each other in it.
     package var isNetted = false
+    /// nil unless the target has refused rows of it.
+    package var part: SinkPart?
+    /// Whether it has left rows to the next batch, and whether it has such rows of the batch before. ``SinkLog`` keeps them.
+    package var leavesRows: Bool = false
+    package var inheritsRows: Bool = false
+
+    /// Where its part begins, such as `42.0.17`.
+    package var place: String { "\(to.epoch).\(part?.slice ?? 0).\(part?.rows?.lowerBound ?? 0)" }
 
     /// The note of a batch that has arrived at a target which cannot tell.
     package static let arrived = "arrived"
@@ -69,6 +80,7 @@ package struct SinkRecord: Sendable, Hashable {
 
     /// `1`, the writer, then epoch, clock and frontier of both points, `-` for what is not there, and the note if there is one.
     /// If an input was exchanged or rows were netted, `2`, the inputs of both points and `net` or `-` take the place of the `1`.
+    /// If rows were refused, `3`, the part, `leaves` or `-`, and `inherits` or `-` come before all that.
     package var encoded: [UInt8] {
         func text(_ point: SinkPoint?) -> String {
             guard let point else { return "- - -" }
@@ -77,13 +89,19 @@ package struct SinkRecord: Sendable, Hashable {
         let inputs: [String] = [from?.input, to.input].map { $0.map { "\($0)" } ?? "-" }
         let head: String =
             inputs == ["-", "-"] && !isNetted ? "1" : "2 \(inputs[0]) \(inputs[1]) \(isNetted ? "net" : "-")"
-        return Array(("\(head) \(writer) \(text(from)) \(text(to))" + (note.map { " " + $0 } ?? "")).utf8)
+        let rows: [String] = [part?.text ?? "-", leavesRows ? "leaves" : "-", inheritsRows ? "inherits" : "-"]
+        let front: String = rows == ["-", "-", "-"] ? "" : "3 \(rows.joined(separator: " ")) "
+        return Array(("\(front)\(head) \(writer) \(text(from)) \(text(to))" + (note.map { " " + $0 } ?? "")).utf8)
     }
 
     /// nil if the bytes are no such record, or come from a later release.
     package init?(_ bytes: [UInt8]) {
         var fields = String(decoding: bytes, as: UTF8.self).split(separator: " ")
-        var head: [Substring] = ["2", "-", "-", "-"]
+        var (front, head): ([Substring], [Substring]) = (["3", "-", "-", "-"], ["2", "-", "-", "-"])
+        if fields.count > 4, fields[0] == "3" {
+            front = Array(fields[..<4])
+            fields.removeFirst(4)
+        }
         if fields.count > 4, fields[0] == "2" {
             head = Array(fields[..<4])
             fields.replaceSubrange(..<4, with: ["1"])
@@ -99,6 +117,8 @@ package struct SinkRecord: Sendable, Hashable {
         self.init(writer: writer, from: point(2), to: to, note: fields.count > 8 ? String(fields[8]) : nil)
         from?.input = Int64(head[1])
         (self.to.input, isNetted) = (Int64(head[2]), head[3] == "net")
+        (part, leavesRows, inheritsRows) = (SinkPart(front[1]), front[2] == "leaves", front[3] == "inherits")
+        guard part != nil || front[1] == "-" else { return nil }
     }
 }
 

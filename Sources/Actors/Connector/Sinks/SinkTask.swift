@@ -1,5 +1,6 @@
 package import Dataflow
 package import Log
+internal import Reading
 
 /// The committed changes of a sink's input.
 package protocol SinkFeed: Sendable {
@@ -15,6 +16,9 @@ package protocol SinkFeed: Sendable {
     func changes(
         after epoch: Epoch, upTo end: SinkPoint?
     ) async throws(ConnectorError) -> (upTo: SinkPoint, changes: [Delta])
+
+    /// The changes after the last ones that were requested, which end with this epoch. Both stay as they are.
+    func laterChanges(after epoch: Epoch) async throws(ConnectorError) -> [Delta]
 }
 
 /// Sends a sink's changes to its target, independently of all views. ``SinkProgress`` decides each step.
@@ -29,6 +33,10 @@ package actor SinkTask {
     private var progress: SinkProgress
     /// Of the batch that is on its way.
     private var changes: [Delta] = []
+    /// nil until a row of that batch is refused.
+    private var corrections: SinkCorrections?
+    /// The newest epoch that `corrections` knows, and when they may be read again, in nanoseconds.
+    private var examined: (epoch: Epoch, until: Int64) = (.min, .min)
     /// It has stopped because another process has opened the sink's log.
     package private(set) var isFenced = false
 
@@ -52,20 +60,24 @@ package actor SinkTask {
     /// Whether all changes up to an epoch are written.
     package func isComplete(upTo epoch: Epoch) -> Bool { progress.isComplete(upTo: epoch) }
 
-    /// Runs until it is cancelled or fails for good, as when another process writes for the sink.
-    package func run() async {
-        while !Task.isCancelled, progress.step != .end {
+    /// Whether it has failed for good, as when another process writes for the sink.
+    package var hasEnded: Bool { progress.step == .end }
+
+    /// Runs until it is cancelled or has ended. The next call goes on from there.
+    ///
+    /// - Parameter skipped: see ``SinkOrders/skipped``.
+    package func run(skipping skipped: String? = nil) async {
+        progress.skipped = skipped
+        while !Task.isCancelled, !hasEnded {
             let outcome: SinkProgress.Outcome
             do throws(ConnectorError) {
                 outcome = try await carryOut(progress.step)
             } catch {
-                if Task.isCancelled { break }
-                outcome = .failed(error)
+                outcome = Task.isCancelled && !error.isFinal ? .interrupted : .failed(error)
             }
             progress.handle(outcome, now: MonotonicClock.nanoseconds)
-            if !progress.hasBatch { changes = [] }
+            if !progress.hasBatch { (changes, corrections, examined) = ([], nil, (.min, .min)) }
         }
-        changes = []
     }
 
     private func carryOut(_ step: SinkProgress.Step) async throws(ConnectorError) -> SinkProgress.Outcome {
@@ -76,23 +88,79 @@ package actor SinkTask {
         case .wait(let epoch): await feed.wait(after: epoch)
         case .pause(let duration): await Doorbell().wait(atMost: duration)
         case .take(let epoch, let end, let nets):
-            let (point, gross) = try await feed.changes(after: epoch, upTo: end)
+            let left: [Delta] = try await logging { () async throws(LogError) in try await log.rows(leftAt: epoch) }
+            let (point, new) = try await feed.changes(after: epoch, upTo: end)
+            let (gross, nets): ([Delta], Bool) = (left + new, nets || !left.isEmpty)
             changes = nets ? netted(gross) : gross
             let count: Int64 = SinkBatch.count(changes)
             return .taken(upTo: point, count: count, gross: nets ? SinkBatch.count(gross) : count)
         case .prepare(let record):
             return .prepared(note: try await target.prepare(SinkBatch(record: record, changes: changes)))
-        case .record(let record):
-            do throws(LogError) {
-                try await log.append(record)
-            } catch {
-                isFenced = error.code == .fenced
-                throw ConnectorError(error)
-            }
+        case .record(let record): try await logging { () async throws(LogError) in try await log.append(record) }
         case .publish(let record): try await target.publish(SinkBatch(record: record, changes: changes))
+        case .examine(let record): return .examined(hasChanged: try await hasRefusedRowChanged(since: record.to.epoch))
+        case .pass(let record, let place, .nextBatch):
+            let rows: [Delta] = corrections?.changes(behind: refusal.row) ?? []
+            try await logging { () async throws(LogError) in try await log.append(record, leaving: rows, at: place) }
+        case .pass(let record, let place, .deadLetter):
+            let letter: Delta = deadLetter
+            try await logging { () async throws(LogError) in try await log.append(record, deadLetter: letter, at: place)
+            }
         case .end: break
         }
         return .done
+    }
+
+    private func logging<Value: Sendable>(_ work: () async throws(LogError) -> Value) async throws(ConnectorError)
+        -> Value
+    {
+        do throws(LogError) {
+            return try await work()
+        } catch {
+            isFenced = error.code == .fenced
+            throw ConnectorError(error)
+        }
+    }
+
+    // MARK: Refused rows
+
+    /// How much of a row its dead letter has.
+    private static let letterBytesMax: Int = 64 << 10
+    /// Between two looks at the later changes lies so many times what the last one took.
+    private static let examineShare: Int64 = 10
+
+    private var refusal: SinkRefusal {
+        guard let refusal = progress.refused?.refusal else { preconditionFailure("\(progress.step) without a refusal") }
+        return refusal
+    }
+
+    private func hasRefusedRowChanged(since epoch: Epoch) async throws(ConnectorError) -> Bool {
+        guard await log.byteCount(leftAt: epoch) < SinkLog.leftBytesMax else {
+            throw ConnectorError(
+                "more than \(SinkLog.leftBytesMax >> 20) MiB of one batch were refused; RESYNC begins anew")
+        }
+        if corrections?.hasChanged(refusal.row) == true { return true }
+        let (began, newest): (Int64, Epoch) = (MonotonicClock.nanoseconds, try await feed.newest().epoch)
+        guard newest > max(epoch, examined.epoch), began >= examined.until else { return false }
+        let later: [Delta] = netted(try await feed.laterChanges(after: epoch))
+        if corrections == nil { corrections = SinkCorrections(changes, of: sink) }
+        corrections?.read(later)
+        examined = (newest, began + (MonotonicClock.nanoseconds - began) * Self.examineShare)
+        return corrections?.hasChanged(refusal.row) == true
+    }
+
+    /// The refused row as one of ``TableSchema/rowErrorColumns``.
+    private var deadLetter: Delta {
+        var row: [UInt8] = []
+        let output = FormatOutput(columns: sink.columns, key: sink.key, hasRemovals: true, isMessages: false)
+        JSONRecordFormat().writer(output)?.append(
+            refusal.row.columns, row: 0, isRemoved: refusal.row.weight(at: 0) < 0, to: &row)
+        let texts: [String] = [
+            (refusal.isTooLarge ? SQLState.programLimitExceeded : .dataException).rawValue,
+            progress.refused?.message ?? "",
+            String(decoding: row.prefix(Self.letterBytesMax), as: UTF8.self),
+        ]
+        return Delta(columns: texts.map { Column.repeating(.text($0), type: .text, count: 1) }, count: 1)
     }
 
     /// The same changes without rows that cancel each other, within the budget of backlogs.

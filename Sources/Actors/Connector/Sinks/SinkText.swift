@@ -33,6 +33,7 @@ package struct SinkText {
             columns: sink.columns, key: sink.key, hasRemovals: !sink.isAppendOnly && !(isMessages && !sink.key.isEmpty),
             isMessages: isMessages)
         output.repeatsOldBatch = repeatsOldBatch
+        output.options = OptionValues(sink.name, sink.options, format.description.output?.options ?? [])
         guard let writer = format.writer(output) else {
             preconditionFailure("format \(format.description.name) describes an output, but has no writer")
         }
@@ -85,7 +86,7 @@ package struct SinkText {
     }
 
     /// An encoded key, as long as its batch lives.
-    private struct Key: Hashable {
+    struct Key: Hashable {
         private let bytes: UnsafeBufferPointer<UInt8>
 
         init(_ keys: EncodedKeys, _ row: Int) {
@@ -125,11 +126,33 @@ package struct SinkText {
             rows.bytes.append(contentsOf: rowEnd)
             rows.entries.append(
                 SinkRows.Entry(
-                    start: start, text: text, end: rows.bytes.count, isRemoved: weight < 0, times: Int(weight.magnitude)
+                    start: start, text: text, end: rows.bytes.count, isRemoved: weight < 0,
+                    times: Int(weight.magnitude), place: place
                 ))
         }
         rows.sort()
         return rows
+    }
+
+    /// How much of a row names it.
+    private static let nameBytesMax: Int = 200
+
+    /// Says that a target has refused these of a slice's rows.
+    package func refusal(of range: Range<Int>, in rows: SinkRows, slice: Int, isTooLarge: Bool) -> SinkRefusal? {
+        var first: SinkRows.Entry?
+        rows.forEachEntry(in: range.prefix(1)) { first = $0 }
+        guard let first else { return nil }
+        let delta: Delta = changes[Int(first.place.delta)]
+        var row: Delta = [first.place.row].withUnsafeBufferPointer { delta.gather($0) }
+        row.weights = Column.repeating(.bigint(first.isRemoved ? -1 : 1), type: .bigint, count: 1)
+        var name: [UInt8] = []
+        let shown: [Int] = sink.key + sink.columns.indices.filter { !sink.key.contains($0) }
+        JSONFormat.appendRow(shown.map { sink.columns[$0].name }, shown.map { row.columns[$0] }, row: 0, to: &name)
+        return SinkRefusal(
+            part: SinkPart(slices: sliceCount, slice: slice, rows: range, size: rows.count), row: row,
+            name: String(decoding: name.prefix(Self.nameBytesMax), as: UTF8.self)
+                + (name.count > Self.nameBytesMax ? "…" : "") + (first.isRemoved ? " (its removal)" : ""),
+            isTooLarge: isTooLarge)
     }
 }
 
@@ -144,6 +167,8 @@ package struct SinkRows {
         var isRemoved: Bool
         /// How many equal rows were added or removed.
         var times: Int
+        /// Where it is among the changes.
+        var place: (delta: Int32, row: Int32)
     }
 
     fileprivate let hasKey: Bool
@@ -169,34 +194,65 @@ package struct SinkRows {
         return order == 0 ? a.count - b.count : Int(order)
     }
 
-    /// Passes on each row: its key (empty if it has none), its line, and whether it was removed.
-    package func forEach(
-        _ body: (_ key: UnsafeRawBufferPointer, _ line: UnsafeRawBufferPointer, _ isRemoved: Bool) throws -> Void
-    ) rethrows {
-        try bytes.withUnsafeBytes { bytes in
+    /// Passes on the rows with these numbers. Equal rows come as often as they occur.
+    fileprivate func forEachEntry(in range: Range<Int>?, _ body: (Entry) -> Void) {
+        var number: Int = 0
+        bytes.withUnsafeBytes { bytes in
             for (index, entry) in entries.enumerated() {
-                let key = bytes[entry.start..<entry.text]
                 if entry.isRemoved, hasKey, index + 1 < entries.count {
                     // The key's new row replaces the old one.
-                    let next = entries[index + 1]
+                    let (key, next) = (bytes[entry.start..<entry.text], entries[index + 1])
                     if !next.isRemoved, Self.compare(key, bytes[next.start..<next.text]) == 0 { continue }
                 }
-                for _ in 0..<entry.times {
-                    try body(
-                        UnsafeRawBufferPointer(rebasing: key),
-                        UnsafeRawBufferPointer(rebasing: bytes[entry.text..<entry.end]), entry.isRemoved)
-                }
+                for _ in (number..<number + entry.times).clamped(to: range ?? 0..<Int.max) { body(entry) }
+                number += entry.times
+            }
+        }
+    }
+
+    package var count: Int {
+        var count: Int = 0
+        forEachEntry(in: nil) { _ in count += 1 }
+        return count
+    }
+
+    /// Passes on each row, or those with these numbers: its key (empty if it has none), its line, and whether it was
+    /// removed.
+    package func forEach(
+        in range: Range<Int>? = nil,
+        _ body: (_ key: UnsafeRawBufferPointer, _ line: UnsafeRawBufferPointer, _ isRemoved: Bool) -> Void
+    ) {
+        bytes.withUnsafeBytes { bytes in
+            forEachEntry(in: range) { entry in
+                body(
+                    UnsafeRawBufferPointer(rebasing: bytes[entry.start..<entry.text]),
+                    UnsafeRawBufferPointer(rebasing: bytes[entry.text..<entry.end]), entry.isRemoved)
             }
         }
     }
 
     /// Appends the lines to a text. Returns how many there are.
-    package func append(to text: inout [UInt8]) -> Int {
+    package func append(_ range: Range<Int>? = nil, to text: inout [UInt8]) -> Int {
         var count = 0
-        forEach { _, line, _ in
+        forEach(in: range) { _, line, _ in
             text.append(contentsOf: line)
             count += 1
         }
         return count
+    }
+}
+
+/// The text of the batch that is on its way, so that a target makes it once for all tries and parts.
+package final class KeptText {
+    package let text: SinkText
+    private var last: (slice: Int, rows: SinkRows)?
+
+    package init(_ text: SinkText) { self.text = text }
+
+    package func rows(ofSlice slice: Int) -> SinkRows {
+        if let last, last.slice == slice { return last.rows }
+        let rows: SinkRows = text.rows(ofSlice: slice)
+        last = (slice, rows)
+        return rows
     }
 }

@@ -52,9 +52,10 @@ final class CSVMessageReader: RecordReader {
         guard table.primaryKey.count == 1 else {
             return builder.addRefusal(key, because: "a key of several columns cannot be read beside CSV")
         }
+        let isNull: Bool = table.hasNullKeys == true && key.count == 1 && key[0] == CSVWriter.nullKey
         for index in table.columns.indices {
             if index > 0 { builder.bytes.append(UInt8(ascii: ",")) }
-            if index == table.primaryKey[0] { CSVWriter.appendQuoted(key, to: &builder.bytes) }
+            if index == table.primaryKey[0], !isNull { CSVWriter.appendQuoted(key, to: &builder.bytes) }
         }
         return .deletion
     }

@@ -16,7 +16,15 @@ package struct CSVRecordFormat: LogForm {
                 "What stands before a quote inside a quoted field. By default, the quote is doubled."),
             ConnectorOption("null", .text, "The text that stands for NULL."),
         ],
-        endings: [".csv", ".tsv"], output: .init(mediaType: "text/csv", ending: ".csv"), logForm: .csv
+        endings: [".csv", ".tsv"],
+        output: .init(
+            mediaType: "text/csv", ending: ".csv",
+            options: [
+                ConnectorOption(
+                    "spreadsheet", .boolean,
+                    "For CSV: puts `'` before each text and name that [spreadsheets](#spreadsheets) would run as a formula.",
+                    standard: "false")
+            ]), logForm: .csv
     ) { (table, given) throws(OptionProblem) in
         guard table.columns.suffix(given.count).allSatisfy({ given.contains($0.name) }) else {
             throw OptionProblem(

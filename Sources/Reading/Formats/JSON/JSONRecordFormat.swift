@@ -92,15 +92,28 @@ final class JSONReader: RecordReader {
 private final class JSONWriter: RowWriter {
     private let names: [String]
     private let mark: [UInt8]
+    private let markColumn: Int?
+
+    private static let endOfRemoved: [UInt8] = Array(",\"\(TombstoneMark.otherName)\":true}".utf8)
+    private static let endOfKept: [UInt8] = Array(",\"\(TombstoneMark.otherName)\":false}".utf8)
 
     init(_ output: FormatOutput) {
         names = output.columns.map(\.name)
+        markColumn = output.markColumn
         mark = Array(("\"\(TombstoneMark.name)\":true" + (names.isEmpty ? "" : ",")).utf8)
     }
 
     func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
         let start = bytes.count
         JSONFormat.appendRow(names, columns, row: row, to: &bytes)
-        if isRemoved { bytes.insert(contentsOf: mark, at: start + 1) }
+        guard let markColumn else {
+            if isRemoved { bytes.insert(contentsOf: mark, at: start + 1) }
+            return
+        }
+        let column: Column = columns[markColumn]
+        let looksKept: Bool = column.isNull(row) || column.type == .boolean && column.datum(at: row) == .boolean(false)
+        guard isRemoved || !looksKept else { return }
+        bytes.removeLast()
+        bytes.append(contentsOf: isRemoved ? Self.endOfRemoved : Self.endOfKept)
     }
 }

@@ -21,6 +21,7 @@ enum TableBinder {
             format: options.logForm, connector: options.connector,
             options: options.options, rules: rules(ofTopic: options.topic ?? name, catalog) ?? options.rules)
         schema.id = catalog.newID(for: name)
+        if create.hasNullKeys { schema.hasNullKeys = true }
         do throws(OptionProblem) {
             try options.check(schema)
         } catch {
@@ -141,7 +142,7 @@ enum TableBinder {
                     .duplicateColumn, "column \"\(name)\" appears twice in primary key constraint", at: location)
             }
             key.append(index)
-            columns[index].isNullable = false
+            if !create.hasNullKeys { columns[index].isNullable = false }
         }
         return key
     }

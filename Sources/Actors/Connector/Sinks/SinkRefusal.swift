@@ -1,0 +1,61 @@
+package import Dataflow
+
+/// Where in a batch a sink goes on, once its target has refused some rows. All rows before it have arrived, or were
+/// passed.
+package struct SinkPart: Sendable, Hashable {
+    /// Into how many slices the batch is cut (``SinkText``).
+    package var slices: Int
+    package var slice: Int
+    /// The rows of the slice that go out next, alone. nil for this slice and all later ones, as they are.
+    package var rows: Range<Int>?
+    /// How many rows the slice has. 0 without ``rows``.
+    package var size: Int = 0
+
+    package init(slices: Int, slice: Int, rows: Range<Int>? = nil, size: Int = 0) {
+        (self.slices, self.slice, self.rows, self.size) = (slices, slice, rows, size)
+    }
+
+    var firstHalf: SinkPart {
+        let half: Range<Int>? = rows.map { $0.prefix($0.count / 2) }
+        return SinkPart(slices: slices, slice: slice, rows: half, size: size)
+    }
+
+    /// What follows: so many times as many rows, or the later slices.
+    func next(times: Int) -> SinkPart {
+        guard let rows, rows.upperBound < size else { return SinkPart(slices: slices, slice: slice + 1) }
+        return SinkPart(
+            slices: slices, slice: slice, rows: (rows.upperBound..<size).prefix(times * rows.count), size: size)
+    }
+
+    var text: String {
+        ([slices, slice] + (rows.map { [$0.lowerBound, $0.upperBound, size] } ?? [])).map { "\($0)" }.joined(
+            separator: ",")
+    }
+
+    /// nil for a text that is none.
+    init?(_ text: Substring) {
+        let numbers: [Int] = text.split(separator: ",").compactMap { Int($0) }
+        guard [2, 5].contains(numbers.count), numbers[0] > 0, (0...numbers[0]).contains(numbers[1]) else { return nil }
+        self.init(slices: numbers[0], slice: numbers[1])
+        guard numbers.count == 5 else { return }
+        guard slice < slices, 0 <= numbers[2], numbers[2] < numbers[3], numbers[3] <= numbers[4] else { return nil }
+        (rows, size) = (numbers[2]..<numbers[3], numbers[4])
+    }
+}
+
+/// A target has taken none of some rows, because of what they hold or how large they are.
+package struct SinkRefusal: Sendable, Equatable {
+    /// It has ``SinkPart/rows``.
+    package var part: SinkPart
+    /// The first of these rows, with the weight 1 or −1.
+    package var row: Delta
+    /// That row for people: its key, or else its beginning.
+    package var name: String
+    package var isTooLarge: Bool
+
+    package init(part: SinkPart, row: Delta, name: String, isTooLarge: Bool) {
+        (self.part, self.row, self.name, self.isTooLarge) = (part, row, name, isTooLarge)
+    }
+
+    package static func == (first: SinkRefusal, second: SinkRefusal) -> Bool { first.part == second.part }
+}

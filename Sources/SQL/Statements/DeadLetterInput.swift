@@ -1,0 +1,79 @@
+internal import Dataflow
+
+/// The dead letters of a table or a materialized view, as the input of a sink.
+///
+/// They are computed again like any rows, so the sink keeps its guarantee. For a view, that takes a second set of its
+/// operators, as far as they cannot be shared.
+struct DeadLetterInput {
+    /// The view, or all tables of one topic.
+    private let owners: [Relation]
+    private let kind: OperatorKind.Sink.DeadLetters
+
+    /// nil unless the name is that of dead letters.
+    init?(_ name: NameSyntax, _ catalog: Catalog) throws(Failure) {
+        guard catalog[named: name.text] == nil, let owner: String = RelationID(name.text).ownerOfDeadLetters else {
+            return nil
+        }
+        var topic: String = owner
+        switch catalog[named: owner] {
+        case let view? where view.kind == .materializedView:
+            (owners, kind) = ([view], .ofView)
+            return
+        case let other?:
+            guard case .table(let schema) = other.kind else {
+                throw Failure(
+                    .wrongObjectType, "\"\(owner)\" is neither a table nor a materialized view", at: name.location,
+                    hint: "Only their dead letters can have a sink.")
+            }
+            topic = schema.topic
+        case nil: break
+        }
+        owners = catalog.ordered.filter {
+            if case .table(let schema) = $0.kind { schema.topic == topic } else { false }
+        }
+        kind = .ofTable
+        if owners.isEmpty { return nil }
+    }
+
+    /// Adds the operators that the sink reads, and returns what it gets.
+    func lower(_ lowering: Lowering) -> SinkSource {
+        let catalog: Catalog = lowering.catalog
+        let ids: [RelationID] = owners.map(\.id)
+        guard kind == .ofView else {
+            let sources: [GraphNode] = catalog.nodes.filter {
+                if case .source(let table) = $0.kind { ids.contains(table) } else { false }
+            }
+            return SinkSource(
+                inputs: sources.map(\.id), columns: TableSchema.deadLetterColumns, isAppendOnly: true,
+                dependencies: ids.sorted(), deadLetters: kind)
+        }
+        let last: [OperatorID] = catalog.nodes.first { $0.id == owners[0].node }?.inputs ?? []
+        // The errors behind a view or a table are its own.
+        var (needed, own): (Set<OperatorID>, [GraphNode]) = (Set(last), [])
+        for node in catalog.nodes.reversed() where needed.contains(node.id) {
+            if case .view = node.kind { continue }
+            if case .table = catalog[node.owner]?.kind { continue }
+            needed.formUnion(node.inputs)
+            own.append(node)
+        }
+        var copies: [OperatorID: OperatorID] = [:]
+        for node in own.reversed() {
+            copies[node.id] = lowering.node(
+                node.kind, node.inputs.map { copies[$0] ?? $0 }, node.types,
+                "As in \(owners[0].name): \(node.kind.name)")
+        }
+        return SinkSource(
+            inputs: last.map { copies[$0] ?? $0 }, columns: TableSchema.rowErrorColumns,
+            dependencies: (ids + owners[0].dependencies).sorted(), deadLetters: kind)
+    }
+}
+
+/// What a sink reads.
+struct SinkSource {
+    var inputs: [OperatorID]
+    var columns: [ColumnSchema]
+    var key: [Int] = []
+    var isAppendOnly: Bool = false
+    var dependencies: [RelationID]
+    var deadLetters: OperatorKind.Sink.DeadLetters?
+}
