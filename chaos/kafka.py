@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
-"""A Kafka broker of the tests' own: noida-db from PyPI, on loopback.
+"""Kafka for the tests: the brokers that KAFKA_BROKERS names, or else a broker of their own, noida-db from PyPI, on loopback.
 
     chaos/kafka.py [--data DIR] COMMAND...
 
 runs COMMAND with KAFKA_BROKERS=host:port and KAFKA_PID set, and with TEST_LOG=kafka://…, where the other scripts keep their log then; it stops
 the broker when the command ends, and keeps its records in DIR if one is given.
 
-It loses acknowledged records when it is killed, so it is only ever asked to stop, or held up. Even so it loses those of the last moment: let its
+On your brokers, each run has topics of its own, and deletes them. If KAFKA_PIDS lists their processes, faults let one of them stand still.
+
+noida-db loses acknowledged records when it is killed, so it is only ever asked to stop, or held up. Even so it loses those of the last moment: let its
 clients stand still before, if it is to start again. And readers of committed records do not
 see all that a transactional id writes after it has given up a transaction."""
 
@@ -14,6 +16,7 @@ import atexit
 import fcntl
 import logging
 import os
+import random
 import shutil
 import signal
 import socket
@@ -33,6 +36,15 @@ CALM = os.path.join(VENV, "calm_broker.so")
 QUIET = logging.getLogger("librdkafka")
 QUIET.addHandler(logging.NullHandler())
 PACKAGES = ["noida-db==0.2.3", "confluent-kafka==2.16.2"]
+
+DELETE = """
+import sys
+from confluent_kafka.admin import AdminClient
+admin = AdminClient({"bootstrap.servers": sys.argv[1], "log_level": 0})
+topics = [name for name in admin.list_topics(timeout=30).topics if name.startswith(sys.argv[2])]
+for deleted in admin.delete_topics(topics).values() if topics else []:
+    deleted.exception()
+"""
 
 
 def install():
@@ -59,6 +71,12 @@ def install():
 
 
 class Broker:
+    """The tests' own."""
+
+    # What the names of a run's topics begin with, and how many replicas they have.
+    prefix, replicas = "", 1
+    is_own = can_pause = True
+
     def __init__(self, folder, port=None, host="127.0.0.1", inside=lambda command: command):
         """`inside` makes a command that runs where the host is."""
         install()
@@ -70,6 +88,9 @@ class Broker:
     @property
     def address(self):
         return f"{self.host}:{self.port}"
+
+    def log(self, name: str) -> str:
+        return f"kafka://{self.address}/{name}"
 
     def start(self):
         preload = [] if os.environ.get("PLAIN_BROKER") else ["env", f"LD_PRELOAD={CALM}"]
@@ -121,15 +142,63 @@ class Broker:
         self.process.send_signal(signal.SIGCONT)
 
 
+class Brokers:
+    """Those of KAFKA_BROKERS."""
+
+    is_own = False
+
+    def __init__(self) -> None:
+        self.address: str = os.environ["KAFKA_BROKERS"]
+        self.prefix, self.replicas = f"test-{os.urandom(4).hex()}-", min(3, len(self.address.split(",")))
+        self.pids: list[int] = [int(pid) for pid in os.environ.get("KAFKA_PIDS", "").split(",") if pid]
+        self.can_pause, self.paused, self.is_used = bool(self.pids), None, False
+        atexit.register(self.stop)
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+
+    def log(self, name: str) -> str:
+        return f"kafka://{self.address}/{self.prefix}{name}?replication.factor={self.replicas}"
+
+    def start(self) -> "Brokers":
+        install()
+        self.is_used = True
+        return self
+
+    def stop(self) -> None:
+        """Deletes the run's topics."""
+        self.resume()
+        if self.is_used:
+            self.is_used = False
+            subprocess.run([os.path.join(VENV, "bin", "python"), "-c", DELETE, self.address, self.prefix], check=False)
+
+    def pause(self) -> None:
+        if self.pids:
+            self.paused = random.choice(self.pids)
+            os.kill(self.paused, signal.SIGSTOP)
+
+    def resume(self) -> None:
+        if self.paused:
+            os.kill(self.paused, signal.SIGCONT)
+        self.paused = None
+
+
+def is_given() -> bool:
+    return bool(os.environ.get("KAFKA_BROKERS"))
+
+
+def brokers(folder: str) -> Broker | Brokers:
+    """Those of KAFKA_BROKERS, or else one that keeps its records in this folder. They run."""
+    return (Brokers() if is_given() else Broker(folder)).start()
+
+
 def environment(**more):
-    """With the newer librdkafka: Debian's cannot talk to every broker."""
+    """With a current librdkafka, also for a command that has none beside it."""
     return {**os.environ, "LD_LIBRARY_PATH": install(), **more}
 
 
-def variables(broker: Broker) -> dict[str, str]:
-    """What tells scripts and Swift tests to use a broker that runs."""
-    return {"LD_LIBRARY_PATH": install(), "KAFKA_BROKERS": broker.address, "KAFKA_PID": str(broker.process.pid),
-            "TEST_LOG": f"kafka://{broker.address}/test"}
+def variables(broker: Broker | Brokers) -> dict[str, str]:
+    """What tells scripts and Swift tests to use brokers that run."""
+    found = {"LD_LIBRARY_PATH": install(), "KAFKA_BROKERS": broker.address, "TEST_LOG": broker.log("test")}
+    return found | ({"KAFKA_PID": str(broker.process.pid)} if broker.is_own else {})
 
 
 def main():
@@ -138,7 +207,7 @@ def main():
     arguments = arguments[1:] if kept else arguments
     folder = kept or tempfile.mkdtemp(prefix="dataprism-kafka-")
     os.makedirs(folder, exist_ok=True)
-    broker = Broker(os.path.join(folder, "data")).start()
+    broker = brokers(os.path.join(folder, "data"))
     try:
         command = subprocess.Popen(arguments, env=os.environ | variables(broker))
         # Ctrl-C reaches the command, too, which then needs the broker to stop in order.

@@ -10,6 +10,7 @@ larger than the one before. A request that comes again has the same bytes as bef
 
 With --kafka, the log is in Kafka, and two sinks write there, too. A reader of committed records must find every event once, and the counts in
 their order. In some rounds the broker stands still for a while, and in some it is stopped and started again. 25 rounds have about 50 faults.
+KAFKA_BROKERS names brokers of yours (see chaos/kafka.py). One of these only stands still, until others lead its partitions.
 """
 
 import argparse
@@ -48,8 +49,8 @@ CREATE SINK totals_posts FROM totals WITH (connector = 'http', url = 'http://127
 """
 
 KAFKA = """
-CREATE SINK all_events_kafka FROM events WITH (connector = 'kafka', brokers = '{brokers}', topic = 'all_events', interval = '30 milliseconds');
-CREATE SINK totals_kafka FROM totals WITH (connector = 'kafka', brokers = '{brokers}', topic = 'totals', interval = '10 milliseconds');
+CREATE SINK all_events_kafka FROM events WITH (connector = 'kafka', brokers = '{brokers}', topic = '{prefix}all_events', interval = '30 milliseconds');
+CREATE SINK totals_kafka FROM totals WITH (connector = 'kafka', brokers = '{brokers}', topic = '{prefix}totals', interval = '10 milliseconds');
 """
 
 
@@ -120,9 +121,10 @@ class Topic:
 
     PARTITIONS = 3
 
-    def __init__(self, brokers, name):
+    def __init__(self, broker, name):
+        brokers, name = broker.address, broker.prefix + name
         admin = AdminClient({"bootstrap.servers": brokers})
-        admin.create_topics([NewTopic(name, num_partitions=self.PARTITIONS, replication_factor=1)])[name].result(20)
+        admin.create_topics([NewTopic(name, num_partitions=self.PARTITIONS, replication_factor=broker.replicas)])[name].result(20)
         self.consumer, self.values = Consumer({"bootstrap.servers": brokers, "group.id": "test", "enable.auto.commit": False,
                                                "isolation.level": "read_committed"}, logger=kafka.QUIET), []
         self.consumer.assign([TopicPartition(name, number, 0) for number in range(self.PARTITIONS)])
@@ -141,12 +143,14 @@ class Topic:
 
 def disturb(broker, nodes, number, rng):
     """Stops the broker in some rounds, and lets it stand still in others. Returns the thread that brings it back."""
-    if number % 3 == 0:
+    if not broker.can_pause:
+        return None
+    if number % 3 == 0 and broker.is_own:
         broker.stop_under(nodes.signal)
         back = threading.Timer(rng.uniform(0, 4), broker.start)
-    elif number % 3 == 2:
+    elif number % 3 != 1:
         broker.pause()
-        back = threading.Timer(rng.uniform(0.5, 8), broker.resume)
+        back = threading.Timer(rng.uniform(0.5, 8) if number % 3 else rng.uniform(12, 20), broker.resume)
     else:
         return None
     back.start()
@@ -286,10 +290,10 @@ def main():
     target = Target(rng.random())
     pipeline, topics, broker = PIPELINE.format(folder=out, port=target.port), [], None
     if arguments.kafka:
-        broker = kafka.Broker(os.path.join(folder, "broker")).start()
-        os.environ["TEST_LOG"] = f"kafka://{broker.address}/sinks"
-        pipeline += KAFKA.format(brokers=broker.address)
-        topics = [Topic(broker.address, "all_events"), Topic(broker.address, "totals")]
+        broker = kafka.brokers(os.path.join(folder, "broker"))
+        os.environ["TEST_LOG"] = broker.log("sinks")
+        pipeline += KAFKA.format(brokers=broker.address, prefix=broker.prefix)
+        topics = [Topic(broker, "all_events"), Topic(broker, "totals")]
     nodes = Alone(folder, pipeline) if arguments.nodes == 1 else Several(folder, pipeline, arguments.nodes, rng)
     first, kills, disturbances = 0, 0, 0
     try:

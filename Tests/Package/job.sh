@@ -9,6 +9,7 @@ is() { if [ "$2" = "$3" ]; then echo "ok: $1"; else printf 'WRONG: %s\n  expecte
 is "the version" "dataprism" "$(dataprism --version | cut -d ' ' -f 1)"
 bash -c '. /usr/share/bash-completion/completions/dataprism && complete -p dataprism' >/dev/null
 grep -q '^ExecStart=/usr/bin/dataprism node$' /lib/systemd/system/dataprism.service
+is "its librdkafka" /usr/lib/dataprism/librdkafka.so.1 "$(realpath "$(ldd /usr/bin/dataprism | awk '/librdkafka/ { print $3 }')")"
 test -s /etc/ssl/certs/ca-certificates.crt
 test -s /usr/share/man/man1/dataprism.1.gz
 test -s /usr/share/doc/dataprism/docs/operating.md

@@ -15,7 +15,9 @@ def test_installed_command_needs_no_swift(folder):
     succeed("packaging/link", folder / "linked")
     succeed("packaging/stage", folder / "linked", folder / "prefix")
     command = folder / "prefix/bin/dataprism"
-    assert "swift" not in succeed("ldd", command)
+    libraries = succeed("ldd", command, environment={"LD_LIBRARY_PATH": ""})
+    assert "swift" not in libraries
+    assert "lib/dataprism/librdkafka.so.1" in libraries
 
     (folder / "orders.csv").write_text("customer,amount\nZoë,12.50\nZoë,1.00\n")
     (folder / "job.sql").write_text(f"""

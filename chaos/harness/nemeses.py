@@ -148,7 +148,7 @@ def rolling_restart(fault):
     return True
 
 
-@nemesis("kafka")
+@nemesis("pausable")
 def pause_broker(fault):
     fault.system.broker.pause()
     fault.hold(2)

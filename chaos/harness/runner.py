@@ -4,6 +4,8 @@ import itertools
 import json
 import time
 
+import kafka
+
 from . import checkers, model, mutants, schedule
 from .chores import Chores
 from .clients import Clients
@@ -25,7 +27,7 @@ def run(options, folder, is_isolated):
     chores = Chores(clients)
     try:
         if is_isolated:
-            system.isolate()
+            system.isolate(has_network=options.log == "embedded" or not kafka.is_given())
         system.start(options.nodes, options.log, options.seed)
         clients.start()
         clients.progress()

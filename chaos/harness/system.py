@@ -105,10 +105,10 @@ class System:
         # Exit codes that the present fault explains, by node.
         self.may_end = {}
 
-    def isolate(self):
+    def isolate(self, has_network: bool):
         """Sets up hosts and a disk, as far as this machine can."""
         try:
-            self.network = Network()
+            self.network = Network() if has_network else None
         except (OSError, subprocess.CalledProcessError) as error:
             print(f"chaos: no network of its own: {error}")
         disk = Disk(self.folder)
@@ -130,10 +130,10 @@ class System:
         self.secret.write_text(os.urandom(24).hex())
         if log == "kafka":
             host = self.broker_host = self.host()
-            self.broker = kafka.Broker(str(self.folder / "broker"), host=host.address, inside=host.inside)
+            self.broker = kafka.Brokers() if kafka.is_given() else kafka.Broker(
+                str(self.folder / "broker"), host=host.address, inside=host.inside)
             os.environ["NO_AUTOSAVE"] = "1"  # It is never started again, and saving gets slower with every record.
-            self.broker.start()
-            self.log = f"kafka://{self.broker.address}/chaos"
+            self.log = self.broker.start().log("chaos")
         self.is_cluster = nodes > 1
         self.all = [Member(self, f"n{number + 1}") for number in range(nodes + 1)]
         *self.members, self.spare = self.all
@@ -150,7 +150,7 @@ class System:
     def features(self):
         """What faults may need."""
         found = {"cluster": self.is_cluster, "network": self.network, "disk": self.disk, "kafka": self.broker,
-                 "embedded": not self.broker}
+                 "embedded": not self.broker, "pausable": self.broker and self.broker.can_pause}
         return {name for name, value in found.items() if value} | self.parts
 
     def running(self):

@@ -171,6 +171,10 @@ internal import Synchronization
                     return .background
                 }
                 group.addTask { await self.untilSourceIsBack() }
+                group.addTask {
+                    await LeftTopics(context: self.context, control: self.control, generation: self.current).run()
+                    return .background
+                }
             }
             group.addTask { await self.untilOver(part) }
             var effects = current.runsEpochs ? current.handle(.begin(with: part.remotes.map(\.node))) : []

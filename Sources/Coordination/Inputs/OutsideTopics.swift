@@ -71,8 +71,7 @@ internal import Logging
         _ topic: ControlState.Topic, _ watcher: any TopicWatcher, _ group: WorkerGroup
     ) async throws(CoordinationError) {
         let name = topic.frontierName
-        let memos = TopicPartition(
-            context.log.ownTopic(PlatformTopic.prefix + "files.\(topic.plan.name).\(topic.createdVersion)"), 0)
+        let memos = TopicPartition(Self.memoTopic(of: topic, in: context.log), 0)
         let memo = watcher.keepsMemo ? try await lastMemo(in: memos) : nil
         let opening: TopicOpening?
         do throws(TopicStop) {
@@ -156,6 +155,12 @@ internal import Logging
     }
 
     // MARK: Memos
+
+    nonisolated static let memoPrefix: String = PlatformTopic.prefix + "files."
+
+    static func memoTopic(of topic: ControlState.Topic, in log: any EventLog) -> String {
+        log.ownTopic("\(memoPrefix)\(topic.plan.name).\(topic.createdVersion)")
+    }
 
     func noteCommit() { isMemoDue = true }
 

@@ -29,10 +29,12 @@ package actor SinkLog {
     /// Any log takes a record of this size.
     private static let pieceBytes: Int = 256 << 10
 
+    package static let topicPrefix: String = "_dataprism.sink."
+
     /// The names of a sink's topics. The second exists once it has skipped a row.
     package static func topics(of sink: SinkDefinition, in log: any EventLog) -> (batches: String, deadLetters: String)
     {
-        let name: String = "_dataprism.sink.\(sink.plainName).\(sink.id)"
+        let name: String = "\(topicPrefix)\(sink.plainName).\(sink.id)"
         return (log.ownTopic(name), log.ownTopic(name + RelationID.deadSuffix))
     }
 

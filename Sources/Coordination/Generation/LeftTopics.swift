@@ -1,0 +1,65 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Logging
+
+/// Deletes the topics that Dataprism kept for sinks and virtual topics which were dropped.
+@NodeActor struct LeftTopics {
+    let context: NodeContext
+    let control: ControlLog
+    let generation: CurrentGeneration
+
+    private static let prefixes: [String] = [SinkLog.topicPrefix, OutsideTopics.memoPrefix]
+
+    /// Runs on the node that drives the epochs, until the task is cancelled.
+    func run() async {
+        var version: Int64?
+        var backoff = Backoff(first: .seconds(1), most: .seconds(600))
+        var pause = Duration.seconds(1)
+        while true {
+            do { try await Task.sleep(for: pause) } catch { return }
+            // The driver lets go of a sink a moment after the control log has.
+            let (state, progress) = (control.state, generation.progress)
+            guard progress.isCaughtUp, state.catalogVersion != version,
+                Set(progress.sinks.sinks.map(\.id)).isSubset(of: state.sinks.map(\.id))
+            else { continue }
+            do throws(LogError) {
+                try await delete()
+                (version, pause) = (state.catalogVersion, .seconds(1))
+                backoff.reset()
+            } catch {
+                context.logger.debug("the topics of dropped relations are still there", metadata: ["error": "\(error)"])
+                pause = backoff.next()
+            }
+        }
+    }
+
+    private func delete() async throws(LogError) {
+        let found: [String] = try await context.log.topics().map(\.name).filter { name in
+            Self.prefixes.contains { name.hasPrefix($0) }
+        }
+        guard !needed.isSuperset(of: found) else { return }
+        // A topic is made after its relation. So a control log that is read later knows all that are still needed.
+        try await context.log.confirmEnd(of: PlatformTopic.control)
+        do throws(CoordinationError) {
+            try await control.readOn()
+        } catch {
+            throw LogError(.busy, error.message)
+        }
+        let needed: Set<String> = needed
+        for name in found where !needed.contains(name) {
+            try await context.log.release(writers: name, except: needed)
+            try await context.log.deleteTopic(name)
+        }
+    }
+
+    private var needed: Set<String> {
+        let state: ControlState = control.state
+        var names = Set(state.orderedTopics.map { OutsideTopics.memoTopic(of: $0, in: context.log) })
+        for sink in state.sinks + generation.progress.sinks.sinks {
+            let topics = SinkLog.topics(of: sink, in: context.log)
+            names.formUnion([topics.batches, topics.deadLetters])
+        }
+        return names
+    }
+}
