@@ -91,10 +91,15 @@ def snapshots(node):
 
 
 def order(node, path):
-    status, _, body = node.request("POST", f"/admin/v1/{path}", timeout=120)
-    if status != 200:
-        raise Refused(status, body)
-    return json.loads(body)
+    """A generation may end at any time, as when a node has just joined. Then the node says to ask again."""
+    end = time.monotonic() + 120
+    while True:
+        status, _, body = node.request("POST", f"/admin/v1/{path}", timeout=120)
+        if status == 200:
+            return json.loads(body)
+        if not (status == 503 and b'"not_ready"' in body and path == "snapshots/create" and time.monotonic() < end):
+            raise Refused(status, body)
+        time.sleep(0.05)
 
 
 def damage(folder, epoch, rng):
