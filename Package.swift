@@ -109,7 +109,8 @@ let package = Package(
         .target(
             name: "Coordination",
             dependencies: [
-                "Log", "Dataflow", "Reading", "Cluster", "Actors", .product(name: "Logging", package: "swift-log"),
+                "Log", "Dataflow", "Reading", "Cluster", "Actors", "CCrypto", "CUTF8Proc",
+                .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: strict
         ),

@@ -12,6 +12,8 @@ package import Logging
     let context: NodeContext
     let control: ControlLog
     let seat: NodeSeat
+    nonisolated let access: AccessControl
+    let audit: AuditLog
     let generation: CurrentGeneration
     let served: Served
     let ticks: Ticks
@@ -42,6 +44,8 @@ package import Logging
         self.context = context
         control = ControlLog(context)
         seat = NodeSeat(context, control: control)
+        access = AccessControl(context, control: control, seat: seat)
+        audit = AuditLog(context, control: control)
         generation = CurrentGeneration(context, control: control, seat: seat)
         served = Served(context, control: control, seat: seat, generation: generation)
         ticks = Ticks(context, control: control, generation: generation, served: served)

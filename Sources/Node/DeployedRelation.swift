@@ -17,8 +17,8 @@ struct DeployedRelation: Sendable, Equatable, Codable {
     var since: Int64?
 
     /// In the order of creation.
-    static func all(of catalog: Catalog) -> [DeployedRelation] {
-        catalog.ordered.map { relation in
+    static func all(_ relations: [Relation]? = nil, of catalog: Catalog) -> [DeployedRelation] {
+        (relations ?? catalog.ordered).map { relation in
             DeployedRelation(
                 name: relation.name, kind: relation.kind.statementName, statement: relation.statement,
                 dependencies: catalog.names(of: relation.dependencies), lostRecords: relation.cut.map { _ in true },

@@ -24,6 +24,7 @@ struct Failure: Error, CustomStringConvertible {
         case misdirected
         /// A web page that may not use the node.
         case foreignOrigin
+        case unauthenticated
         case requestTimeout
         case internalError
     }
@@ -43,6 +44,8 @@ struct Failure: Error, CustomStringConvertible {
     init(_ error: SessionError) {
         kind =
             switch error.origin {
+            case .statement where error.code == .insufficientPrivilege: .statement(error.code.text, 403)
+            case .statement where error.code == .invalidAuthorizationSpecification: .unauthenticated
             case .statement:
                 .statement(
                     error.code.text,
@@ -90,6 +93,7 @@ struct Failure: Error, CustomStringConvertible {
         case .tooLarge: 413
         case .unsupportedEncoding: 415
         case .misdirected: 421
+        case .unauthenticated: 401
         case .foreignOrigin: 403
         case .overloaded: 429
         case .requestTimeout: 408
@@ -112,6 +116,7 @@ struct Failure: Error, CustomStringConvertible {
         case .sourceFailed: "source_failed"
         case .misdirected: "misdirected"
         case .foreignOrigin: "foreign_origin"
+        case .unauthenticated: "unauthenticated"
         case .overloaded: "overloaded"
         case .requestTimeout: "request_timeout"
         case .notReady: "not_ready"

@@ -34,6 +34,7 @@ struct NodeAssembly {
         handler.metadataProvider = fields.provider
         let logger = Logger(label: logger.label) { [handler] _ in handler }
         self.logger = logger
+        if let path: String = settings.adminTokenFile { _ = try KeeperToken.read(path) }
         directory = try DataDirectory(settings.data)
         let memory = MemoryLimit.budget(settings.memory)
         settings.state?.apply(folder: settings.data, logger)
@@ -81,7 +82,8 @@ struct NodeAssembly {
             services.append(
                 HTTPService(
                     api: HTTPAPI(
-                        sessions: sessions, coordinator: coordinator, settings: settings, link: link, queries: queries),
+                        sessions: sessions, coordinator: coordinator, settings: settings, link: link, queries: queries,
+                        logger: logger),
                     logger: logger, failure: failure,
                     port: port.continuation, bound: bound.continuation))
         }

@@ -6,6 +6,11 @@ internal import SQL
 /// What sessions need from the node. Besides this, only the actions in `Statements` call the coordinator.
 struct Platform: Sendable {
     let coordinator: Coordinator
+    let caller: Caller
+
+    init(_ coordinator: Coordinator, for client: Client) {
+        (self.coordinator, caller) = (coordinator, Caller(client, coordinator))
+    }
 
     /// The relations that statements can name, and the version to expect when changing them.
     func catalog() async -> (Catalog, version: Int64) { await coordinator.catalog() }
@@ -14,16 +19,20 @@ struct Platform: Sendable {
     func catalogForQueries() async -> Catalog { await coordinator.catalogForQueries() }
 
     func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
-        do throws(CoordinationError) {
-            try await coordinator.change(operations, after: version)
-        } catch { throw SessionError(error) }
+        let before: Catalog = await catalog().0
+        try await caller.audited(operations.text(before)) { () async throws(SessionError) in
+            do throws(CoordinationError) {
+                try await coordinator.change(operations, after: version)
+            } catch { throw SessionError(error) }
+        }
     }
 
     func run(
         _ action: any StatementAction, _ version: Int64, isInTransaction: Bool
     ) async throws(SessionError) -> StatementResult {
-        try await Action.run(
-            action, Action.Context(coordinator: coordinator, version: version), isInTransaction: isInTransaction)
+        let context: Action.Context = Action.Context(
+            coordinator: coordinator, caller: caller, rights: try await caller.rights(), version: version)
+        return try await Action.run(action, context, await catalog().0, isInTransaction: isInTransaction)
     }
 
     func append(_ records: RecordSet, to topic: String) async throws(SessionError) -> AppendReceipt {
@@ -31,8 +40,6 @@ struct Platform: Sendable {
             return try await coordinator.append(topic: topic, records: records)
         } catch { throw SessionError(error) }
     }
-
-    func find(_ lookUp: LookUp, after: Frontier) async -> FoundRow? { await coordinator.find(lookUp, after: after) }
 
     /// How often a read checks whether its query was cancelled.
     private static let watchInterval = Duration.milliseconds(250)

@@ -47,9 +47,11 @@ final class QueryRoom: Sendable {
     }
 
     /// From now until ``leave(_:)``, operators can see the query and cancel it.
-    func enter(_ text: String, before deadline: ContinuousClock.Instant) -> RunningQuery {
+    func enter(_ text: String, before deadline: ContinuousClock.Instant, within share: RoleUse.Share? = nil)
+        -> RunningQuery
+    {
         state.withLock { state in
-            let query = RunningQuery(self, id: state.next, text, deadline)
+            let query = RunningQuery(self, id: state.next, text, deadline, share)
             state.running[query.id] = query
             state.next += 1
             return query
@@ -62,6 +64,7 @@ final class QueryRoom: Sendable {
             (state.running[query.id], state.threads[query.id]) = (nil, nil)
             if wasLong { state.long -= 1 }
         }
+        query.share?.release()
         measured(query.measure)
     }
 
@@ -175,11 +178,16 @@ final class RunningQuery: Sendable {
     private let room: QueryRoom
     private let text: String
     private let memory: MemoryBudget.Share
+    /// The same memory, held against the limits of the client's roles.
+    fileprivate let share: RoleUse.Share?
     private let began = ContinuousClock.now
     private let deadline: ContinuousClock.Instant
     private let state = Mutex<(end: End?, isLong: Bool, stateBytes: Int)>((nil, false, 0))
 
-    fileprivate init(_ room: QueryRoom, id: Int, _ text: String, _ deadline: ContinuousClock.Instant) {
+    fileprivate init(
+        _ room: QueryRoom, id: Int, _ text: String, _ deadline: ContinuousClock.Instant, _ share: RoleUse.Share?
+    ) {
+        self.share = share
         self.room = room
         self.id = id
         self.text = text
@@ -210,9 +218,16 @@ final class RunningQuery: Sendable {
 
     /// Counts the rows that were read.
     fileprivate func hold(_ scans: [RelationID: [Delta]]) throws(SessionError) {
-        guard memory.set(scans.values.joined().reduce(0) { $0 + $1.byteCount }) else {
-            throw SessionError(memory.queryError)
+        if let error: QueryError = hold(bytes: scans.values.joined().reduce(0) { $0 + $1.byteCount }) {
+            throw SessionError(error)
         }
+    }
+
+    private func hold(bytes: Int) -> QueryError? {
+        if let reason: String = share?.set(bytes) {
+            return QueryError(code: .outOfMemory, message: "\(reason), and this one needs \(bytes); read fewer rows")
+        }
+        return memory.set(bytes) ? nil : room.memory.queryError(bytes)
     }
 
     func end(_ reason: End) { state.withLock { $0.end = $0.end ?? reason } }
@@ -225,7 +240,7 @@ final class RunningQuery: Sendable {
         do throws(QueryError) {
             let result = try QueryRunner.run(
                 plan, scans: scans,
-                hold: { bytes in self.memory.set(bytes) ? nil : self.room.memory.queryError(bytes) },
+                hold: { self.hold(bytes: $0) },
                 isCancelled: { self.isOver(longFrom: longFrom) },
                 clock: { Int64((ContinuousClock.now - self.began) / .nanoseconds(1)) }, observe: { statistics = $0 })
             state.withLock { $0.stateBytes = statistics.reduce(0) { $0 + $1.stateBytes } }

@@ -6,16 +6,22 @@ package import SQL
 
 /// What all sessions of a node share.
 package struct Sessions: Sendable {
-    let platform: Platform
+    let coordinator: Coordinator
     let queries: QueryRoom
+    package let use: RoleUse = RoleUse()
 
     /// Calls `measured` for each query that has ended.
     package init(_ coordinator: Coordinator, measured: @escaping @Sendable (QueryMeasure) -> Void = { _ in }) {
-        platform = Platform(coordinator: coordinator)
+        self.coordinator = coordinator
         queries = QueryRoom(memory: coordinator.memory, measured: measured)
     }
 
-    package func open(_ settings: SessionSettings = SessionSettings()) -> SQLSession { SQLSession(self, settings) }
+    /// A session of the node itself, which may do everything.
+    package func open(_ settings: SessionSettings = SessionSettings()) -> SQLSession { open(settings, for: .node) }
+
+    package func open(_ settings: SessionSettings, for client: Client) -> SQLSession {
+        SQLSession(self, settings, client)
+    }
 
     /// The running queries of all sessions.
     package var running: [QueryLine] { queries.lines }
@@ -28,6 +34,11 @@ package struct Sessions: Sendable {
 package actor SQLSession {
     private let platform: Platform
     private let queries: QueryRoom
+    private let use: RoleUse
+    /// What the client could do when the running statement was bound. nil if no rule holds for it.
+    private var rights: Rights?
+    /// What the statements of the transaction have needed. COMMIT asks again.
+    private var needed: [(demands: [Demand], catalog: Catalog)] = []
     package var settings: SessionSettings
     /// What this session has written and seen. Later reads are never older.
     private var seen = Frontier()
@@ -52,8 +63,9 @@ package actor SQLSession {
     /// How long a query waits for the news that a name stands for another relation.
     private static let switchLimit: Duration = .seconds(5)
 
-    init(_ shared: Sessions, _ settings: SessionSettings) {
-        platform = shared.platform
+    init(_ shared: Sessions, _ settings: SessionSettings, _ client: Client) {
+        platform = Platform(shared.coordinator, for: client)
+        use = shared.use
         queries = shared.queries
         self.settings = settings
     }
@@ -137,7 +149,7 @@ package actor SQLSession {
                     return try await create(deployment, statements.dropFirst(), catalog, version)
                 case .drop(let ids):
                     try await platform.change([.drop(ids)], after: version)
-                    return [StatementResult(.dropped(ids.map(catalog.name(of:))))]
+                    return [StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))]
                 case .change(let operations, let tag):
                     try await platform.change(operations, after: version)
                     return [StatementResult(.session(tag))]
@@ -214,7 +226,8 @@ package actor SQLSession {
         case .analyze(let plan, let relations, let lines):
             let (answered, statistics) = try await query(plan, relations, isExplained: true)
             var result = Self.explanation(
-                PlanText.lines(lines, statistics) + (await platform.maintenance(of: relations, catalog)))
+                PlanText.lines(lines, statistics)
+                    + (await platform.maintenance(of: relations, catalog.limited(to: rights))))
             result.epoch = answered.epoch
             result.frontier = answered.frontier
             result.stoppedTables = answered.stoppedTables
@@ -242,7 +255,7 @@ package actor SQLSession {
             guard !isInTransaction else {
                 return StatementResult(.session("BEGIN"), notice: "there is already a transaction in progress")
             }
-            block = .open(Transaction())
+            (block, needed) = (.open(Transaction()), [])
             return StatementResult(.session("BEGIN"))
         case .commit: return try await commit()
         case .rollback:
@@ -312,7 +325,7 @@ package actor SQLSession {
             return StatementResult(.created(deployment.relation.kind))
         case .drop(let ids):
             try transaction.add([.drop(ids)], catalog, version)
-            return StatementResult(.dropped(ids.map(catalog.name(of:))))
+            return StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))
         case .change(let operations, let tag):
             try transaction.add(operations, catalog, version)
             return StatementResult(.session(tag))
@@ -340,6 +353,10 @@ package actor SQLSession {
             if case .failed = ended { return StatementResult(.session("ROLLBACK")) }
             return StatementResult(.session("COMMIT"), notice: "there is no transaction in progress")
         }
+        let rights: Rights? = try await platform.caller.rights()
+        for (demands, catalog) in exchange(&needed, with: []) {
+            try await platform.caller.require(demands, rights, in: catalog, for: "commit")
+        }
         var result = StatementResult(.session("COMMIT"))
         switch transaction.change {
         case .none: break
@@ -360,8 +377,15 @@ package actor SQLSession {
         _ plan: QueryPlan, _ relations: [RelationID], isExplained: Bool, isLookUp: Bool = false
     ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
         let deadline = deadline
+        let place: RoleUse.Share? = use.share(.queries, rights)
+        defer { place?.release() }
+        if let rights, let reason: String = place?.set(1) {
+            let error: SessionError = SessionError(.overload, .tooManyConnections, reason + "; try again soon")
+            throw await platform.caller.refused(error, rights, "query")
+        }
         let query = queries.enter(
-            text.isEmpty ? "the rows of " + relations.map(\.label).joined(separator: ", ") : text, before: deadline)
+            text.isEmpty ? "the rows of " + relations.map(\.label).joined(separator: ", ") : text, before: deadline,
+            within: use.share(.memory, rights))
         defer { queries.leave(query) }
         let read: ViewRead
         do throws(SessionError) {
@@ -419,7 +443,25 @@ package actor SQLSession {
         return settings.deadline.map { min($0, own) } ?? own
     }
 
+    /// Every statement passes here, and is refused unless the client may run it now.
     private func bind(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
+        rights = try await platform.caller.rights()
+        guard let rights else { return try await compile(statement, catalog) }
+        let bound: BoundStatement
+        do {
+            bound = try await compile(statement, catalog.limited(to: rights))
+        } catch {
+            guard error.code == .insufficientPrivilege else { throw error }
+            let action: String = statement.isQuery ? "query" : statement.isInsert ? "insert" : "statement"
+            throw await platform.caller.refused(error, rights, action)
+        }
+        let (permitted, demands): (BoundStatement, [Demand]) = try await platform.caller.permit(bound, rights, catalog)
+        if isInTransaction, !demands.isEmpty, demands != needed.last?.demands { needed.append((demands, catalog)) }
+        return permitted
+    }
+
+    private func compile(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement
+    {
         let connectors = platform.coordinator.connectors.descriptions
         return try await compile(bytes: statement.isPlain ? nil : statement.text.utf8.count) { () throws(SQLError) in
             try SQLCompiler.bind(

@@ -146,6 +146,7 @@ extension World {
             var trial = folded
             let counts = trial.apply(.record(record), offset: Int64(offset), appendTime: now) == .accepted
             if case .suspend = record { judge(.suspend, counts) } else { judge(.resume, counts) }
+        case .access: preconditionFailure("no simulated client logs in")
         case .trap: preconditionFailure("no simulated worker traps")
         }
     }

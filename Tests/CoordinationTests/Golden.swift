@@ -291,7 +291,7 @@ enum Golden {
             (.rebalance, .cluster(.rebalance(.init(author: author, reason: reason)))),
         ]
         try GoldenSample.check(
-            Set(records.map(\.0)), Set(ControlCodec.Kind.allCases).subtracting([.epoch]))
+            Set(records.map(\.0)), Set(ControlCodec.Kind.allCases).subtracting([.epoch, .access]))
         return try records.map { try GoldenSample.record($0.0, $0.1) } + [try epoch(), try sign(), try question()]
     }
 

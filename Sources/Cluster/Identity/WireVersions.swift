@@ -41,6 +41,9 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a driver must speak to pause the pipeline for a node that was started with `--safe`.
     package static let safeStart: Int = 7
 
+    /// What a node must speak to ask for log-ins and rights.
+    package static let access: Int = 7
+
     /// What a node must speak to read tables by the third reading rules.
     package static let messageRules: Int = 7
 

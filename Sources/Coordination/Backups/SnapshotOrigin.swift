@@ -14,17 +14,19 @@ package struct SnapshotOrigin: Sendable {
     struct StateLine: Sendable {
         private let catalogVersion: Int64
         private let suspended: Int
+        private let access: Access
         private let text: String
 
         @concurrent init(_ state: ControlState) async throws(CoordinationError) {
             var folded = state.folded
             (folded.cluster, folded.snapshots, folded.traps) = (ClusterState(), nil, nil)
             (catalogVersion, suspended) = (state.catalogVersion, state.suspended.hashValue)
+            access = state.access
             text = String(decoding: try ControlCodec.encodeValue(folded), as: UTF8.self)
         }
 
         func isOf(_ state: ControlState) -> Bool {
-            (catalogVersion, suspended) == (state.catalogVersion, state.suspended.hashValue)
+            (catalogVersion, suspended) == (state.catalogVersion, state.suspended.hashValue) && access == state.access
         }
 
         func origin(of manifest: SnapshotManifest) throws(CoordinationError) -> String {

@@ -11,7 +11,7 @@ package enum ControlCodec {
 
     /// The kinds of records in the control topic. The last one belongs to the epochs' topic.
     package enum Kind: String, Codable, CaseIterable {
-        case deploy, drop, suspend, resume, snapshot, trim, trap, state
+        case deploy, drop, suspend, resume, snapshot, trim, trap, access, state
         case found, join, admit, leave, remove, lead, assign, place, drain, moveLead, rebalance
         case epoch
     }
@@ -35,6 +35,8 @@ package enum ControlCodec {
         case .snapshot(let body): try encode(Envelope(version: version, kind: Kind.snapshot.rawValue, body: body))
         case .trim(let body): try encode(Envelope(version: version, kind: Kind.trim.rawValue, body: body))
         case .trap(let body): try encode(Envelope(version: version, kind: Kind.trap.rawValue, body: body))
+        case .access(let body):
+            try encode(Envelope(version: WireVersions.access, kind: Kind.access.rawValue, body: body))
         case .cluster(let record): try encode(record)
         case .state(let body):
             // The first release would pass over what is suspended.
@@ -117,6 +119,7 @@ package enum ControlCodec {
         case .snapshot: return .snapshot(try body(data))
         case .trim: return .trim(try body(data))
         case .trap: return .trap(try body(data))
+        case .access: return .access(try body(data))
         case .found: return .cluster(.found(try body(data)))
         case .join: return .cluster(.join(try body(data)))
         case .admit: return .cluster(.admit(try body(data)))

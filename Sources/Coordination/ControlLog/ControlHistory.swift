@@ -1,6 +1,6 @@
 package import Actors
 internal import Cluster
-internal import Dataflow
+package import Dataflow
 internal import Log
 
 /// The control log as an audit log. Each record becomes an entry that says who did what, when and why, even if the
@@ -51,21 +51,6 @@ package struct ControlHistory: Sendable {
         return line
     }
 
-    private func describe(_ operation: CatalogOperation, withVerb: Bool, _ catalog: Catalog) -> String {
-        switch operation {
-        case .create(let deployment): (withVerb ? "create " : "") + deployment.relation.name
-        case .drop(let ids): (withVerb ? "drop " : "") + ids.map(catalog.name(of:)).joined(separator: ", ")
-        case .bind(let id, let name, _): "rename \(catalog.name(of: id)) to \(name)"
-        case .setDeadLetters(let id, let areDropped):
-            "keep dead letters of \(catalog.name(of: id)) " + (areDropped ? "as long as their records" : "for ever")
-        case .order(let id, let orders):
-            (orders.isPaused ? "pause " : "run ") + catalog.name(of: id)
-                + (orders.skipped.map { " without row \($0)" } ?? "")
-        case .limit(let id, let bytes):
-            "limit \(catalog.name(of: id)) to \(bytes.map { "\($0) bytes" } ?? "the node's memory")"
-        }
-    }
-
     private func describe(
         _ record: ControlRecord, before: ClusterState, _ catalog: Catalog, offset: Int64, into line: inout Entry
     ) {
@@ -73,7 +58,7 @@ package struct ControlHistory: Sendable {
         case .change(let change):
             line.kind = change.operations.onlyCreate ? "deploy" : change.operations.onlyDrop ? "drop" : "change"
             line.who = name(change.author, before)
-            line.what = change.operations.map { describe($0, withVerb: line.kind == "change", catalog) }
+            line.what = change.operations.map { $0.text(catalog, withVerb: line.kind == "change") }
                 .joined(separator: ", ")
             line.why = why(askedOf: change.askedOf, before)
         case .suspend(let suspend):
@@ -102,6 +87,10 @@ package struct ControlHistory: Sendable {
         case .trap(let trap):
             line.kind = "trap"
             line.what = "\(catalog.names(of: trap.relations).joined(separator: ", ")) at \(trap.place)"
+        case .access(let change):
+            line.kind = "access"
+            line.who = name(change.author, before)
+            line.what = change.operations.map { $0.text(catalog) }.joined(separator: ", ")
         case .state(let folded):
             line.kind = "state"
             line.what = "the fold at version \(folded.version)"
@@ -178,5 +167,24 @@ package struct ControlHistory: Sendable {
         guard let incarnation else { return "" }
         let node = cluster.life(incarnation)?.node ?? cluster.past.first { $0.incarnation == incarnation }
         return node.map { "\($0)" } ?? "life \(incarnation)"
+    }
+}
+
+extension CatalogOperation {
+    /// For the history and the audit log.
+    package func text(_ catalog: Catalog, withVerb: Bool = true) -> String {
+        switch self {
+        case .create(let deployment): (withVerb ? "create " : "") + deployment.relation.name
+        case .drop(let ids): (withVerb ? "drop " : "") + ids.map(catalog.name(of:)).joined(separator: ", ")
+        case .bind(let id, let name, _): "rename \(catalog.name(of: id)) to \(name)"
+        case .setDeadLetters(let id, let areDropped):
+            "keep dead letters of \(catalog.name(of: id)) " + (areDropped ? "as long as their records" : "for ever")
+        case .order(let id, let orders):
+            (orders.isPaused ? "pause " : "run ") + catalog.name(of: id)
+                + (orders.skipped.map { " without row \($0)" } ?? "")
+        case .own(let id, let owner): "give \(catalog.name(of: id)) to \(owner ?? Access.admin)"
+        case .limit(let id, let bytes):
+            "limit \(catalog.name(of: id)) to \(bytes.map { "\($0) bytes" } ?? "the node's memory")"
+        }
     }
 }

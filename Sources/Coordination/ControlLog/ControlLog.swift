@@ -15,6 +15,9 @@ internal import Logging
     /// Each record that counts, as it is folded. ``state`` is the state after it.
     nonisolated let accepted = Events<Accepted>()
 
+    /// The state has all records that were in the log at this time.
+    nonisolated let reachedEnd: Events<ContinuousClock.Instant> = Events()
+
     struct Accepted {
         let record: ControlRecord
         let offset: Int64
@@ -88,9 +91,9 @@ internal import Logging
 
     /// Checks whether the record would be accepted now. Returns the state that it would make.
     @discardableResult
-    func trial(_ record: ControlRecord) throws(CoordinationError) -> ControlState {
+    func trial(_ record: ControlRecord, at time: Int64 = 0) throws(CoordinationError) -> ControlState {
         var trial = state.forTrial
-        switch trial.apply(.record(record), offset: max(state.nextOffset, 0), appendTime: 0) {
+        switch trial.apply(.record(record), offset: max(state.nextOffset, 0), appendTime: time) {
         case .accepted: return trial
         case .stale(let expected):
             throw CoordinationError(.conflict, "the catalog version is \(state.catalogVersion), not \(expected)")
@@ -129,12 +132,13 @@ internal import Logging
     func readOn() async throws(CoordinationError) {
         while true {
             try checkCatalog()
+            let began: ContinuousClock.Instant = .now
             let from = state.nextOffset == 0 ? try await beginning() : state.nextOffset
             guard let batches = try await records(from: from) else {
                 try await checkContinuation()
                 continue
             }
-            if batches.isEmpty { return }
+            if batches.isEmpty { return reachedEnd.send(began) }
             for batch in batches {
                 for (index, record) in batch.records.records.enumerated() {
                     let offset = batch.firstOffset + Int64(index)
@@ -144,7 +148,7 @@ internal import Logging
                     fold(record.value ?? [], at: offset, time: batch.appendTime)
                 }
             }
-            if state.nextOffset <= from { return }
+            if state.nextOffset <= from { return reachedEnd.send(began) }
         }
     }
 

@@ -17,6 +17,7 @@ package enum ControlRecord: Hashable, Sendable {
     case trim(Trim)
     /// A node reports what ended its last process.
     case trap(Trap)
+    case access(AccessChange)
     case cluster(ClusterRecord)
     /// The whole state before this record. Earlier records may then be trimmed.
     case state(FoldedState)
@@ -57,6 +58,17 @@ package enum ControlRecord: Hashable, Sendable {
             self.partitions = partitions
             self.files = files
             if !operations.fitEarlierRecords { wire = WireVersions.operations }
+        }
+    }
+
+    /// A change of roles and rights. It is accepted whole or not at all.
+    package struct AccessChange: Hashable, Sendable, Codable {
+        package var operations: [AccessOperation]
+        /// See ``Change/author``.
+        package var author: Incarnation?
+
+        package init(operations: [AccessOperation], author: Incarnation? = nil) {
+            (self.operations, self.author) = (operations, author)
         }
     }
 

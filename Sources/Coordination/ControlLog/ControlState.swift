@@ -20,6 +20,7 @@ package struct ControlState: Sendable {
     /// The offset of the next record to fold.
     package private(set) var nextOffset: Int64 = 0
     package private(set) var catalog = Catalog()
+    package private(set) var access: Access = Access()
     /// A copy to try a record on.
     var forTrial: ControlState {
         var copy: ControlState = self
@@ -125,6 +126,7 @@ package struct ControlState: Sendable {
             case .record(.snapshot(let snapshot)): self.snapshot(snapshot)
             case .record(.trim(let trim)): self.trim(trim)
             case .record(.trap(let trap)): self.trap(trap)
+            case .record(.access(let change)): self.change(access: change, time: appendTime)
             case .record(.cluster(let record)), .extended(let record):
                 tooOld(record) ?? cluster.apply(record, offset: offset)
             case .record(.state(let state)): self.adopt(state, offset: offset)
@@ -153,7 +155,7 @@ package struct ControlState: Sendable {
     private mutating func skip(_ kind: String, _ version: Int) -> Verdict {
         isComplete = false
         let reason = "kind \(kind) of version \(version) is not known, or has something in it that is not"
-        let isChange = [.deploy, .drop].contains(ControlCodec.Kind(rawValue: kind))
+        let isChange = [.deploy, .drop, .access].contains(ControlCodec.Kind(rawValue: kind))
         return isChange && member(below: version) == nil ? miss(reason) : .rejected(reason)
     }
 
@@ -193,6 +195,7 @@ package struct ControlState: Sendable {
                 }
             case .suspend, .resume: for id in suspended.keys.sorted() { hash.mix(id.rawValue) }
             case .trap(let trap): hash.mix(trap.time)
+            case .access: break
             case .snapshot: for snapshot in snapshots { hash.mix(snapshot.epoch) }
             case .trim(let trim):
                 // A view that was decided before would begin with what is left.
@@ -237,7 +240,8 @@ package struct ControlState: Sendable {
             version: version, catalogVersion: catalogVersion, hash: hash, catalog: catalog, nodes: nodes,
             topics: orderedTopics.map(FoldedState.Topic.init), cluster: cluster,
             suspended: suspended.isEmpty ? nil : suspended, wire: wire == 1 ? nil : wire,
-            snapshots: snapshots.isEmpty ? nil : snapshots, traps: traps.isEmpty ? nil : traps)
+            snapshots: snapshots.isEmpty ? nil : snapshots, traps: traps.isEmpty ? nil : traps,
+            access: access == Access() ? nil : access)
     }
 
     /// Starts from a folded state if nothing was folded yet. Otherwise, checks that it equals this state.
@@ -268,7 +272,30 @@ package struct ControlState: Sendable {
         wire = state.wire ?? 1
         snapshots = state.snapshots ?? []
         traps = state.traps ?? [:]
+        access = state.access ?? Access()
         return .accepted
+    }
+
+    // MARK: Roles and rights
+
+    private mutating func change(access change: ControlRecord.AccessChange, time: Int64) -> Verdict {
+        if let refusal: Verdict = refusal(author: change.author) { return refusal }
+        if let member: NodeID = member(below: WireVersions.access) {
+            return .rejected("\(member) runs a build that lets everybody in: upgrade that node first")
+        }
+        var next: Access = access
+        do throws(AccessError) {
+            for operation in change.operations { try next.apply(operation, catalog, time: time) }
+        } catch {
+            return .rejected(error.message)
+        }
+        (access, wire) = (next, max(wire, WireVersions.access))
+        return .accepted
+    }
+
+    /// Returns the reason if this role cannot own anything.
+    private func unfit(owner: String?) -> String? {
+        owner.flatMap { access[role: $0] == nil ? "role \"\($0)\" does not exist" : nil }
     }
 
     // MARK: Changes of the catalog
@@ -299,6 +326,7 @@ package struct ControlState: Sendable {
                 case .drop(let ids): next.drop(ids)
                 case .bind(let id, let name, _): next.update(id, operation, naming: name)
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
+                case .own(let id, let owner): unfit(owner: owner) ?? next.update(id, operation)
                 }
             if let reason { return .rejected(reason) }
         }
@@ -357,7 +385,7 @@ package struct ControlState: Sendable {
         for dependency in relation.dependencies where catalog[dependency] == nil {
             return "\"\(name)\" reads relation \"\(dependency.label)\", which does not exist"
         }
-        if let reason = unfit(deployment) { return reason }
+        if let reason = unfit(deployment) ?? unfit(owner: relation.owner) { return reason }
         if case .table(let schema) = relation.kind {
             if let reason = add(schema, of: deployment, change, start: start, offset: offset, appendTime: appendTime) {
                 return reason
@@ -454,6 +482,7 @@ package struct ControlState: Sendable {
                 return "\"\(catalog.name(of: reader))\" depends on \"\(catalog.name(of: id))\""
             }
         }
+        access.forget(dropped.compactMap { catalog[$0] })
         catalog.remove(ids)
         for id in ids { (traps[id], suspended[id]) = (nil, nil) }
         for (name, var topic) in topics {

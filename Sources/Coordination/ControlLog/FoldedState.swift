@@ -24,6 +24,8 @@ package struct FoldedState: Hashable, Sendable, Codable {
     package var snapshots: [SnapshotManifest]?
     /// See ``ControlState/traps``; nil for none.
     package var traps: [RelationID: [Trap]]?
+    /// nil if nothing was ever granted or created.
+    package var access: Access?
 
     /// A ``ControlState/Topic`` without the parts that follow from its tables' options.
     package struct Topic: Hashable, Sendable, Codable {

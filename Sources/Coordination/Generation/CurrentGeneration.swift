@@ -126,6 +126,11 @@ internal import Synchronization
     private func take(_ accepted: ControlLog.Accepted) {
         let (record, before) = (accepted.record, accepted.before)
         noteEnd(of: record, before)
+        // The log's own news came before the fold had the record. Dead letters may have to go now.
+        switch record {
+        case .change, .trim: bell.ring()
+        default: break
+        }
         // The next snapshot cannot add to one that is no longer kept.
         if case .snapshot(let snapshot) = record,
             before.snapshots.last.map({ snapshot.gone.contains($0.epoch) }) == true
@@ -147,7 +152,7 @@ internal import Synchronization
         // Queries read what a change replaces until the new relations have their rows.
         case .change(let change) where change.operations.deployments.isEmpty: names = Set(change.operations.dropped)
         case .suspend(let suspend): names = Set(suspend.views.keys)
-        case .change, .resume, .snapshot, .trim, .trap, .cluster, .state: return
+        case .change, .resume, .snapshot, .trim, .trap, .access, .cluster, .state: return
         }
         guard let pool = part?.member.pool else { return }
         // Operators that others share stay, even if these others are still being built.

@@ -12,13 +12,18 @@ package struct FoundRow: Sendable {
 extension Coordinator {
     /// Asks only the worker that owns the key, so it works while other nodes are down.
     ///
-    /// Returns nil if there is anything to wait for or to explain. Then ask the same as a query.
-    package func find(_ lookUp: LookUp, after: Frontier) async -> FoundRow? { await reads.find(lookUp, after: after) }
+    /// Returns nil if there is anything to wait for or to explain. Then ask the same as a query. Without `rights`, the node
+    /// asks for no log-in.
+    package func find(_ lookUp: LookUp, after: Frontier, rights: Rights?) async -> FoundRow? {
+        await reads.find(lookUp, after: after, rights)
+    }
 }
 
 extension Reads {
-    fileprivate func find(_ lookUp: LookUp, after: Frontier) async -> FoundRow? {
-        guard let relation = served.catalog[named: lookUp.view] else { return nil }
+    fileprivate func find(_ lookUp: LookUp, after: Frontier, _ rights: Rights?) async -> FoundRow? {
+        guard let relation = served.catalog[named: lookUp.view], rights?.allows(.read(relation.id)) != false else {
+            return nil
+        }
         let name: RelationID = relation.id
         guard served.phase != .stopped, let serving = served.serving, serving.isActive(name),
             serving.stale[name] == nil,

@@ -18,6 +18,9 @@ final class ClientConnection: Sendable {
     /// The connection whose requests this task answers.
     @TaskLocal static var current: ClientConnection?
 
+    /// Who has last logged in on it.
+    let admission: Mutexed<Admission?> = Mutexed(nil)
+
     private let direct: ClientPeer
     /// Empty unless the other end is one of them.
     private let proxies: [AddressRange]

@@ -1,4 +1,5 @@
 internal import CEdit
+internal import Coordination
 internal import Foundation
 
 /// Reads lines from a person, with editing and history (libedit), or from a pipe.
@@ -50,6 +51,7 @@ final class LineEditor {
         let entry = line.trimmingCharacters(in: .whitespacesAndNewlines)
         guard isInteractive, !entry.isEmpty else { return }
         edit_remember(entry)
-        history?.append(entry)
+        // No secret is written to a file.
+        if !["password", Token.prefix].contains(where: entry.lowercased().contains) { history?.append(entry) }
     }
 }

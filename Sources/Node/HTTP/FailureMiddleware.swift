@@ -81,6 +81,9 @@ struct FailureMiddleware: RouterMiddleware {
         var response = Response(failure.json)
         response.status = .init(code: failure.status)
         if Failure.invitesRetry(failure.status) { response.headers[.retryAfter] = "1" }
+        if failure.kind == .unauthenticated {
+            response.headers[values: .wwwAuthenticate] = ["Bearer", "Basic"].map { "\($0) realm=\"dataprism\"" }
+        }
         if case .methodNotAllowed(let methods) = failure.kind {
             // Every GET route also answers HEAD.
             response.headers[.allow] = (methods + (methods.contains("GET") ? ["HEAD"] : [])).joined(separator: ", ")

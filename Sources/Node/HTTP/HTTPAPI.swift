@@ -2,6 +2,7 @@ internal import Coordination
 internal import Dataflow
 internal import Hummingbird
 internal import Log
+internal import Logging
 internal import NIOCore
 internal import Session
 
@@ -11,10 +12,20 @@ struct HTTPAPI {
     let coordinator: Coordinator
     let settings: NodeSettings
     var link: ClusterLink?
-    var queries = QueryMetrics()
+    let queries: QueryMetrics
     var bodies = BodyReader()
     var connections = ConnectionWatch.Limits()
     let requests: RequestMetrics = RequestMetrics()
+    let gate: Gate
+
+    init(
+        sessions: Sessions, coordinator: Coordinator, settings: NodeSettings, link: ClusterLink? = nil,
+        queries: QueryMetrics = QueryMetrics(), logger: Logger = Logger(label: "dataprism")
+    ) {
+        (self.sessions, self.coordinator, self.settings) = (sessions, coordinator, settings)
+        (self.link, self.queries) = (link, queries)
+        gate = Gate(coordinator, sessions.use, settings, logger)
+    }
 
     func router() -> Router<NodeRequestContext> {
         let router = Router(context: NodeRequestContext.self, options: .autoGenerateHeadEndpoints)
@@ -23,6 +34,7 @@ struct HTTPAPI {
         if !settings.proxies.isEmpty { router.add(middleware: ProxyMiddleware()) }
         router.add(middleware: RequestMetricsMiddleware(metrics: requests))
         router.add(middleware: FailureMiddleware(settings: settings))
+        router.add(middleware: GateMiddleware(gate: gate, coordinator: coordinator))
         router.add(middleware: StartMiddleware(coordinator: coordinator))
         QueryRoutes(sessions: sessions, coordinator: coordinator, bodies: bodies).add(to: router)
         RecordRoutes(sessions: sessions, coordinator: coordinator, bodies: bodies).add(to: router)

@@ -21,7 +21,7 @@ enum HTTPServer {
         limits.bodyTime = api.bodies.time
         let connections = limits
         let way: PushShortcut.Way = PushShortcut.Way(
-            pushes: SmallPushes(api.coordinator), metrics: api.requests, settings: api.settings)
+            pushes: SmallPushes(api.coordinator), metrics: api.requests, settings: api.settings, gate: api.gate)
         return Application(
             router: api.router(),
             server: HTTPServerBuilder { ClientChannel(responder: $0, limits: connections, way: way) },

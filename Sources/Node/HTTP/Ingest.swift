@@ -150,3 +150,8 @@ struct Ingest {
         return ["code": "refused", "message": JSON(message), "hint": JSON(Remedy.text(first?.code ?? ""))]
     }
 }
+
+extension Ingest {
+    /// Whether a record has no value, and so deletes.
+    var deletes: Bool { records.lengths.contains { $0.value < 0 } }
+}

@@ -3,9 +3,20 @@ internal import Foundation
 
 /// The OpenAPI 3.1 document of the HTTP interface. A test compares it with the registered routes, in both directions.
 enum OpenAPIDocument {
-    static let text = """
+    static let text: String = RouteRule.all.reduce(routes) { text, route in
+        guard route.value != .nobody, let path: Range<String.Index> = text.range(of: "\"\(route.key)\":{"),
+            let answers: Range<String.Index> = text[path.upperBound...].range(of: "\"responses\":{")
+        else { return text }
+        let error: String = "{\"$ref\":\"#/components/responses/error\"}"
+        return text.replacingCharacters(
+            in: answers, with: "\"x-needs\":\"\(route.value.rawValue)\",\"responses\":{\"401\":\(error),")
+    }
+
+    /// Without what each route needs.
+    private static let routes: String = """
         {"openapi":"3.1.0",
         "info":{"title":"Dataprism","version":"1","description":"Events in, queryable views out. Rows are NDJSON: integers and numerics as numbers with all digits, doubles as the shortest number that reads back (\\"NaN\\", \\"Infinity\\", \\"-Infinity\\" as strings), timestamps and intervals as PostgreSQL's text, NULL as null."},
+        "security":[{},{"token":[]},{"password":[]},{"certificate":[]}],
         "paths":{
         "/sql":{"post":{"operationId":"sql","summary":"Runs SQL statements; answers the rows of the last query.","parameters":[{"$ref":"#/components/parameters/after"},{"$ref":"#/components/parameters/timeout"},{"$ref":"#/components/parameters/query_timeout"},{"name":"arg","in":"query","required":false,"description":"The value of $1; repeat it for $2 and so on. It is never read as SQL.","schema":{"type":"array","items":{"type":"string"}}}],
         "requestBody":{"required":true,"content":{"text/plain":{"schema":{"type":"string","maxLength":1048576},"example":"SELECT 1 AS one"}}},
@@ -23,7 +34,7 @@ enum OpenAPIDocument {
         "/readyz":{"get":{"operationId":"readyz","summary":"The node covers the log's end as it was at the start.","responses":{"200":{"description":"Reads are served. trouble says what is wrong with the log, if anything is: pushes may be refused. connectors has the sources and sinks that do not go on, with the reason.","content":{"application/json":{"schema":{"type":"object","required":["status","epoch"],"properties":{"status":{"type":"string"},"epoch":{"type":"integer"},"trouble":{"type":"string"},"connectors":{"type":"object","additionalProperties":{"type":"string"}}}}}}},"403":{"$ref":"#/components/responses/error"},"421":{"$ref":"#/components/responses/error"},"503":{"$ref":"#/components/responses/error"}}}},
         "/metrics":{"get":{"operationId":"metrics","summary":"Metrics for Prometheus.","responses":{"200":{"description":"Prometheus text.","content":{"text/plain":{"schema":{"type":"string"}}}},"403":{"$ref":"#/components/responses/error"},"421":{"$ref":"#/components/responses/error"}}}},
         "/openapi.json":{"get":{"operationId":"openapi","summary":"This document.","responses":{"200":{"description":"OpenAPI 3.1.","content":{"application/json":{"schema":{"type":"object"}}}},"403":{"$ref":"#/components/responses/error"},"421":{"$ref":"#/components/responses/error"}}}}},
-        "components":{"parameters":{"query_timeout":{"name":"query_timeout","in":"query","required":false,"description":"The most seconds that the whole answer may take. After that the answer is 408, or the connection ends if rows were sent already. By default, the first row must come within 60 seconds.","schema":{"type":"number","minimum":0,"maximum":3600}},"after":{"name":"after","in":"query","required":false,"description":"A frontier token that the answer must cover. May be repeated.","schema":{"type":"array","items":{"type":"string"}}},"timeout":{"name":"timeout","in":"query","required":false,"description":"How many seconds to wait for after. Then the answer is 504.","schema":{"type":"number","minimum":0,"maximum":300}}},
+        "components":{"securitySchemes":{"token":{"type":"http","scheme":"bearer","description":"A token of CREATE TOKEN, or of an identity provider. Once a node asks for log-ins, x-needs says what each route needs."},"password":{"type":"http","scheme":"basic"},"certificate":{"type":"mutualTLS"}},"parameters":{"query_timeout":{"name":"query_timeout","in":"query","required":false,"description":"The most seconds that the whole answer may take. After that the answer is 408, or the connection ends if rows were sent already. By default, the first row must come within 60 seconds.","schema":{"type":"number","minimum":0,"maximum":3600}},"after":{"name":"after","in":"query","required":false,"description":"A frontier token that the answer must cover. May be repeated.","schema":{"type":"array","items":{"type":"string"}}},"timeout":{"name":"timeout","in":"query","required":false,"description":"How many seconds to wait for after. Then the answer is 504.","schema":{"type":"number","minimum":0,"maximum":300}}},
         "responses":{"rows":{"description":"One JSON object per row; statements without rows answer one object each with their result.","headers":{"Dataprism-Epoch":{"schema":{"type":"string"}},"Dataprism-Frontier":{"schema":{"type":"string"}},"Dataprism-Columns":{"description":"The column names, percent-encoded and separated by commas. Absent if longer than 4096 bytes.","schema":{"type":"string"}},"Dataprism-Stale":{"description":"Stopped tables and suspended views, percent-encoded and separated by commas. The rows show their last known state.","schema":{"type":"string"}}},"content":{"application/x-ndjson":{"schema":{}}}},"error":{"description":"What is wrong, and what to do.","content":{"application/json":{"schema":{"type":"object","required":["code","message"],"properties":{"code":{"type":"string"},"message":{"type":"string"},"position":{"type":"integer"},"hint":{"type":"string"}}}}}}}}}
         """
 

@@ -89,7 +89,7 @@ struct OriginCheck: Sendable {
         status: .noContent,
         headers: [
             .accessControlAllowMethods: "GET, POST",
-            .accessControlAllowHeaders: "Content-Type, Content-Encoding, Idempotency-Key",
+            .accessControlAllowHeaders: "Authorization, Content-Type, Content-Encoding, Idempotency-Key",
             .accessControlMaxAge: "600",
         ])
 

@@ -21,6 +21,7 @@ final class SmallPushes: Sendable {
 
     struct Push: Sendable {
         var body: [UInt8]
+        var mayDelete: Bool
         var loop: any EventLoop
         /// It is called on the `loop`.
         var answer: @Sendable (Answer) -> Void
@@ -59,7 +60,7 @@ final class SmallPushes: Sendable {
         let tables: [TableSchema] = await coordinator.tables(of: topic)
         var taken: [(push: Push, ingest: Ingest)] = []
         for push in group {
-            if let ingest: Ingest = ingest(push.body, tables) {
+            if let ingest: Ingest = ingest(push.body, tables), push.mayDelete || !ingest.deletes {
                 taken.append((push, ingest))
             } else {
                 Self.send([(push, .declined)])

@@ -10,7 +10,7 @@ struct StartMiddleware: RouterMiddleware {
     let isDeployed = Mutexed(false)
 
     /// Paths that are always answered.
-    private static let open: Set<String> = ["/healthz", "/readyz", "/metrics", "/status", "/openapi.json"]
+    static let open: Set<String> = ["/healthz", "/readyz", "/metrics", "/status", "/openapi.json"]
 
     func handle(
         _ request: Request, context: NodeRequestContext,

@@ -22,6 +22,11 @@ package struct Catalog: Sendable {
     /// Whether new ids get a number. Without one, nodes of wire version 6 can still run the relation.
     package var numbersIDs: Bool = false
 
+    /// Says why the client who is binding a statement may not use a relation so. nil if the client may do everything.
+    package var refusal: (@Sendable (Use, RelationID) -> String?)?
+
+    package enum Use: Sendable { case see, read, readDeadLetters, write }
+
     package init() {}
 
     /// Gives a decoded catalog its nodes.
@@ -34,13 +39,19 @@ package struct Catalog: Sendable {
 
     package subscript(named name: String) -> Relation? { bindings[name].flatMap { relations[$0] } }
 
-    /// All names, in no order.
-    package var names: [String] { Array(bindings.keys) }
+    /// The names that the client may see, in no order.
+    package var names: [String] { bindings.filter { isShown($0.value) }.map(\.key) }
+
+    /// The relations that the client may see, in order of creation.
+    package var shown: [Relation] { ordered.filter { isShown($0.id) } }
+
+    private func isShown(_ id: RelationID) -> Bool { refusal?(.see, id) == nil }
 
     /// What to call a relation or its dead letters in a message, even if it is gone.
     package func name(of id: RelationID) -> String {
         if let owner: String = id.ownerOfDeadLetters { return name(of: RelationID(owner)) + RelationID.deadSuffix }
-        return relations[id]?.name ?? id.label
+        guard let relation: Relation = relations[id] else { return id.label }
+        return isShown(id) ? relation.name : "(hidden)"
     }
 
     /// The names of relations, sorted.
@@ -68,6 +79,7 @@ package struct Catalog: Sendable {
         switch operation {
         case .create(let deployment): apply(deployment)
         case .drop(let ids): remove(Set(ids))
+        case .own(let id, let owner): update(id) { $0.owner = owner }
         case .limit(let id, let memory): update(id) { $0.memory = memory }
         case .bind(let id, let name, let statement):
             guard let before: String = relations[id]?.name else { return }
@@ -194,6 +206,8 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case limit(RelationID, memory: Int?)
     /// Sets ``Relation/orders``.
     case order(RelationID, SinkOrders)
+    /// Sets ``Relation/owner``.
+    case own(RelationID, owner: String?)
 }
 
 extension [CatalogOperation] {

@@ -22,6 +22,8 @@ package struct StatementParser {
     /// Where the next token begins, for errors.
     package var location: Int { rest.first?.range.lowerBound ?? text.count }
 
+    package var isAtEnd: Bool { rest.isEmpty }
+
     /// Whether all these words and symbols come next, such as `"IF NOT EXISTS"` or `"WITH ("`. Case does not matter.
     package func sees(_ words: String) -> Bool { count(of: words, in: rest) != nil }
 

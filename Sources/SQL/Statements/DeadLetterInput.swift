@@ -17,6 +17,7 @@ struct DeadLetterInput {
         var topic: String = owner
         switch catalog[named: owner] {
         case let view? where view.kind == .materializedView:
+            try catalog.check(.readDeadLetters, view.id, at: name.location)
             (owners, kind) = ([view], .ofView)
             return
         case let other?:
@@ -33,6 +34,7 @@ struct DeadLetterInput {
         }
         kind = .ofTable
         if owners.isEmpty { return nil }
+        try catalog.check(.readDeadLetters, owners[0].id, at: name.location)
     }
 
     /// Adds the operators that the sink reads, and returns what it gets.

@@ -7,6 +7,9 @@ struct Action: StatementAction {
     /// What an action works with.
     struct Context {
         let coordinator: Coordinator
+        let caller: Caller
+        /// nil if no rule holds for the client.
+        let rights: Rights?
         /// The version of the catalog that the statement was checked against. A change that names it fails with a
         /// conflict if another came first. The statement is then checked and run again.
         let version: Int64
@@ -14,37 +17,58 @@ struct Action: StatementAction {
 
     /// The statement, as errors name it.
     let name: String
+    /// What the client must be allowed.
+    let needs: [Demand]
     /// Whether it changes nothing. Only then may it run inside a transaction, because ROLLBACK cannot take it back.
     let isReadOnly: Bool
+    var auditsItself: Bool = false
     let body: @Sendable (Context) async throws -> StatementResult
+
+    /// For the audit log.
+    func text(_ catalog: Catalog) -> String {
+        needs.reduce(name) { text, need in
+            switch need {
+            case .own(let id), .steer(let id): "\(text): \(catalog.name(of: id))"
+            default: text
+            }
+        }
+    }
 
     /// Runs what a statement was bound to.
     static func run(
-        _ action: any StatementAction, _ context: Context, isInTransaction: Bool
+        _ action: any StatementAction, _ context: Context, _ catalog: Catalog, isInTransaction: Bool
     ) async throws(SessionError) -> StatementResult {
         guard let action = action as? Action else { preconditionFailure("\(action) is no Action") }
         guard action.isReadOnly || !isInTransaction else {
             throw SessionError(
                 .statement, .activeSQLTransaction, "\(action.name) cannot run inside a transaction block")
         }
+        if action.isReadOnly || action.auditsItself { return try await action.run(context) }
+        return try await context.caller.audited(action.text(catalog)) { () async throws(SessionError) in
+            try await action.run(context)
+        }
+    }
+
+    private func run(_ context: Context) async throws(SessionError) -> StatementResult {
         do {
-            return try await action.body(context)
+            return try await body(context)
         } catch let error as SessionError {
             throw error
         } catch let error as CoordinationError {
             throw SessionError(error)
         } catch {
-            throw SessionError(.execution, .internalError, "\(action.name) failed: \(error)")
+            throw SessionError(.execution, .internalError, "\(name) failed: \(error)")
         }
     }
 }
 
 extension BoundStatement {
-    /// Runs `body` on the node. It may throw a `SessionError` or a `CoordinationError`.
+    /// Runs `body` on the node. It may throw a `SessionError` or a `CoordinationError`. Unless it says what it
+    /// `needs`, only administrators may run it.
     static func action(
-        _ name: String, isReadOnly: Bool = false,
+        _ name: String, needs: [Demand] = [.right(.admin)], isReadOnly: Bool = false,
         _ body: @escaping @Sendable (Action.Context) async throws -> StatementResult
     ) -> BoundStatement {
-        .action(Action(name: name, isReadOnly: isReadOnly, body: body))
+        .action(Action(name: name, needs: needs, isReadOnly: isReadOnly, body: body))
     }
 }

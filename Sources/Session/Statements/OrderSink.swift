@@ -30,7 +30,7 @@ struct OrderSink: OwnStatement {
         guard verb == .resume || SinkDefinition(sink, binder.catalog) != nil else {
             throw Failure(.wrongObjectType, "sink \"\(sink.name)\" has no target", at: name.location)
         }
-        return .action("ALTER SINK ... \(verb.rawValue)") { [verb] context in
+        return .action("ALTER SINK ... \(verb.rawValue)", needs: [.steer(sink.id)]) { [verb] context in
             let notice: String? =
                 switch verb {
                 case .pause: try await Self.pause(sink, context)

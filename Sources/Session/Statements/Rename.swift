@@ -4,7 +4,7 @@ internal import SQL
 /// Gives a relation another name. Its rows, its readers, and a table's topic and a sink's files stay as they are.
 struct Rename: OwnStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name RENAME TO new_name"
-    private static let kinds: [String] = ["TABLE", "SOURCE", "VIEW", "MATERIALIZED VIEW", "SINK"]
+    static let kinds: [String] = ["TABLE", "SOURCE", "VIEW", "MATERIALIZED VIEW", "SINK"]
     private let kind: String
     private let ifExists: Bool
     private let name: NameSyntax
@@ -19,15 +19,17 @@ struct Rename: OwnStatement {
         newName = try parser.name()
     }
 
+    /// As in PostgreSQL, ALTER TABLE also takes views.
+    static func fits(_ kind: String, _ relation: Relation) -> Bool {
+        let own: String = relation.kind.statementName
+        return own == kind || kind == "TABLE" && own != "SINK" || kind == "SOURCE" && own == "TABLE"
+    }
+
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         if ifExists, binder.catalog[named: name.text] == nil {
             return .nothing(notice: "relation \"\(name.text)\" does not exist, skipping")
         }
-        // As in PostgreSQL, ALTER TABLE also renames views.
-        let relation: Relation = try binder.relation(name, kind.lowercased()) { relation in
-            let own: String = relation.kind.statementName
-            return own == kind || kind == "TABLE" && own != "SINK" || kind == "SOURCE" && own == "TABLE"
-        }
+        let relation: Relation = try binder.relation(name, kind.lowercased()) { Self.fits(kind, $0) }
         try StatementBinder.checkName(newName)
         guard binder.catalog[named: newName.text] == nil else {
             throw Failure(.duplicateTable, "relation \"\(newName.text)\" already exists", at: newName.location)

@@ -22,7 +22,7 @@ struct ResumeView: OwnStatement {
             return .nothing(notice: "materialized view \"\(name.text)\" does not exist, skipping")
         }
         let view = try binder.relation(name, "materialized view", where: \.isQueryable).id
-        return .action("ALTER MATERIALIZED VIEW ... RESUME") { context in
+        return .action("ALTER MATERIALIZED VIEW ... RESUME", needs: [.steer(view)]) { context in
             _ = try await context.coordinator.resume(view)
             return StatementResult(.session("ALTER MATERIALIZED VIEW"))
         }

@@ -5,5 +5,8 @@ extension SQLSession {
     package static let ownStatements: [any OwnStatement.Type] =
         SQLCompiler.definitions + [
             ResumeView.self, Rename.self, SetDeadLetters.self, OrderSink.self,
+            CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self, GrantStatement.self,
+            RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,
+            DropIdentityProvider.self, ShowAccess.self,
         ]
 }

@@ -24,6 +24,7 @@ struct ClientChannel: ServerChildChannel {
     }
 
     func handle(value: Value, logger: Logger) async {
+        defer { value.connection.admission.with { exchange(&$0, with: nil) }?.release() }
         await ClientConnection.$current.withValue(value.connection) {
             await http(for: value.connection).handle(value: value.http, logger: logger)
         }

@@ -6,6 +6,8 @@ struct NodeRequestContext: RequestContext {
     var coreContext: CoreRequestContextStorage
     let channel: any Channel
     var peer: ClientPeer
+    /// ``GateMiddleware`` sets it.
+    var admission: Admission?
 
     init(source: ApplicationRequestContextSource) {
         coreContext = .init(source: source)

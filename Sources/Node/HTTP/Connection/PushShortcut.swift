@@ -1,3 +1,4 @@
+internal import Coordination
 internal import Glibc
 internal import NIOCore
 internal import NIOHTTP1
@@ -17,11 +18,13 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         var pushes: SmallPushes
         var metrics: RequestMetrics
         var settings: NodeSettings
+        var gate: Gate
     }
 
     private struct Request {
         var head: HTTPRequestHead
         var topic: String
+        var mayDelete: Bool = false
         var body: [UInt8] = []
         var began: NIODeadline
     }
@@ -40,7 +43,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
     }
 
     private static let specialHeaders: Set<String> = [
-        "authorization", "content-encoding", "expect", "idempotency-key", "origin", "sec-fetch-site",
+        "content-encoding", "expect", "idempotency-key", "origin", "sec-fetch-site",
         "transfer-encoding",
         "upgrade",
     ]
@@ -79,7 +82,9 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
             state = .writing(request)
             let bound: NIOLoopBound<(PushShortcut, ChannelHandlerContext)> = NIOLoopBound(
                 (self, context), eventLoop: context.eventLoop)
-            let push: SmallPushes.Push = SmallPushes.Push(body: request.body, loop: context.eventLoop) {
+            let push: SmallPushes.Push = SmallPushes.Push(
+                body: request.body, mayDelete: request.mayDelete, loop: context.eventLoop
+            ) {
                 bound.value.0.finish($0, bound.value.1)
             }
             way.pushes.add(push, to: request.topic)
@@ -89,8 +94,10 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         case (.passing, .part(.head(let head))):
             let now: NIODeadline = .now()
             let mayOvertake: Bool = passed == 0 && !isQuiescing && context.channel.isWritable
-            if mayOvertake, now - lastPassed < Self.showingInterval, let topic: String = topic(of: head) {
-                state = .reading(Request(head: head, topic: topic, began: now))
+            if mayOvertake, now - lastPassed < Self.showingInterval, let topic: String = topic(of: head),
+                let mayDelete: Bool = permission(head, topic)
+            {
+                state = .reading(Request(head: head, topic: topic, mayDelete: mayDelete, began: now))
             } else {
                 pass(Request(head: head, topic: "", began: now), context)
             }
@@ -110,6 +117,17 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         if !request.body.isEmpty {
             context.fireChannelRead(Self.wrapInboundOut(.body(ByteBuffer(bytes: request.body))))
         }
+    }
+
+    /// Whether the client may also delete rows. nil if it may not write at all, or has not logged in on this connection.
+    private func permission(_ head: HTTPRequestHead, _ topic: String) -> Bool? {
+        let header: String? = head.headers.first(name: "authorization")
+        guard let admission: Admission = way.gate.known(header, connection.peer(of: head.headers), connection) else {
+            return nil
+        }
+        guard let rights: Rights = admission.rights else { return true }
+        if rights.allows(.write(topic: topic, deletes: true)) { return true }
+        return rights.allows(.write(topic: topic, deletes: false)) ? false : nil
     }
 
     /// The topic, if the request is a small, plain push.

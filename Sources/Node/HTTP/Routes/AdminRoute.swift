@@ -34,6 +34,7 @@ struct AdminRoute: Sendable {
     /// Whether the body of the request is a file, or that of the answer.
     var takesFile = false
     var givesFile = false
+    var rule: RouteRule = .operate
     /// HTTP statuses of what can go wrong.
     let refusals: [Int]
     let handler: Handler

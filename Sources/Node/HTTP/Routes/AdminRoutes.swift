@@ -38,10 +38,17 @@ struct AdminRoutes {
             answer:
                 "A step each, in order: detect (after a failure), decide (in a cluster), gather, restore, replay and catchUp."
         ) { try await $0.recovery() },
-        .show(
-            "pipeline", "What is deployed, as the statements that made it, in their order.", lines: "relations",
-            answer: "A relation each."
-        ) { DeployedRelation.all(of: await $0.coordinator.catalog().0) },
+        AdminRoute(
+            method: .get, path: "/admin/v1/pipeline", id: "pipeline",
+            summary: "What is deployed, as the statements that made it, in their order.", answer: "A relation each.",
+            lines: "relations", rule: .logIn, refusals: [400, 403, 421, 503]
+        ) { routes, request, context in
+            try request.parameters.check(single: [])
+            // A view's statement may tell what the view hides.
+            let catalog: Catalog = await routes.coordinator.catalog().0.limited(to: context.rights)
+            let shown: [Relation] = catalog.ordered.filter { context.allows(.steer($0.id)) }
+            return try Response(encoding: ["relations": DeployedRelation.all(shown, of: catalog)])
+        },
         .show(
             "queries", "The queries that run on this node, the oldest first.", lines: "queries",
             answer: "A query each, with its seconds and the bytes that it holds."
@@ -103,13 +110,13 @@ struct AdminRoutes {
         AdminRoute(
             method: .get, path: "/admin/v1/snapshots/{epoch}/export", id: "exportSnapshot",
             summary: "Checks a snapshot, and sends it as one file.", answer: "Its manifest and all its files.",
-            givesFile: true, refusals: [400, 403, 404, 421, 503]
+            givesFile: true, rule: .admin, refusals: [400, 403, 404, 421, 503]
         ) { try await $0.exportSnapshot(try $0.epoch($1, $2)) },
         AdminRoute(
             method: .post, path: "/admin/v1/snapshots/import", id: "importSnapshot",
             summary: "Brings an export back; refused if it is damaged, of another log, or behind deleted records.",
             answer: "It counts; epoch says of when it is, and lost lists other snapshots that lack files.",
-            takesFile: true, refusals: [400, 403, 409, 421, 503, 507]
+            takesFile: true, rule: .admin, refusals: [400, 403, 409, 421, 503, 507]
         ) { try await $0.importSnapshot($1, $2) },
         .act(
             "topics/{topic}/trim", "trim",

@@ -17,7 +17,7 @@ struct QueryRoutes {
 
     func add(to router: Router<NodeRequestContext>) {
         router.post("/sql") { request, context in try await sql(request, context) }
-        router.get("/views") { _, _ in await views() }
+        router.get("/views") { _, context in await views(context.rights) }
         router.get("/views/{view}") { request, context in try await view(request, context) }
     }
 
@@ -62,6 +62,7 @@ struct QueryRoutes {
         guard relation?.isQueryable ?? name.hasSuffix(".dead") else {
             throw Failure(.notFound, "there is no materialized view \"\(name)\"", hint: "GET /views lists them.")
         }
+        if let relation { try await context.require(.read(relation.id), coordinator, for: "query") }
         try parameters.check(
             single: ["where", "order", "limit", "timeout", "query_timeout"], repeated: ["after", "key"])
         var query = RowQuery(relation: name)
@@ -118,7 +119,9 @@ struct QueryRoutes {
         -> Response?
     {
         let settings = try Self.settings(parameters)
-        guard settings.deadline == nil, let result = await sessions.find(lookUp, after: settings.after) else {
+        guard settings.deadline == nil,
+            let result = await sessions.find(lookUp, after: settings.after, rights: context.rights)
+        else {
             return nil
         }
         var answer = RowsAnswer()
@@ -132,7 +135,7 @@ struct QueryRoutes {
         _ body: @escaping @Sendable (SQLSession, inout RowsAnswer) async throws -> Void
     ) async throws -> Response {
         let settings = try Self.settings(parameters)
-        let session = sessions.open(settings)
+        let session = sessions.open(settings, for: context.client)
         let run = { @Sendable () async throws -> RowsAnswer in
             var answer = RowsAnswer()
             try await body(session, &answer)
@@ -163,12 +166,12 @@ struct QueryRoutes {
         return settings
     }
 
-    private func views() async -> Response {
+    private func views(_ rights: Rights?) async -> Response {
         let (catalog, _) = await coordinator.catalog()
         let status = await coordinator.status()
         return Response(
             .array(
-                catalog.ordered.filter(\.isQueryable).map { relation in
+                catalog.limited(to: rights).shown.filter(\.isQueryable).map { relation in
                     let view = status.views[relation.name]
                     return [
                         "name": JSON(relation.name),

@@ -31,6 +31,7 @@ struct RecordRoutes {
         guard topic.utf8.count <= Self.nameBytesMax else {
             throw Failure(.notFound, "there is no topic with such a long name")
         }
+        try await context.require(.write(topic: topic, deletes: false), coordinator, for: "push")
         // Until the records are in the log.
         let room = coordinator.memory.share(.buffers)
         defer { room.set(0) }
@@ -43,6 +44,10 @@ struct RecordRoutes {
         ) {
             try bodies.hold(max(body.count, $1), records: $0, in: room)
         }
+        // A body may take long to arrive, so the rights may have changed.
+        let caller: Caller = Caller(context.client, coordinator)
+        try await caller.require(
+            [.write(topic: topic, deletes: ingest.deletes)], try await caller.rights(), for: "push")
         let receipt: AppendReceipt
         do throws(CoordinationError) {
             receipt = try await coordinator.append(topic: topic, records: ingest.records, idempotency: key)

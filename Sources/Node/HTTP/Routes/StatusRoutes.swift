@@ -17,7 +17,7 @@ struct StatusRoutes {
     func add(to router: Router<NodeRequestContext>) {
         router.get("/status") { _, _ in try await status() }
         router.get("/healthz") { _, _ in Response(["status": "ok"]) }
-        router.get("/readyz") { _, _ in try await ready() }
+        router.get("/readyz") { _, context in try await ready(namesConnectors: context.allows(.right(.monitor))) }
         router.get("/metrics") { _, _ in await metrics() }
     }
 
@@ -30,7 +30,7 @@ struct StatusRoutes {
             body: ResponseBody(byteBuffer: ByteBuffer(bytes: data)))
     }
 
-    private func ready() async throws -> Response {
+    private func ready(namesConnectors: Bool) async throws -> Response {
         let status = await coordinator.status(isBrief: true)
         guard status.isReady else {
             var failure = Failure(await coordinator.catchingUp)
@@ -44,7 +44,7 @@ struct StatusRoutes {
         var answer: JSON = ["status": "ready", "epoch": JSON(status.committedEpoch)]
         if let trouble = status.logTrouble { answer = answer + ["trouble": JSON(trouble.kind.text)] }
         let failing = status.connectors.filter { $0.value.isFailing }.sorted { $0.key < $1.key }
-        if !failing.isEmpty {
+        if namesConnectors, !failing.isEmpty {
             answer = answer + ["connectors": .object(failing.map { ($0.key, JSON($0.value.lastError)) })]
         }
         return Response(answer)

@@ -258,10 +258,15 @@ final class QueryBinder {
         }
         try count(1, at: name.location)
         if let relation = relation(named: name.text) {
-            if views.isEmpty { bindings[name.text] = relation.id }
+            // An inlined view reads with its owner's rights, which the check of the view itself has covered.
+            if views.isEmpty {
+                try catalog.check(.read, relation.id, at: name.location)
+                bindings[name.text] = relation.id
+            }
             return try rows(of: relation, at: name.location)
         }
         if let dead = RelationID(name.text).ownerOfDeadLetters.flatMap(deadLetters) {
+            try catalog.check(.readDeadLetters, dead.owner, at: name.location)
             guard mode == .adHoc else {
                 throw .unsupported("a view over dead letters", at: name.location, hint: "Query \(name.text) directly.")
             }
@@ -362,17 +367,18 @@ final class QueryBinder {
     }
 
     /// The dead letters of a topic, table, view or sink.
-    private func deadLetters(of name: String) -> (id: RelationID, columns: [ColumnSchema])? {
+    private func deadLetters(of name: String) -> (id: RelationID, columns: [ColumnSchema], owner: RelationID)? {
         if let relation = catalog[named: name] {
             switch relation.kind {
-            case .materializedView, .sink: return (relation.id.deadLetters, TableSchema.rowErrorColumns)
-            case .table(let schema): return (.deadLetters(ofTopic: schema.topic), TableSchema.deadLetterColumns)
+            case .materializedView, .sink: return (relation.id.deadLetters, TableSchema.rowErrorColumns, relation.id)
+            case .table(let schema):
+                return (.deadLetters(ofTopic: schema.topic), TableSchema.deadLetterColumns, relation.id)
             case .view: return nil
             }
         }
         for relation in catalog.ordered {
             if case .table(let schema) = relation.kind, schema.topic == name {
-                return (.deadLetters(ofTopic: name), TableSchema.deadLetterColumns)
+                return (.deadLetters(ofTopic: name), TableSchema.deadLetterColumns, relation.id)
             }
         }
         return nil

@@ -39,7 +39,7 @@ enum DropBinder {
             guard let relation = catalog[id],
                 let on = relation.dependencies.first(where: { order.contains($0) }).flatMap({ catalog[$0] })
             else { return nil }
-            return "\(word(relation)) \(relation.name) depends on \(word(on)) \(on.name)"
+            return "\(word(relation)) \(catalog.name(of: id)) depends on \(word(on)) \(catalog.name(of: on.id))"
         }.joined(separator: "; ")
     }
 

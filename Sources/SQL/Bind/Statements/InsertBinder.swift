@@ -74,6 +74,7 @@ enum InsertBinder {
         }
         switch relation.kind {
         case .table(var schema):
+            try catalog.check(.write, relation.id, at: name.location)
             (schema.name, schema.id) = (relation.name, relation.id)
             let pushed = connectors.filter { $0.source?.isPushed == true }.map(\.name)
             guard pushed.contains(schema.connector) else {

@@ -46,6 +46,7 @@ enum ShowBinder {
                     for: name, among: ["tables", "sources", "views", "sinks"] + catalog.names)
                     ?? "SHOW TABLES, SHOW SOURCES, SHOW VIEWS, SHOW SINKS, or SHOW and the name of one.")
         }
+        try catalog.check(.see, relation.id, at: nil)
         return ShowResult(
             columns: [
                 ColumnSchema(name: "column", type: .text, isNullable: false),
@@ -66,7 +67,7 @@ enum ShowBinder {
     private static func list(_ catalog: Catalog, _ names: [String], _ row: (Relation) -> [String]?) -> ShowResult {
         ShowResult(
             columns: names.map { ColumnSchema(name: $0, type: .text, isNullable: false) },
-            rows: catalog.ordered.compactMap { relation in
+            rows: catalog.shown.compactMap { relation in
                 row(relation).map { ([relation.name] + $0).map { .text($0) } }
             })
     }

@@ -1,5 +1,13 @@
 package import Dataflow
 
+extension Catalog {
+    /// Refuses as soon as the name is known, before any error can tell of the relation's columns.
+    func check(_ use: Use, _ id: RelationID, at location: Int?) throws(Failure) {
+        guard let reason: String = refusal?(use, id) else { return }
+        throw Failure(.insufficientPrivilege, "permission denied: \(reason)", at: location)
+    }
+}
+
 /// Gives one statement its meaning for a catalog.
 package struct StatementBinder {
     package let catalog: Catalog
@@ -40,12 +48,17 @@ package struct StatementBinder {
         guard let relation = catalog[named: name.text] else {
             throw Failure(
                 .undefinedTable, "\(kind) \"\(name.text)\" does not exist", at: name.location,
-                hint: Suggestion.hint(for: name.text, among: catalog.ordered.filter(fits).map(\.name)))
+                hint: Suggestion.hint(for: name.text, among: catalog.shown.filter(fits).map(\.name)))
         }
         guard fits(relation) else {
             throw Failure(.wrongObjectType, "\"\(name.text)\" is not a \(kind)", at: name.location)
         }
         return relation
+    }
+
+    /// What `SHOW name` answers for a relation.
+    package func show(_ name: String) throws(Failure) -> BoundStatement {
+        .show(try ShowBinder.bind(name, 0, catalog: catalog))
     }
 
     /// Answers with the rows of a query.

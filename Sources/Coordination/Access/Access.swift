@@ -1,0 +1,302 @@
+package import Dataflow
+
+/// What a role can be granted. The texts are stored.
+package enum Right: String, Hashable, Sendable, Codable, CaseIterable {
+    case select, insert, update, delete
+    case create, files, addresses, secrets
+    // Only ready-made roles have these.
+    case monitor, operate, admin
+
+    package static let ofRelations: [Right] = [.select, .insert, .update, .delete]
+}
+
+package struct Grant: Hashable, Sendable, Codable {
+    package var right: Right
+    /// A relation's id, or where a secret is. nil for all.
+    package var object: String?
+
+    package init(_ right: Right, on object: String? = nil) { (self.right, self.object) = (right, object) }
+}
+
+/// What all members of a role together may use on one node.
+package enum RoleLimit: String, Hashable, Sendable, Codable, CodingKeyRepresentable, CaseIterable {
+    case connections, queries, memory
+}
+
+/// A user is a role that can log in.
+package struct Role: Hashable, Sendable, Codable {
+    package var canLogIn: Bool = false
+    /// See ``PasswordVerifier``.
+    package var verifier: String?
+    package var memberOf: Set<String> = []
+    package var grants: Set<Grant> = []
+    package var limits: [RoleLimit: Int] = [:]
+}
+
+/// One step of a change of ``Access``. This is a stored format.
+package enum AccessOperation: Hashable, Sendable, Codable {
+    case createRole(String)
+    case dropRole(String)
+    case logIn(String, isAllowed: Bool)
+    case password(String, verifier: String?)
+    case limit(String, RoleLimit, Int?)
+    case member(String, of: String, isMember: Bool)
+    case grant([Grant], to: String, isGranted: Bool)
+    case createToken(Token)
+    case dropToken(String)
+    case createProvider(IdentityProvider)
+    case dropProvider(String)
+}
+
+package struct AccessError: Error, Hashable, Sendable {
+    package let code: SQLState
+    package let message: String
+    package let hint: String?
+
+    init(_ code: SQLState, _ message: String, hint: String? = nil) {
+        (self.code, self.message, self.hint) = (code, message, hint)
+    }
+}
+
+/// Roles, their rights, and how they log in: a part of the control log's fold. It holds no secret, only verifiers.
+package struct Access: Hashable, Sendable, Codable {
+    /// It may do everything, and owns what nobody else owns.
+    package static let admin: String = "admin"
+    /// Everybody who has logged in is a member.
+    package static let everybody: String = "public"
+    package static let readyMade: [String: Set<Right>] = [
+        admin: [.admin], everybody: [], "reader": [.select], "writer": [.insert, .update, .delete],
+        "deployer": [.create], "operator": [.operate, .monitor], "monitor": [.monitor],
+    ]
+
+    private static let rolesMax: Int = 1_000
+    private static let grantsMax: Int = 10_000
+    private static let tokensMax: Int = 2_000
+    /// So that one user cannot use up the tokens of all.
+    private static let userTokensMax: Int = 200
+    private static let providersMax: Int = 16
+
+    /// Ready-made roles are here only once they were changed.
+    private var roles: [String: Role] = [:]
+    /// By id.
+    package private(set) var tokens: [String: Token] = [:]
+    package private(set) var providers: [IdentityProvider] = []
+    /// By topic, who owned its last table. The records stay when that is dropped.
+    package private(set) var formerOwners: [String: String] = [:]
+
+    package init() {}
+
+    package subscript(role name: String) -> Role? {
+        roles[name] ?? (Self.readyMade[name] == nil ? nil : Role(canLogIn: name == Self.admin))
+    }
+
+    package var roleNames: [String] { Set(roles.keys).union(Self.readyMade.keys).sorted() }
+
+    /// Whether anybody can log in. Then everybody must.
+    package var hasUsers: Bool {
+        !providers.isEmpty
+            || roles.contains { $0.key == Self.admin ? $0.value.verifier != nil : $0.value.canLogIn }
+    }
+
+    /// These roles, and all that they are members of.
+    package func closure(of names: [String]) -> Set<String> {
+        var (found, open): (Set<String>, [String]) = ([], names)
+        while let name: String = open.popLast() {
+            if let role: Role = self[role: name], found.insert(name).inserted { open += role.memberOf }
+        }
+        return found
+    }
+
+    /// `time` is that of the record, in microseconds since 1970.
+    package mutating func apply(_ operation: AccessOperation, _ catalog: Catalog, time: Int64) throws(AccessError) {
+        switch operation {
+        case .createRole(let name): try create(name)
+        case .dropRole(let name): try drop(name, catalog)
+        case .logIn(let name, let isAllowed):
+            if name != Self.admin || !isAllowed { try checkOwn(name) }
+            try update(name) { $0.canLogIn = isAllowed }
+        case .password(let name, let verifier):
+            if name != Self.admin { try checkOwn(name) }
+            try update(name) { $0.verifier = verifier }
+        case .limit(let name, let limit, let value):
+            guard name != Self.admin else {
+                throw AccessError(.reservedName, "role \"admin\" has no limits, so that it can always mend others")
+            }
+            try update(name) { $0.limits[limit] = value }
+        case .member(let name, let group, let isMember): try set(name, in: group, isMember)
+        case .grant(let grants, let name, let isGranted): try set(grants, of: name, isGranted, catalog)
+        case .createToken(let token): try add(token, time: time)
+        case .dropToken(let id):
+            guard tokens.removeValue(forKey: id) != nil else { throw Self.unknownToken }
+        case .createProvider(let provider): try add(provider)
+        case .dropProvider(let name):
+            guard let place: Int = providers.firstIndex(where: { $0.name == name }) else {
+                throw AccessError(.undefinedObject, "identity provider \"\(name)\" does not exist")
+            }
+            providers.remove(at: place)
+        }
+    }
+
+    /// Rights go with their relations.
+    mutating func forget(_ relations: [Relation]) {
+        let ids: Set<String> = Set(relations.map(\.id.rawValue))
+        for name in roles.keys {
+            roles[name]?.grants =
+                roles[name]?.grants.filter { $0.right == .secrets || !ids.contains($0.object ?? "") } ?? []
+        }
+        for relation in relations {
+            if case .table(let schema) = relation.kind { formerOwners[schema.topic] = relation.owner }
+        }
+    }
+
+    /// It does not repeat what was given, which may be a secret.
+    package static let unknownToken: AccessError = AccessError(
+        .undefinedObject, "there is no token with this id", hint: "SHOW TOKENS lists the ids.")
+
+    private func role(_ name: String) throws(AccessError) -> Role {
+        guard let role: Role = self[role: name] else {
+            throw AccessError(.undefinedObject, "role \"\(name)\" does not exist", hint: "SHOW ROLES lists them.")
+        }
+        return role
+    }
+
+    private mutating func update(_ name: String, _ change: (inout Role) -> Void) throws(AccessError) {
+        var role: Role = try role(name)
+        change(&role)
+        roles[name] = role
+    }
+
+    private func checkOwn(_ name: String) throws(AccessError) {
+        guard Self.readyMade[name] != nil else { return }
+        throw AccessError(
+            .reservedName, "role \"\(name)\" is ready-made, and cannot be changed in this way",
+            hint: "Create a role of your own, and GRANT \(name) TO it.")
+    }
+
+    private static func check(_ count: Int, _ most: Int, _ what: String) throws(AccessError) {
+        guard count > most else { return }
+        throw AccessError(.programLimitExceeded, "there can be \(most) \(what) at most; remove some first")
+    }
+
+    private mutating func create(_ name: String) throws(AccessError) {
+        guard self[role: name] == nil else {
+            let hint: String? = name == Self.admin ? "ALTER USER admin PASSWORD '…' gives it a password." : nil
+            throw AccessError(.duplicateObject, "role \"\(name)\" already exists", hint: hint)
+        }
+        // HTTP ends a user's name at a colon, and the users of identity providers have one.
+        guard (1...63).contains(name.utf8.count), !name.utf8.contains(where: { $0 < 0x20 || $0 == 0x7F || $0 == 0x3A })
+        else {
+            throw AccessError(.invalidName, "a role's name has 1 to 63 bytes, without colons and control characters")
+        }
+        try Self.check(roles.count + 1, Self.rolesMax, "roles")
+        roles[name] = Role()
+    }
+
+    private mutating func drop(_ name: String, _ catalog: Catalog) throws(AccessError) {
+        _ = try role(name)
+        try checkOwn(name)
+        let owned: [String] = catalog.ordered.filter { $0.owner == name }.map(\.name)
+        guard owned.isEmpty else {
+            throw AccessError(
+                .dependentObjectsStillExist,
+                "role \"\(name)\" cannot be dropped, because it owns \(owned.prefix(10).joined(separator: ", "))"
+                    + (owned.count > 10 ? " and \(owned.count - 10) more" : ""),
+                hint: "REASSIGN OWNED BY \(name) TO admin gives them another owner.")
+        }
+        // A later role with this name inherits nothing.
+        roles[name] = nil
+        for other in roles.keys { roles[other]?.memberOf.remove(name) }
+        tokens = tokens.filter { $0.value.user != name }
+        for id in tokens.keys { tokens[id]?.scope?.removeAll { $0 == name } }
+        formerOwners = formerOwners.filter { $0.value != name }
+    }
+
+    private mutating func set(_ name: String, in group: String, _ isMember: Bool) throws(AccessError) {
+        _ = try role(group)
+        guard name != Self.everybody, group != Self.everybody else {
+            throw AccessError(.reservedName, "PUBLIC has no members and is no member", hint: "Name a role.")
+        }
+        try checkOwn(name)
+        guard !isMember || !closure(of: [group]).contains(name) else {
+            throw AccessError(.invalidParameterValue, "role \"\(group)\" is a member of role \"\(name)\"")
+        }
+        try update(name) { if isMember { $0.memberOf.insert(group) } else { $0.memberOf.remove(group) } }
+    }
+
+    private mutating func set(_ grants: [Grant], of name: String, _ isGranted: Bool, _ catalog: Catalog)
+        throws(AccessError)
+    {
+        for grant in grants where Right.ofRelations.contains(grant.right) {
+            let id: RelationID = RelationID(grant.object ?? "")
+            guard catalog[id] != nil else {
+                throw AccessError(.undefinedTable, "relation \"\(id.label)\" does not exist")
+            }
+        }
+        try update(name) { if isGranted { $0.grants.formUnion(grants) } else { $0.grants.subtract(grants) } }
+        try Self.check(roles.values.reduce(0) { $0 + $1.grants.count }, Self.grantsMax, "grants")
+    }
+
+    private mutating func add(_ token: Token, time: Int64) throws(AccessError) {
+        for name in token.scope ?? [] { _ = try role(name) }
+        guard try role(token.user).canLogIn else {
+            throw AccessError(
+                .objectNotInPrerequisiteState, "role \"\(token.user)\" cannot log in",
+                hint: "A token belongs to a user. Create one with CREATE USER, and GRANT this role to it.")
+        }
+        tokens = tokens.filter { $0.value.expires > time }
+        guard tokens.updateValue(token, forKey: token.id) == nil else {
+            throw AccessError(.duplicateObject, "a token with the same id exists; try again")
+        }
+        try Self.check(tokens.count, Self.tokensMax, "tokens")
+        try Self.check(tokens.values.count { $0.user == token.user }, Self.userTokensMax, "tokens of one user")
+    }
+
+    private mutating func add(_ provider: IdentityProvider) throws(AccessError) {
+        if let other: IdentityProvider = providers.first(where: {
+            $0.name == provider.name || $0.issuer == provider.issuer
+        }) {
+            throw AccessError(.duplicateObject, "identity provider \"\(other.name)\" has this name or issuer already")
+        }
+        providers.append(provider)
+        try Self.check(providers.count, Self.providersMax, "identity providers")
+    }
+}
+
+extension AccessOperation {
+    /// For the history and the audit log. It has no verifier and no hash.
+    package func text(_ catalog: Catalog) -> String {
+        switch self {
+        case .createRole(let name): "create role \(name)"
+        case .dropRole(let name): "drop role \(name)"
+        case .logIn(let name, let isAllowed): "\(isAllowed ? "allow" : "forbid") \(name) to log in"
+        case .password(let name, let verifier): "\(verifier == nil ? "remove" : "set") the password of \(name)"
+        case .limit(let name, let limit, let value):
+            "limit \(limit.rawValue) of \(name) to \(value.map(String.init) ?? "the node's")"
+        case .member(let name, let group, let isMember):
+            isMember ? "grant \(group) to \(name)" : "revoke \(group) from \(name)"
+        case .grant(let grants, let name, let isGranted):
+            (isGranted ? "grant " : "revoke ") + grants.map { $0.text(catalog) }.joined(separator: ", ")
+                + (isGranted ? " to " : " from ") + name
+        case .createToken(let token): "create token \(token.id) for \(token.user)"
+        case .dropToken(let id): "drop token \(id)"
+        case .createProvider(let provider): "create identity provider \(provider.name)"
+        case .dropProvider(let name): "drop identity provider \(name)"
+        }
+    }
+}
+
+extension Grant {
+    /// As GRANT names it.
+    package func text(_ catalog: Catalog) -> String {
+        switch right {
+        case .select, .insert, .update, .delete:
+            "\(right.rawValue.uppercased()) ON \(object.map { catalog.name(of: RelationID($0)) } ?? "all relations")"
+        case .create: "CREATE ON SCHEMA public"
+        case .files, .addresses, .secrets:
+            "USAGE ON " + (object.map { "SECRET '\($0)'" } ?? right.rawValue.uppercased())
+        case .monitor: "monitor"
+        case .operate: "operator"
+        case .admin: "admin"
+        }
+    }
+}

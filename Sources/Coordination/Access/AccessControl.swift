@@ -1,0 +1,119 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+internal import Synchronization
+
+/// Gives all threads the newest ``Policy``, and changes roles and rights.
+@NodeActor final class AccessControl {
+    /// A node that has not read the control log for so long may not know that a right was revoked.
+    private nonisolated static let trust: Duration = .seconds(4)
+    /// How long a request waits for such a node to read on.
+    private nonisolated static let patience: Duration = .seconds(3)
+
+    private nonisolated let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private nonisolated let newest: Mutex<(policy: Policy, read: ContinuousClock.Instant)?> = Mutex(nil)
+    /// Each policy that has other roles or rights than the one before, and the first one.
+    nonisolated let changed: Events<Policy> = Events()
+    /// The offset of the last record that changed the policy.
+    private var (version, known): (Int64, Int64?) = (-1, nil)
+
+    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        control.accepted.listen(self) { part, accepted in
+            switch accepted.record {
+            case .access, .change, .state: part.version = accepted.offset
+            default: break
+            }
+            // Before anybody can see a new relation.
+            if part.known != nil { part.publish(read: nil) }
+        }
+        control.reachedEnd.listen(self) { $0.publish(read: $1) }
+    }
+
+    private func publish(read: ContinuousClock.Instant?) {
+        let before: (policy: Policy, read: ContinuousClock.Instant)? = newest.withLock { $0 }
+        let policy: Policy = (known == version ? before?.policy : nil) ?? Policy(control.state)
+        guard let read: ContinuousClock.Instant = [read, before?.read].compactMap({ $0 }).max() else { return }
+        known = version
+        if policy.hasUsers != before?.policy.hasUsers { changed.send(policy) }
+        newest.withLock { $0 = (policy, read) }
+    }
+
+    /// nil until the control log was read to its end.
+    nonisolated var last: Policy? { newest.withLock { $0?.policy } }
+
+    /// nil if it may be out of date. Only a node of a cluster has others who change it.
+    nonisolated var current: Policy? {
+        newest.withLock { newest in
+            guard let newest, context.cluster == nil || .now - newest.read < Self.trust else { return nil }
+            return newest.policy
+        }
+    }
+
+    nonisolated func waitForCurrent() async throws(CoordinationError) -> Policy {
+        let end: ContinuousClock.Instant = .now + Self.patience
+        while true {
+            if let current { return current }
+            guard .now < end, !Task.isCancelled else {
+                throw CoordinationError(
+                    .notReady, "the node cannot read the control log, so it does not know your rights")
+            }
+            await Doorbell().wait(atMost: .milliseconds(20))
+        }
+    }
+
+    /// Appends the operations as one record, and reads it back.
+    func change(_ operations: [AccessOperation]) async throws(CoordinationError) {
+        let record: ControlRecord = .access(.init(operations: operations, author: seat.own?.incarnation))
+        try control.trial(record, at: WallClock.microseconds)
+        _ = try await control.decide(record)
+    }
+}
+
+extension Coordinator {
+    /// The last policy that the node has read. nil while it starts.
+    package nonisolated var lastPolicy: Policy? { access.last }
+
+    /// The same, but nil if a change may have been missed for some seconds.
+    package nonisolated var currentPolicy: Policy? { access.current }
+
+    /// - Throws: `notReady` if the node cannot read the control log.
+    package nonisolated func policy() async throws(CoordinationError) -> Policy { try await access.waitForCurrent() }
+
+    /// Learns what other nodes have just changed.
+    package func readAccessNews() async { await control.readNews() }
+
+    /// `take` is told whether there are users: at the start, and before a change of that takes effect. Call this before
+    /// ``run()``.
+    package nonisolated func watchUsers(_ take: @escaping @Sendable (Bool) -> Void) {
+        access.changed.listen(self) { take($1.hasUsers) }
+    }
+
+    /// Changes roles and rights, all or none. It is valid on this node when it returns, and on the others soon.
+    package func change(access operations: [AccessOperation]) async throws(CoordinationError) {
+        try await access.change(operations)
+    }
+
+    /// Whether the log has a topic with this name, whoever made it.
+    package func hasTopic(_ name: String) async throws(CoordinationError) -> Bool {
+        try await context.once { () async throws(LogError) in try await context.log.topics() }.contains {
+            $0.name == name
+        }
+    }
+
+    /// Writes a change to the audit log. It is durable when this returns.
+    package func audit(_ entry: AuditEntry) async { await audit.record(entry) }
+
+    /// Writes a log-in or a refusal to the audit log soon. Equal ones are counted.
+    package func audit(often entry: AuditEntry) { audit.count(entry) }
+
+    /// The newest entries of the audit log, the oldest first.
+    package func auditEntries(_ count: Int) async throws(CoordinationError) -> [AuditEntry] {
+        try await audit.last(count)
+    }
+}

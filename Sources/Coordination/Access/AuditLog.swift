@@ -1,0 +1,127 @@
+internal import Actors
+internal import Cluster
+internal import Log
+internal import Logging
+
+/// Who did what, from where, and what came of it. This is a stored format.
+package struct AuditEntry: Hashable, Sendable, Codable {
+    package static let done: String = "done"
+    package static let refused: String = "refused"
+    private static let textMax: Int = 1_000
+
+    /// Microseconds since 1970.
+    package internal(set) var time: Int64 = 0
+    package internal(set) var node: String = ""
+    package let user: String
+    package let token: String?
+    package let address: String
+    package let action: String
+    /// `done`, `refused` or `failed`.
+    package let outcome: String
+    package let reason: String?
+    /// How often this happened since `time`.
+    package internal(set) var count: Int = 1
+
+    package init(_ client: Client, user: String, _ action: String, outcome: String = done, reason: String? = nil) {
+        func cut(_ text: String) -> String { String(decoding: text.utf8.prefix(Self.textMax), as: UTF8.self) }
+        self.user = client.identity == .anyone ? "" : cut(user)
+        token = if case .token(let id) = client.identity { id } else { nil }
+        (address, self.action, self.outcome, self.reason) = (client.address, cut(action), outcome, reason.map(cut))
+    }
+}
+
+/// Writes the topic `_dataprism.audit`. Changes have a partition of their own, so no flood of refusals pushes them out.
+@NodeActor final class AuditLog {
+    /// How many entries each partition keeps.
+    private static let kept: Int64 = 200_000
+    /// Of log-ins and refusals, so many different ones are written in each interval. The others are only counted.
+    private static let differentMax: Int = 100
+    private static let interval: Duration = .seconds(10)
+
+    private let context: NodeContext
+    private let control: ControlLog
+    private var hasTopic: Bool = false
+    private var ends: [TopicPartition: Int64] = [:]
+    /// What was written in this interval, and how often it has happened again.
+    private var repeats: [AuditEntry: Int] = [:]
+    private var others: Int = 0
+
+    nonisolated init(_ context: NodeContext, control: ControlLog) {
+        self.context = context
+        self.control = control
+    }
+
+    func record(_ entry: AuditEntry) async {
+        // A task of its own, so that a client cannot avoid the entry by going away.
+        await Task { await write(entry, to: PlatformTopic.changesAudit) }.value
+    }
+
+    func count(_ entry: AuditEntry) {
+        if let count: Int = repeats[entry] {
+            repeats[entry] = count + 1
+            return
+        }
+        guard repeats.count < Self.differentMax else { return others += 1 }
+        if repeats.isEmpty {
+            Task {
+                await Doorbell().wait(atMost: Self.interval)
+                await writeCounts()
+            }
+        }
+        repeats[entry] = 0
+        Task { await write(entry, to: PlatformTopic.entriesAudit) }
+    }
+
+    /// Ends the interval.
+    func writeCounts() async {
+        var counts: [AuditEntry: Int] = exchange(&repeats, with: [:])
+        counts[AuditEntry(.node, user: "", "other log-ins and refusals", outcome: "counted")] = exchange(
+            &others, with: 0)
+        for (var entry, count) in counts where count > 0 {
+            entry.count = count
+            await write(entry, to: PlatformTopic.entriesAudit)
+        }
+    }
+
+    /// What the log does not take, as on a full disk, is in the node's own log.
+    private func write(_ entry: AuditEntry, to partition: TopicPartition) async {
+        var entry: AuditEntry = entry
+        entry.time = WallClock.microseconds
+        entry.node = context.cluster.map { "\($0.name)" } ?? ""
+        do throws(CoordinationError) {
+            if !hasTopic {
+                try await context.once { () async throws(LogError) in
+                    try await context.log.createTopic(partition.topic, TopicConfiguration(partitions: 2))
+                }
+                hasTopic = true
+            }
+            ends[partition] = try await control.append(
+                try ControlCodec.encodeValue(entry), to: partition,
+                neededFrom: max(0, (ends[partition] ?? 0) - Self.kept))
+        } catch {
+            context.logger.warning(
+                "the audit log did not take an entry",
+                metadata: [
+                    "user": "\(entry.user)", "address": "\(entry.address)", "action": "\(entry.action)",
+                    "outcome": "\(entry.outcome)", "error": "\(error.message)",
+                ])
+        }
+    }
+
+    func last(_ count: Int) async throws(CoordinationError) -> [AuditEntry] {
+        var entries: [AuditEntry] = []
+        let topics: [TopicDescription] = try await context.once { () async throws(LogError) in
+            try await context.log.topics()
+        }
+        guard topics.contains(where: { $0.name == PlatformTopic.changesAudit.topic }) else { return [] }
+        for partition in [PlatformTopic.changesAudit, PlatformTopic.entriesAudit] {
+            let batches: [RecordBatch] = try await context.once { () async throws(LogError) in
+                try await context.log.last(count, of: partition)
+            }
+            for record in batches.flatMap(\.records.records) {
+                entries.append(try ControlCodec.decodeValue(record.value ?? []))
+            }
+        }
+        return entries.sorted { $0.time < $1.time }.suffix(count)
+    }
+}

@@ -1,0 +1,68 @@
+package import Dataflow
+
+/// Whom a client has proved to be. What that allows is looked up anew for each statement.
+package enum Identity: Hashable, Sendable {
+    /// The node's own work, such as the pipeline that it is started with.
+    case node
+    /// Any client of a node that asks for no log-in.
+    case anyone
+    /// Whoever has the token in the node's file.
+    case keeper
+    /// By a password or a certificate.
+    case user(String)
+    /// By the token with this id.
+    case token(String)
+    /// A user of an identity provider, until `expires`.
+    case guest(String, provider: String, roles: [String], expires: Int64)
+}
+
+package struct Client: Hashable, Sendable {
+    package static let node: Client = Client(.node, address: "")
+
+    package var identity: Identity
+    package var address: String
+
+    package init(_ identity: Identity, address: String) { (self.identity, self.address) = (identity, address) }
+}
+
+/// All that decides who may do what, at one version of the control log.
+package final class Policy: Sendable {
+    package let access: Access
+    package let catalog: Catalog
+    /// See ``Access/hasUsers``.
+    package let hasUsers: Bool
+    let topics: [String: ControlState.Topic]
+
+    package init(_ state: ControlState) {
+        (access, catalog, topics, hasUsers) = (state.access, state.catalog, state.topics, state.access.hasUsers)
+    }
+
+    /// nil if the secret is no token, or has expired.
+    package func identity(ofToken secret: String, now: Int64) -> Identity? {
+        let hash: String = Token.hash(of: secret)
+        guard let token: Token = access.tokens[Token.id(ofHash: hash)], token.hash == hash, now < token.expires else {
+            return nil
+        }
+        return .token(token.id)
+    }
+
+    /// nil if the log-in is no longer valid.
+    package func rights(of identity: Identity, now: Int64) -> Rights? {
+        let rights: Rights
+        switch identity {
+        case .node, .anyone, .keeper: return Rights(self, user: Access.admin, roles: [Access.admin])
+        case .user(let name):
+            guard access[role: name]?.canLogIn == true else { return nil }
+            return Rights(self, user: name, roles: [name])
+        case .token(let id):
+            guard let token: Token = access.tokens[id], access[role: token.user]?.canLogIn == true else { return nil }
+            rights = Rights(self, user: token.user, roles: [token.user], scope: token.scope, expires: token.expires)
+        case .guest(let name, let provider, let roles, let expires):
+            guard access.providers.contains(where: { $0.name == provider }) else { return nil }
+            // A claim names groups. It cannot make its bearer another user.
+            let groups: [String] = roles.filter { $0 == Access.admin || access[role: $0]?.canLogIn == false }
+            rights = Rights(self, user: "\(provider):\(name)", roles: groups, expires: expires)
+        }
+        return now < rights.expires ? rights : nil
+    }
+}

@@ -1,0 +1,198 @@
+package import Dataflow
+
+/// What a route or a statement needs.
+package enum Demand: Hashable, Sendable {
+    /// A log-in, and no more.
+    case logIn
+    case right(Right)
+    /// To use the secret that is there.
+    case secret(String)
+    /// To find the relation in lists and hints.
+    case see(RelationID)
+    case read(RelationID)
+    case readDeadLetters(RelationID)
+    /// To append records. `deletes` says whether some of them delete rows.
+    case write(topic: String, deletes: Bool)
+    /// To change or drop the relation, and to grant rights on it.
+    case own(RelationID)
+    /// To pause or resume it.
+    case steer(RelationID)
+    /// To give something to this role.
+    case member(String)
+    /// To change how this user logs in.
+    case be(String)
+}
+
+/// What one client may do now. ``refusal(of:in:)`` is the one function that decides.
+package struct Rights: Sendable {
+    package let policy: Policy
+    package let user: String
+    /// All roles whose rights it has.
+    package let roles: Set<String>
+    /// The same for a token's scope.
+    package let scope: Set<String>?
+    /// Microseconds since 1970.
+    package let expires: Int64
+    package let mayDoAll: Bool
+    private let given: [String]
+
+    init(_ policy: Policy, user: String, roles: [String], scope: [String]? = nil, expires: Int64 = .max) {
+        (self.policy, self.user, self.expires, given) = (policy, user, expires, roles)
+        self.roles = policy.access.closure(of: roles + [Access.everybody])
+        self.scope = scope.map(policy.access.closure)
+        mayDoAll = self.roles.contains(Access.admin) && self.scope?.contains(Access.admin) != false
+    }
+
+    /// Why this is not allowed. nil if it is. `catalog` is a statement's own, if it has one.
+    package func refusal(of demand: Demand, in catalog: Catalog? = nil) -> String? {
+        if mayDoAll { return nil }
+        let catalog: Catalog = catalog ?? policy.catalog
+        if let lack: String = lack(demand, of: Holder(roles: roles, canOwn: true), catalog) {
+            return "\"\(user)\" lacks \(lack)"
+        }
+        if let scope {
+            let holder: Holder = Holder(roles: scope, canOwn: holds(Grant(.create), scope), isScope: true)
+            if let lack: String = lack(demand, of: holder, catalog) { return "the scope of this token lacks \(lack)" }
+        }
+        switch demand {
+        case .read(let id), .readDeadLetters(let id):
+            guard !holds(Grant(.select), roles), let owner: String = policy.ownerWhoCannotRead(below: id, catalog)
+            else {
+                return nil
+            }
+            return "\"\(catalog.name(of: id))\" reads with the rights of \"\(owner)\", which lacks SELECT on an input"
+        default: return nil
+        }
+    }
+
+    package func allows(_ demand: Demand, in catalog: Catalog? = nil) -> Bool {
+        refusal(of: demand, in: catalog) == nil
+    }
+
+    /// Who owns what it creates. nil stands for `admin`. A provider's user has no role of its own, so that is the first
+    /// of its roles that may create.
+    package var owner: String? {
+        let name: String? = given.first { $0 == user || holds(Grant(.create), policy.access.closure(of: [$0])) }
+        return name == Access.admin ? nil : name ?? Access.everybody
+    }
+
+    /// The limits that hold for it, with the role that each belongs to.
+    package func limits(_ limit: RoleLimit) -> [(role: String, most: Int)] {
+        if mayDoAll { return [] }
+        return roles.compactMap { name in policy.access[role: name]?.limits[limit].map { (name, $0) } }
+    }
+
+    private struct Holder {
+        let roles: Set<String>
+        /// A scope that may create may also do what owners do, as far as its user is one.
+        let canOwn: Bool
+        var isScope: Bool = false
+    }
+
+    private func holds(_ grant: Grant, _ roles: Set<String>) -> Bool { policy.holds(grant, roles) }
+
+    private func owns(_ id: RelationID, _ holder: Holder, _ catalog: Catalog) -> Bool {
+        let owner: String = catalog[id]?.owner ?? Access.admin
+        return holder.roles.contains(owner) || holder.roles.contains(Access.admin)
+            || holder.isScope && holder.canOwn && roles.contains(owner)
+    }
+
+    /// What the holder would need. nil if it has that.
+    private func lack(_ demand: Demand, of holder: Holder, _ catalog: Catalog) -> String? {
+        func need(_ grant: Grant) -> String? {
+            if holds(grant, holder.roles) { return nil }
+            return [.monitor, .operate, .admin].contains(grant.right)
+                ? "the role \(grant.text(catalog))" : grant.text(catalog)
+        }
+        func need(_ right: Right, on id: RelationID) -> String? {
+            owns(id, holder, catalog) ? nil : need(Grant(right, on: id.rawValue))
+        }
+        switch demand {
+        case .logIn: return nil
+        case .right(let right): return need(Grant(right))
+        case .secret(let place): return need(Grant(.secrets, on: place))
+        case .see(let id):
+            let isSeen: Bool =
+                holds(Grant(.operate), holder.roles) || Right.ofRelations.contains { need($0, on: id) == nil }
+            return isSeen ? nil : "a right on \(catalog.name(of: id))"
+        case .read(let id): return need(.select, on: id)
+        case .readDeadLetters(let id):
+            // Those of a view show values of its inputs, which the view may be there to hide.
+            if let lack: String = need(.select, on: id) { return lack }
+            let inputs: [RelationID] = policy.sources(ofDeadLettersOf: id, catalog)
+            return inputs.allSatisfy { need(.select, on: $0) == nil }
+                ? nil : "SELECT on all that the dead letters of \(catalog.name(of: id)) come from"
+        case .write(let topic, let deletes):
+            guard let tables: [ControlState.Topic.Table] = policy.topics[topic]?.tables else {
+                return holds(Grant(.insert), holder.roles) ? nil : "INSERT on a table of topic \"\(topic.prefix(249))\""
+            }
+            for table in tables {
+                // A record with a key replaces the row that has it.
+                let rights: [Right] = table.schema.primaryKey.isEmpty ? [.insert] : [.insert, .update]
+                for right in rights + (deletes ? [.delete] : []) {
+                    if let lack: String = need(right, on: table.schema.id) { return lack }
+                }
+            }
+            return nil
+        case .own(let id): return owns(id, holder, catalog) ? nil : "the ownership of \(catalog.name(of: id))"
+        case .steer(let id):
+            return owns(id, holder, catalog) || holds(Grant(.operate), holder.roles)
+                ? nil : "the ownership of \(catalog.name(of: id)), or the role operator"
+        case .member(let role):
+            return holder.isScope || holder.roles.contains(role) || holder.roles.contains(Access.admin)
+                ? nil : "the role \(role)"
+        case .be(let name):
+            // A token with a scope must not make one without.
+            return !holder.isScope && name == user || holder.roles.contains(Access.admin) ? nil : "the role admin"
+        }
+    }
+}
+
+extension Policy {
+    fileprivate func holds(_ grant: Grant, _ roles: Set<String>) -> Bool {
+        roles.contains { name in
+            if name == Access.admin || Access.readyMade[name]?.contains(grant.right) == true { return true }
+            guard let grants: Set<Grant> = access[role: name]?.grants, !grants.isEmpty else { return false }
+            return grants.contains(grant) || grants.contains(Grant(grant.right))
+        }
+    }
+
+    /// Whether a role has a right on a relation, in any way.
+    package func has(_ role: String, _ right: Right, on id: RelationID) -> Bool {
+        let roles: Set<String> = access.closure(of: [role, Access.everybody])
+        return roles.contains(catalog[id]?.owner ?? Access.admin) || holds(Grant(right, on: id.rawValue), roles)
+    }
+
+    /// A view reads with its owner's rights. This is the owner of the relation, or of a view below it, who has lost one.
+    package func ownerWhoCannotRead(below id: RelationID, _ catalog: Catalog) -> String? {
+        var (open, seen): ([RelationID], Set<RelationID>) = ([id], [])
+        while let next: RelationID = open.popLast() {
+            guard let view: Relation = catalog[next], !view.dependencies.isEmpty, let owner: String = view.owner,
+                seen.insert(next).inserted
+            else { continue }
+            let roles: Set<String> = access.closure(of: [owner, Access.everybody])
+            if holds(Grant(.select), roles) { continue }
+            for input in view.dependencies {
+                let isOwn: Bool = catalog[input]?.owner.map(roles.contains) == true
+                guard isOwn || holds(Grant(.select, on: input.rawValue), roles) else { return owner }
+                open.append(input)
+            }
+        }
+        return nil
+    }
+
+    /// The other tables of a table's topic, or all that a view reads directly.
+    fileprivate func sources(ofDeadLettersOf id: RelationID, _ catalog: Catalog) -> [RelationID] {
+        guard case .table(let schema) = catalog[id]?.kind else {
+            // Inlined views are part of the view that reads them.
+            var (open, found): ([RelationID], Set<RelationID>) = (catalog[id]?.dependencies ?? [], [])
+            while let next: RelationID = open.popLast() {
+                if found.insert(next).inserted, catalog[next]?.kind == .view {
+                    open += catalog[next]?.dependencies ?? []
+                }
+            }
+            return Array(found)
+        }
+        return topics[schema.topic]?.tables.map(\.schema.id) ?? []
+    }
+}

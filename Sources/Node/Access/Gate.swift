@@ -1,0 +1,179 @@
+internal import Coordination
+internal import Foundation
+internal import Log
+internal import Logging
+internal import NIOCore
+internal import Session
+
+/// A client that was let in. Its connection keeps this, so that the next request costs no hash.
+struct Admission: Sendable {
+    var client: Client
+    /// nil if no rule holds for it.
+    var rights: Rights?
+    /// The header and the certificate that it has shown.
+    fileprivate var proof: [String?] = []
+    /// The verifier that its password has fitted.
+    fileprivate var verifier: String?
+    /// Microseconds since 1970.
+    fileprivate var expires: Int64 = .max
+    fileprivate var connection: RoleUse.Share?
+
+    func release() { connection?.release() }
+}
+
+extension Admission {
+    init(anyoneAt peer: ClientPeer) { self.init(client: Client(.anyone, address: peer.address)) }
+}
+
+/// Finds out who a client is. What it may do is for ``Rights`` to say.
+final class Gate: Sendable {
+    /// How long a connection goes on with the token of the node's file, before that is read again.
+    private static let keeperTime: Int64 = 2_000_000
+    private static let hint: String =
+        "Log in with `dataprism login URL`, or send the header Authorization: Bearer TOKEN."
+
+    private let coordinator: Coordinator
+    private let use: RoleUse
+    private let needsLogIn: Bool
+    private let keeper: KeeperToken
+    private let passwords: PasswordCheck = PasswordCheck()
+
+    init(_ coordinator: Coordinator, _ use: RoleUse, _ settings: NodeSettings, _ logger: Logger) {
+        (self.coordinator, self.use, needsLogIn) = (coordinator, use, settings.needsLogIn)
+        keeper = KeeperToken(settings, logger)
+        if needsLogIn { keeper.provide() }
+        coordinator.watchUsers { [keeper] hasUsers in if hasUsers { keeper.provide() } }
+    }
+
+    /// Whether everybody may do everything. While the node starts, its file tells whether it has had users.
+    var isOpen: Bool { !needsLogIn && !(coordinator.lastPolicy?.hasUsers ?? keeper.exists) }
+
+    /// The admission of this connection, if nothing has changed since. It never waits.
+    func known(_ header: String?, _ peer: ClientPeer, _ connection: ClientConnection?) -> Admission? {
+        if !needsLogIn, coordinator.lastPolicy?.hasUsers == false {
+            return Admission(anyoneAt: peer)
+        }
+        guard var last: Admission = connection?.admission.with({ $0 }), peer.isPrivate,
+            last.proof == [header, peer.certificateName], WallClock.microseconds < last.expires,
+            last.rights.map({ $0.policy === coordinator.currentPolicy }) ?? true
+        else { return nil }
+        last.client.address = peer.address
+        return last
+    }
+
+    /// - Parameter acceptsOldRights: whether it may go by what the node has last read, even if that is long ago.
+    func admit(
+        _ header: String?, _ peer: ClientPeer, _ connection: ClientConnection?, acceptsOldRights: Bool
+    ) async throws(Failure) -> Admission {
+        if let known: Admission = known(header, peer, connection) { return known }
+        guard header != nil || peer.certificateName != nil else {
+            throw await refusal(peer, "", "this node asks for a log-in")
+        }
+        guard peer.isPrivate else {
+            throw await refusal(
+                peer, "", "a password or token from another machine needs TLS",
+                hint: "Others may have read this one, so replace it. Use https, or name your proxy with --proxy.")
+        }
+        let proof: [String?] = [header, peer.certificateName]
+        let before: Admission? = connection?.admission.with { $0 }
+        let credential: Credential = Credential(header, certificate: peer.certificateName)
+        var admission: Admission = try await identify(
+            credential, peer, verified: before?.proof == proof ? before?.verifier : nil, acceptsOldRights)
+        let user: String = admission.rights?.user ?? Access.admin
+        before?.release()
+        admission.connection = use.share(.connections, admission.rights)
+        if let reason: String = admission.connection?.set(1) {
+            connection?.admission.with { $0 = nil }
+            await coordinator.audit(
+                often: AuditEntry(admission.client, user: user, "log in", outcome: AuditEntry.refused, reason: reason))
+            throw Failure(.overloaded, reason + "; close one, or try again soon")
+        }
+        admission.proof = proof
+        connection?.admission.with { [admission] in $0 = admission }
+        if before?.proof != proof { await coordinator.audit(often: AuditEntry(admission.client, user: user, "log in")) }
+        return admission
+    }
+
+    private func identify(
+        _ credential: Credential, _ peer: ClientPeer, verified: String?, _ acceptsOldRights: Bool
+    ) async throws(Failure) -> Admission {
+        // This needs no log, so it also works when nothing else does.
+        if case .bearer(let secret) = credential, keeper.accepts(secret) {
+            return Admission(
+                client: Client(.keeper, address: peer.address), expires: WallClock.microseconds + Self.keeperTime)
+        }
+        var policy: Policy = try await policy(acceptsOldRights)
+        var (identity, verifier): (Identity?, String?) = (nil, nil)
+        var (user, reason): (String, String) = ("", "the token is wrong, has expired or was revoked")
+        switch credential {
+        case .unreadable: reason = "the header Authorization must begin with Bearer or Basic"
+        case .certificate(let name):
+            (identity, user, reason) = (.user(name), name, "the certificate's name is not a user who may log in")
+        case .password(let name, let password):
+            reason = "the user or the password is wrong"
+            if verified == nil || verified != policy.access[role: name]?.verifier {
+                policy = await newest(policy, acceptsOldRights)
+            }
+            let role: Role? = policy.access[role: name]
+            // People type passwords in place of names, so an unknown name is not written down.
+            (user, verifier) = (role == nil ? "" : name, role?.canLogIn == true ? role?.verifier : nil)
+            var isRight: Bool = verified != nil && verified == verifier
+            if !isRight { isRight = try await passwords.accepts(password, of: name, verifier, from: peer.address) }
+            if isRight { identity = .user(name) }
+        case .bearer(let secret) where secret.hasPrefix(Token.prefix) || policy.access.providers.isEmpty:
+            if policy.identity(ofToken: secret, now: WallClock.microseconds) == nil {
+                policy = await newest(policy, acceptsOldRights)
+            }
+            identity = policy.identity(ofToken: secret, now: WallClock.microseconds)
+        case .bearer: break
+        }
+        // The check may have taken long.
+        policy = try await self.policy(acceptsOldRights)
+        guard let identity, let rights: Rights = policy.rights(of: identity, now: WallClock.microseconds),
+            verifier == nil || verifier == policy.access[role: user]?.verifier
+        else { throw await refusal(peer, user, reason) }
+        return Admission(
+            client: Client(identity, address: peer.address), rights: rights, verifier: verifier, expires: rights.expires
+        )
+    }
+
+    private func policy(_ acceptsOldRights: Bool) async throws(Failure) -> Policy {
+        if acceptsOldRights, let last: Policy = coordinator.lastPolicy { return last }
+        do throws(CoordinationError) { return try await coordinator.policy() } catch { throw Failure(error) }
+    }
+
+    /// A user or token may have been made on another node a moment ago.
+    private func newest(_ known: Policy, _ acceptsOldRights: Bool) async -> Policy {
+        if !acceptsOldRights { await coordinator.readAccessNews() }
+        return coordinator.lastPolicy ?? known
+    }
+
+    private func refusal(_ peer: ClientPeer, _ user: String, _ reason: String, hint: String = hint) async -> Failure {
+        await coordinator.audit(
+            often: AuditEntry(
+                Client(.user(user), address: peer.address), user: user, "log in", outcome: AuditEntry.refused,
+                reason: reason))
+        return Failure(.unauthenticated, reason, hint: hint)
+    }
+}
+
+/// What a client has shown. A header counts before a certificate.
+private enum Credential {
+    case bearer(String)
+    case password(user: String, String)
+    case certificate(String)
+    case unreadable
+
+    init(_ header: String?, certificate: String?) {
+        let words: [Substring] = header?.split(separator: " ") ?? []
+        self = header == nil ? certificate.map(Credential.certificate) ?? .unreadable : .unreadable
+        guard words.count == 2 else { return }
+        if words[0].lowercased() == "bearer" { self = .bearer(String(words[1])) }
+        guard words[0].lowercased() == "basic", let bytes: Data = Data(base64Encoded: String(words[1])),
+            let colon: Int = bytes.firstIndex(of: UInt8(ascii: ":"))
+        else { return }
+        self = .password(
+            user: String(decoding: bytes[..<colon], as: UTF8.self),
+            String(decoding: bytes[(colon + 1)...], as: UTF8.self))
+    }
+}

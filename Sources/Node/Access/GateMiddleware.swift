@@ -1,0 +1,75 @@
+internal import Coordination
+internal import HTTPTypes
+internal import Hummingbird
+internal import NIOCore
+internal import Session
+
+/// Lets a request reach its route only if the client has logged in, and the route's rule allows it.
+struct GateMiddleware: RouterMiddleware {
+    let gate: Gate
+    let coordinator: Coordinator
+
+    func handle(
+        _ request: Request, context: NodeRequestContext,
+        next: @concurrent (Request, NodeRequestContext) async throws -> Response
+    ) async throws -> Response {
+        // A path that no route has is answered with 404 or 405.
+        let path: String? = context.endpointPath.flatMap { $0.hasPrefix("/") ? $0 : nil }
+        guard let rule: RouteRule = path.map({ RouteRule.all[$0] }) ?? .logIn else {
+            throw Failure(.internalError, "the route \(path ?? "") has no rule for who may use it")
+        }
+        var context: NodeRequestContext = context
+        context.admission = try await admit(request, context, rule)
+        guard let admission: Admission = context.admission else { return try await next(request, context) }
+        let caller: Caller = Caller(admission.client, coordinator)
+        func action() -> String { "\(request.method.rawValue) \(request.uri.path)" }
+        try await caller.require([rule.demand], admission.rights, for: action())
+        guard caller.isAudited, rule == .admin || rule == .operate && request.method == .post else {
+            return try await next(request, context)
+        }
+        let act: String = action() + (request.uri.query.map { "?" + $0 } ?? "")
+        do {
+            let response: Response = try await next(request, context)
+            await caller.record(act, admission.rights, failure: nil)
+            return response
+        } catch {
+            await caller.record(act, admission.rights, failure: (error as? Failure)?.message ?? "\(error)")
+            throw error
+        }
+    }
+
+    /// nil if the client has not logged in, and need not.
+    private func admit(_ request: Request, _ context: NodeRequestContext, _ rule: RouteRule) async throws -> Admission?
+    {
+        let (header, connection): (String?, ClientConnection?) = (request.headers[.authorization], .current)
+        if let known: Admission = gate.known(header, context.peer, connection) { return known }
+        if coordinator.lastPolicy == nil, gate.isOpen {
+            guard StartMiddleware.open.contains(request.uri.path) else { throw Failure(await coordinator.catchingUp) }
+            return Admission(anyoneAt: context.peer)
+        }
+        do {
+            if rule == .nobody, header == nil, context.peer.certificateName == nil { return nil }
+            // Metrics are needed most when the log is down.
+            return try await gate.admit(
+                header, context.peer, connection, acceptsOldRights: rule == .monitor || rule == .nobody)
+        } catch {
+            if rule == .nobody { return nil }
+            throw error
+        }
+    }
+}
+
+extension NodeRequestContext {
+    /// Who asks. Only the routes whose rule is ``RouteRule/nobody`` are reached without a log-in.
+    var client: Client { admission?.client ?? Client(.user(""), address: peer.address) }
+
+    /// nil if no rule holds for the client.
+    var rights: Rights? { admission?.rights }
+
+    func allows(_ demand: Demand) -> Bool { admission.map { $0.rights?.allows(demand) != false } ?? false }
+
+    /// Refuses the request unless the client may do this.
+    func require(_ demand: Demand, _ coordinator: Coordinator, for action: @autoclosure () -> String) async throws {
+        try await Caller(client, coordinator).require([demand], rights, for: action())
+    }
+}

@@ -1,0 +1,64 @@
+internal import Coordination
+
+/// Checks passwords, one at a time, and slows down those who guess. Parallel attempts gain nothing.
+///
+/// Failures count for a name from one address, and for the address. So nobody can lock out a user elsewhere.
+actor PasswordCheck {
+    private struct Failures {
+        var count: Int = 0
+        /// Until then, no attempt is checked.
+        var end: ContinuousClock.Instant = .now
+    }
+
+    private static let delayMax: Duration = .seconds(5)
+    /// An attempt that would wait longer is refused.
+    private static let patience: Duration = .seconds(10)
+    private static let memory: Duration = .seconds(300)
+    /// How many failures of one address cost nothing to its other users.
+    private static let freeFailures: Int = 20
+    private static let entriesMax: Int = 10_000
+
+    /// By the address, or by the address and the name.
+    private var failures: [[String]: Failures] = [:]
+
+    func accepts(_ password: String, of user: String, _ verifier: String?, from address: String) async throws(Failure)
+        -> Bool
+    {
+        let (ofAddress, ofUser): ([String], [String]) = (
+            [address], [address, String(decoding: user.utf8.prefix(64), as: UTF8.self)]
+        )
+        let deadline: ContinuousClock.Instant = .now + Self.patience
+        while let end: ContinuousClock.Instant = [ofAddress, ofUser].compactMap({ failures[$0]?.end }).max(), end > .now
+        {
+            guard end < deadline else {
+                throw Failure(.overloaded, "too many wrong passwords have come from this address; try again soon")
+            }
+            try await sleep(until: end)
+        }
+        if PasswordVerifier.accepts(password, verifier) {
+            failures[ofUser] = nil
+            return true
+        }
+        if failures.count >= Self.entriesMax { forgetOldest() }
+        _ = fail(ofAddress) { $0 > Self.freeFailures ? .milliseconds(250) : .zero }
+        try await sleep(until: fail(ofUser) { min(.milliseconds(100 << min($0, 10)), Self.delayMax) })
+        return false
+    }
+
+    private func fail(_ key: [String], delay: (Int) -> Duration) -> ContinuousClock.Instant {
+        let count: Int = failures[key].map { .now - $0.end < Self.memory ? $0.count + 1 : 1 } ?? 1
+        let end: ContinuousClock.Instant = .now + delay(count)
+        failures[key] = Failures(count: count, end: end)
+        return end
+    }
+
+    private func forgetOldest() {
+        for (key, _) in failures.sorted(by: { $0.value.end < $1.value.end }).prefix(Self.entriesMax / 2) {
+            failures[key] = nil
+        }
+    }
+
+    private func sleep(until end: ContinuousClock.Instant) async throws(Failure) {
+        do { try await Task.sleep(until: end) } catch { throw Failure(.notReady, "the node is stopping") }
+    }
+}

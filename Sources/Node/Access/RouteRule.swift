@@ -1,0 +1,28 @@
+internal import Coordination
+
+/// What a route needs, once the node asks for log-ins.
+enum RouteRule: String, Sendable {
+    case nobody = "nothing"
+    /// The route asks for the rights on the relations that it touches.
+    case logIn = "a log-in"
+    case monitor = "the role monitor"
+    case operate = "the role operator"
+    case admin = "the role admin"
+
+    /// By path. A route that is missing here is refused to everybody.
+    static let all: [String: RouteRule] = others.merging(AdminRoutes.all.map { ($0.path, $0.rule) }) { $1 }
+
+    private static let others: [String: RouteRule] = [
+        "/healthz": .nobody, "/readyz": .nobody, "/openapi.json": .logIn, "/sql": .logIn, "/views": .logIn,
+        "/views/{view}": .logIn, RecordRoutes.path: .logIn, "/metrics": .monitor, "/status": .operate,
+    ]
+
+    var demand: Demand {
+        switch self {
+        case .nobody, .logIn: .logIn
+        case .monitor: .right(.monitor)
+        case .operate: .right(.operate)
+        case .admin: .right(.admin)
+        }
+    }
+}

@@ -1,0 +1,97 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// What the statements about roles and rights share.
+extension Action.Context {
+    /// The node's roles and rights, as far as it has read them.
+    var policy: Policy {
+        get throws(SessionError) {
+            guard let policy: Policy = rights?.policy ?? coordinator.lastPolicy else {
+                throw SessionError(CoordinationError(.notReady, "the node is starting"))
+            }
+            return policy
+        }
+    }
+
+    var user: String { rights?.user ?? Access.admin }
+
+    func allows(_ demand: Demand) -> Bool { rights?.allows(demand) != false }
+
+    /// Makes the change if the client has what it `needs`. The notice says if log-ins are needed from now on, or no more.
+    func change(_ operations: [AccessOperation], needs: [Demand], tag: String) async throws -> StatementResult {
+        await coordinator.readAccessNews()
+        let before: Policy = try coordinator.lastPolicy ?? policy
+        let text: String = operations.map { $0.text(before.catalog) }.joined(separator: ", ")
+        try await caller.require(needs, rights, for: text)
+        var after: Access = before.access
+        do throws(AccessError) {
+            for operation in operations { try after.apply(operation, before.catalog, time: WallClock.microseconds) }
+        } catch {
+            throw SessionError(error)
+        }
+        if after != before.access {
+            try await caller.audited(text, always: true) { () async throws(SessionError) in
+                do throws(CoordinationError) {
+                    try await coordinator.change(access: operations)
+                } catch { throw SessionError(error) }
+            }
+        }
+        var result: StatementResult = StatementResult(.session(tag))
+        if after.hasUsers != before.hasUsers {
+            result.notice =
+                after.hasUsers
+                ? "all nodes now ask for a log-in. The token of the user admin is in each node's --admin-token-file, or else in admin.token in its data directory"
+                : "no user is left: nodes on loopback or with --insecure let everybody in again, unless they have an --admin-token-file"
+        }
+        return result
+    }
+}
+
+extension BoundStatement {
+    /// A statement that changes roles or rights. What it needs depends on who asks, so `body` names that in its call of
+    /// `change`.
+    static func access(_ name: String, _ body: @escaping @Sendable (Action.Context) async throws -> StatementResult)
+        -> BoundStatement
+    {
+        .action(Action(name: name, needs: [.logIn], isReadOnly: false, auditsItself: true, body: body))
+    }
+}
+
+extension SessionError {
+    init(_ error: AccessError) { self.init(.statement, error.code, error.message, hint: error.hint) }
+}
+
+extension StatementParser {
+    /// Names of roles, with commas between them.
+    mutating func roles() throws(Failure) -> [String] {
+        var names: [String] = []
+        repeat { names.append(try identifier()) } while take(",")
+        return names
+    }
+
+    mutating func expectRoleOrUser() throws(Failure) -> Bool {
+        if take("USER") { return true }
+        try expect("ROLE")
+        return false
+    }
+}
+
+extension [OptionSyntax] {
+    /// The values by name. Refuses other names than these.
+    func values(among names: [String]) throws(Failure) -> [String: OptionSyntax] {
+        if let other: OptionSyntax = first(where: { !names.contains($0.name) }) {
+            throw Failure(
+                .invalidParameterValue, "unknown option \"\(other.name)\"", at: other.location,
+                hint: "The options are \(names.joined(separator: ", ")).")
+        }
+        return Dictionary(map { ($0.name, $0) }) { $1 }
+    }
+}
+
+extension OptionSyntax {
+    func refusal(_ wanted: String) -> Failure {
+        Failure(.invalidParameterValue, "option \"\(name)\" is \"\(value)\", but must be \(wanted)", at: location)
+    }
+}

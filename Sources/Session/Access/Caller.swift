@@ -1,0 +1,100 @@
+package import Coordination
+package import Dataflow
+internal import Log
+
+/// A client as the node's rules see it. It asks ``Rights`` before each act, and writes the audit log.
+package struct Caller: Sendable {
+    package let client: Client
+    let coordinator: Coordinator
+
+    package init(_ client: Client, _ coordinator: Coordinator) {
+        (self.client, self.coordinator) = (client, coordinator)
+    }
+
+    /// What it may do now. nil if no rule holds for it.
+    package func rights() async throws(SessionError) -> Rights? {
+        if [.node, .anyone, .keeper].contains(client.identity) { return nil }
+        let policy: Policy
+        do throws(CoordinationError) { policy = try await coordinator.policy() } catch { throw SessionError(error) }
+        guard let rights: Rights = policy.rights(of: client.identity, now: WallClock.microseconds) else {
+            throw SessionError(
+                .statement, .invalidAuthorizationSpecification, "this log-in has expired or was revoked",
+                hint: "Log in again.")
+        }
+        return rights
+    }
+
+    /// `action` names the attempt in the audit log.
+    package func require(
+        _ demands: [Demand], _ rights: Rights?, in catalog: Catalog? = nil, for action: @autoclosure () -> String
+    ) async throws(SessionError) {
+        guard let rights, let reason: String = demands.lazy.compactMap({ rights.refusal(of: $0, in: catalog) }).first
+        else { return }
+        let error: SessionError = SessionError(.statement, .insufficientPrivilege, "permission denied: \(reason)")
+        throw await refused(error, rights, action())
+    }
+
+    /// Writes a refusal to the audit log, and returns it.
+    package func refused(_ error: SessionError, _ rights: Rights, _ action: String) async -> SessionError {
+        await coordinator.audit(
+            often: AuditEntry(client, user: rights.user, action, outcome: AuditEntry.refused, reason: error.message))
+        var error: SessionError = error
+        if error.code == .insufficientPrivilege {
+            error.hint = error.hint ?? "SHOW ACCESS shows your roles. An owner or an administrator can GRANT more."
+        }
+        return error
+    }
+
+    /// Whether its changes go to the audit log. Where nobody logs in, there is nobody to name.
+    package var isAudited: Bool { client.identity != .node && client.identity != .anyone }
+
+    /// Writes a change to the audit log. `failure` is why it failed.
+    package func record(_ action: String, _ rights: Rights?, failure: String?) async {
+        await coordinator.audit(
+            AuditEntry(
+                client, user: rights?.user ?? Access.admin, action,
+                outcome: failure == nil ? AuditEntry.done : "failed",
+                reason: failure))
+    }
+
+    /// Makes a change, and writes it to the audit log before the client learns of it.
+    func audited<Value>(
+        _ action: @autoclosure () -> String, always: Bool = false, _ change: () async throws(SessionError) -> Value
+    ) async throws(SessionError) -> Value {
+        guard isAudited || always else { return try await change() }
+        let rights: Rights? = try await rights()
+        do {
+            let value: Value = try await change()
+            await record(action(), rights, failure: nil)
+            return value
+        } catch {
+            // After a conflict, it is tried again.
+            if error.origin != .node(.conflict) { await record(action(), rights, failure: error.message) }
+            throw error
+        }
+    }
+}
+
+extension Catalog {
+    /// The same catalog, which shows and binds only what these rights allow.
+    package func limited(to rights: Rights?) -> Catalog {
+        guard let rights, !rights.mayDoAll else { return self }
+        var limited: Catalog = self
+        limited.refusal = { use, id in
+            let demand: Demand =
+                switch use {
+                case .see: .see(id)
+                case .read: .read(id)
+                case .readDeadLetters: .readDeadLetters(id)
+                case .write: .write(topic: self[id]?.schema?.topic ?? "", deletes: false)
+                }
+            return rights.refusal(of: demand, in: self)
+        }
+        return limited
+    }
+}
+
+extension Relation {
+    /// nil if it is no table.
+    var schema: TableSchema? { if case .table(let schema) = kind { schema } else { nil } }
+}

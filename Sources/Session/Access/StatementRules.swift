@@ -1,0 +1,113 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+/// What each kind of statement needs. The binder has asked for the relations that it reads or inserts into.
+extension Caller {
+    /// Refuses a statement that is not allowed. Returns it with the owners of what it creates, and what it has needed.
+    func permit(
+        _ bound: BoundStatement, _ rights: Rights, _ catalog: Catalog
+    ) async throws(SessionError) -> (BoundStatement, [Demand]) {
+        var (bound, demands, action): (BoundStatement, [Demand], String) = (bound, [], "statement")
+        switch bound {
+        case .query, .analyze, .explain, .show, .nothing: break
+        case .insert(let plan): demands = [.write(topic: catalog[plan.table]?.schema?.topic ?? "", deletes: false)]
+        case .create(var deployment, let ifNotExists):
+            demands = try await create(&deployment, rights, catalog)
+            (bound, action) = (.create(deployment, ifNotExists: ifNotExists), "create \(deployment.relation.name)")
+        case .drop(let ids):
+            (demands, action) = (Self.drop(ids, catalog), CatalogOperation.drop(ids).text(catalog))
+        case .change(var operations, let tag):
+            for place in operations.indices { demands += try await change(&operations[place], rights, catalog) }
+            (bound, action) = (.change(operations, tag: tag), operations.text(catalog))
+        case .action(let own):
+            let own: Action? = own as? Action
+            (demands, action) = (own?.needs ?? [.right(.admin)], own?.text(catalog) ?? action)
+        }
+        try await require(demands, rights, in: catalog, for: action)
+        return (bound, demands)
+    }
+
+    private func change(
+        _ operation: inout CatalogOperation, _ rights: Rights, _ catalog: Catalog
+    ) async throws(SessionError) -> [Demand] {
+        switch operation {
+        case .create(var deployment):
+            // A sink that takes another's place has that one's target and owner.
+            guard let former: Relation = catalog[named: deployment.relation.name] else {
+                defer { operation = .create(deployment) }
+                return try await create(&deployment, rights, catalog)
+            }
+            deployment.relation.owner = former.owner
+            operation = .create(deployment)
+            return [.own(former.id)] + reach(of: deployment)
+        case .drop(let ids): return Self.drop(ids, catalog)
+        case .order(let id, _): return [.steer(id)]
+        case .own(let id, let owner): return [.own(id), .member(owner ?? Access.admin)]
+        case .bind(let id, _, _), .setDeadLetters(let id, _), .limit(let id, _): return [.own(id)]
+        }
+    }
+
+    /// As in PostgreSQL, CASCADE also takes what others have built on a relation.
+    private static func drop(_ ids: [RelationID], _ catalog: Catalog) -> [Demand] {
+        let all: Set<RelationID> = Set(ids)
+        return ids.filter { all.isDisjoint(with: catalog[$0]?.dependencies ?? []) }.map(Demand.own)
+    }
+
+    private func create(
+        _ deployment: inout Deployment, _ rights: Rights, _ catalog: Catalog
+    ) async throws(SessionError) -> [Demand] {
+        deployment.relation.owner = rights.owner
+        var demands: [Demand] = [.right(.create)] + reach(of: deployment)
+        guard !rights.mayDoAll, let topic: String = deployment.relation.schema?.topic else { return demands }
+        // A table shows all records of its topic, whoever has written them.
+        let others: [Demand] = catalog.ordered.filter { $0.schema?.topic == topic }.map { .own($0.id) }
+        demands += others
+        do throws(CoordinationError) {
+            guard others.isEmpty, rights.allows(.right(.create)), try await coordinator.hasTopic(topic) else {
+                return demands
+            }
+        } catch {
+            throw SessionError(error)
+        }
+        let owner: String = rights.policy.access.formerOwners[topic] ?? Access.admin
+        guard !rights.roles.contains(owner) || owner == Access.admin else { return demands }
+        throw await refused(
+            SessionError(
+                .statement, .insufficientPrivilege,
+                "permission denied: topic \"\(topic)\" exists, and its records belong to somebody else",
+                hint: "Give the table another one with topic = '…'."), rights, "create \(deployment.relation.name)")
+    }
+
+    /// What a table's or a sink's connector uses outside of Dataprism.
+    private func reach(of deployment: Deployment) -> [Demand] {
+        let connectors: [ConnectorDescription] = coordinator.connectors.descriptions
+        var uses: [(connector: String, given: [String: String], known: [ConnectorOption])] = []
+        if let schema: TableSchema = deployment.relation.schema {
+            let source: ConnectorDescription.Source? = connectors.first { $0.name == schema.connector }?.source
+            if source?.isPushed != true { uses.append((schema.connector, schema.options, source?.options ?? [])) }
+        }
+        for node in deployment.graph.nodes {
+            guard case .sink(let sink) = node.kind else { continue }
+            uses.append(
+                (sink.connector, sink.options, connectors.first { $0.name == sink.connector }?.sink?.options ?? []))
+        }
+        return uses.flatMap { connector, given, known -> [Demand] in
+            let secrets: [Demand] = known.compactMap { option in
+                guard case .secret = option.type else { return nil }
+                return option.key.flatMap { given[$0] }.map(Demand.secret)
+            }
+            switch connector {
+            case "generator", "blackhole": return secrets
+            case "file": return [.right(.files)] + secrets
+            // So a new connector is never open by accident.
+            default: return [.right(.addresses)] + secrets
+            }
+        }
+    }
+}
+
+extension [CatalogOperation] {
+    func text(_ catalog: Catalog) -> String { map { $0.text(catalog) }.joined(separator: ", ") }
+}
