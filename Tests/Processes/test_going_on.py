@@ -141,7 +141,7 @@ def test_sink_whose_state_is_lost_says_how_to_go_on(cluster, folder):
     for path in earlier:
         path.unlink(missing_ok=True)
     a.sql("ALTER MATERIALIZED VIEW v RESET (memory); ALTER MATERIALIZED VIEW v RESUME")
-    until("the advice", lambda: "ALTER SINK out RESTART" in a.command("admin", "connectors", "--json"))
+    until("the advice", lambda: "ALTER SINK out RESYNC" in a.command("admin", "connectors", "--json"))
     assert changes(folder, "out") == added([(1,)])
     a.sql("ALTER SINK out RESTART")
     wrote(folder, "out", added([(1,), (1,), (2,)]))

@@ -124,7 +124,7 @@ extension EpochDriver {
             let choice = planner.choice(for: first, last, passed: handover?.pointsPassed)
             guard case .impossible(let reason) = choice else { return ([first], choice) }
             let remedy =
-                "Import a snapshot that has it, or let it write all rows anew: ALTER SINK \(first.name) RESTART"
+                "Import a snapshot that has it, or let it write all rows anew: ALTER SINK \(first.name) RESYNC"
             let problem = "what it had written by epoch \(last.to.epoch) is not known: \(reason)\(failure)"
             return ([first], .impossible("\(problem). \(remedy)"))
         }
@@ -215,7 +215,7 @@ extension EpochDriver {
                 let reason = "no snapshot has the rows that \"\(fold.catalog.name(of: table))\" had at its last batch"
                 return suspend(
                     activation,
-                    "\(reason); ALTER SINK \(fold.catalog.name(of: activation.ids[0])) RESTART writes all rows anew",
+                    "\(reason); ALTER SINK \(fold.catalog.name(of: activation.ids[0])) RESYNC writes all rows anew",
                     &turn)
             }
             start = setup.starts
