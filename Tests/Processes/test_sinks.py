@@ -119,7 +119,7 @@ def test_any_node_takes_orders_and_they_outlast_the_driver(cluster):
     members = cluster.start(2)
     members[0].sql(f"CREATE TABLE t (id int PRIMARY KEY, v text); CREATE SINK out FROM t WITH ({target.options})")
     until("a sink that runs", lambda: status(members[0]).get("state") == "running")
-    driver, other = sorted(members, key=lambda member, name=status(members[0])["node"]: member.name != name)
+    driver, other = members if status(members[0])["node"] == members[0].name else reversed(members)
     with pytest.raises(Refused, match="does not wait at a refused row"):
         other.command("sink", "skip", "out")
     push(other, "t", [*good([1]), {"id": 2, "v": "bad"}])
