@@ -156,7 +156,7 @@ package actor SinkTask {
         JSONRecordFormat().writer(output)?.append(
             refusal.row.columns, row: 0, isRemoved: refusal.row.weight(at: 0) < 0, to: &row)
         let texts: [String] = [
-            (refusal.isTooLarge ? SQLState.programLimitExceeded : .dataException).rawValue,
+            (refusal.isTooLarge ? SQLState.programLimitExceeded : .dataException).text,
             progress.refused?.message ?? "",
             String(decoding: row.prefix(Self.letterBytesMax), as: UTF8.self),
         ]
