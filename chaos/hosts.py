@@ -4,10 +4,11 @@ happens to one of the nodes.
 
   chaos/hosts.py [--seconds 12] [--seed N] [--keep DIR]
 
-The hosts are network namespaces of this test's own, joined by a bridge that nothing else reaches. Each node in turn is killed, cut off from
-all others, and frozen, and comes back. Meanwhile clients push batches with idempotency keys to any node, and readers look at views on any
-node. In the end the views of all nodes must equal what SQLite makes of the acknowledged events. A node that is cut off must answer 503, and
-come back by itself.
+The cluster is closed as docs/security.md describes: the nodes have what `dataprism init` has made, and clients use TLS and the token of
+a user. The hosts are network namespaces of this test's own, joined by a bridge that nothing else reaches.
+Each node in turn is killed, cut off from all others, and frozen, and comes back. Meanwhile clients push batches with idempotency keys to
+any node, and readers look at views on any node. In the end the views of all nodes must equal what SQLite makes of the acknowledged
+events. A node that is cut off must answer 503, and come back by itself.
 """
 
 import argparse
@@ -15,6 +16,7 @@ import os
 import random
 import shutil
 import signal
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -23,7 +25,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import cluster
 import kafka
-from node import binary
+from node import Refused, binary
 
 NETWORK = "10.77.0."
 INSIDE = "DATAPRISM_TEST_HOSTS"
@@ -73,21 +75,41 @@ def ip(*arguments):
 class Member(cluster.Member):
     """A node on a host of its own, which shares nothing with others but the broker."""
 
-    def __init__(self, folder, name, host, join, secret):
-        home = os.path.join(folder, name)
-        os.makedirs(home)
-        super().__init__(home, name, 7070, f"{host.address}:7701")
-        self.place, self.host, self.join = host, host.address, join
-        self.extra = ["--insecure", "--cluster-secret-file", secret]
+    def __init__(self, folder, host, keys):
+        home = os.path.join(folder, host.address)
+        shutil.copytree(f"{keys}/hosts/{host.address}", home)
+        super().__init__(home, host.address, 7070, f"{host.address}:7701")
+        self.place, self.host, self.tls = host, host.address, ssl.create_default_context(cafile=f"{keys}/ca.pem")
 
     def start(self, join=None, wait=0):
-        arguments = [binary(), "node", "--name", self.name, "--listen", self.listen, "--http", f"{self.host}:{self.port}", "--data", self.data,
-                     "--workers", "1", "--json", *[part for address in self.join for part in ("--join", address)], *self.extra]
+        arguments = [binary(), "node", "--config", f"{self.folder}/dataprism.yaml", "--data", self.data, "--workers", "1", "--json"]
         with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen(self.place.inside(arguments), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                            env=dict(self.environment, DATAPRISM_LOG=os.environ["TEST_LOG"]))
+            self.process = subprocess.Popen(self.place.inside(arguments), stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
         self.pid = self.process.pid
         return self
+
+
+def operator(folder, *arguments):
+    """What a command of the operator prints. Raises Refused if it fails."""
+    done = subprocess.run([binary(), *arguments], capture_output=True, text=True, timeout=120, check=False,
+                          env=dict(os.environ, XDG_CONFIG_HOME=os.path.abspath(folder)))
+    if done.returncode:
+        raise Refused(done.returncode, done.stderr)
+    return done.stdout
+
+
+def log_in(folder, keys, members):
+    """Gives the members' clients the token of a user who may do what this test needs."""
+    url = members[0].url
+    cluster.until("a log-in", 120, lambda: operator(folder, "login", url, "--ca-file", f"{keys}/ca.pem", "--token-file", f"{keys}/admin.token"))
+    cluster.until("three members", 120, lambda: all(member.name in operator(folder, "admin", "members", "--url", url) for member in members))
+    for statement in (cluster.PIPELINE, "CREATE USER tester", "GRANT reader, writer, operator TO tester"):
+        cluster.until(statement, 120, lambda: operator(folder, "sql", "--url", url, "-c", statement))
+    token = cluster.until("a token", 120, lambda: operator(folder, "token", "create", "--url", url, "--user", "tester"))
+    for member in members:
+        cluster.until(f"{member.name} to refuse a stranger", 120, lambda: member.request("POST", "/sql", b"SELECT 1")[0] == 401)
+        member.token = token.strip()
+        cluster.until(f"{member.name} to know the token", 120, lambda: member.cluster()["isReady"])
 
 
 def own_network():
@@ -115,21 +137,17 @@ def main():
     rng = random.Random(arguments.seed)
     folder = arguments.keep or tempfile.mkdtemp(prefix="dataprism-hosts-")
     os.makedirs(folder, exist_ok=True)
-    secret = os.path.join(folder, "secret")
-    with open(os.open(secret, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="utf-8") as handle:
-        handle.write("a secret of this test, long enough\n")
+    keys = os.path.join(folder, "keys")
     hosts = [Host(number) for number in range(1, 5)]
     broker = kafka.Broker(os.path.join(folder, "broker"), port=9092, host=hosts[0].address, inside=hosts[0].inside)
     members, threads = [], []
     try:
         broker.start()
-        os.environ["TEST_LOG"] = f"kafka://{broker.address}/hosts"
         os.environ["LD_LIBRARY_PATH"] = kafka.install()
-        listens = [f"{host.address}:7701" for host in hosts[1:]]
-        for name, host in zip("abc", hosts[1:]):
-            members.append(Member(folder, name, host, [a for a in listens if host.address not in a], secret).start())
-        cluster.until("three members", 60, lambda: len(members[0].cluster()["members"]) == 3 and members[0].cluster()["isReady"])
-        cluster.until("the pipeline", 60, lambda: members[0].sql(cluster.PIPELINE) or True)
+        operator(folder, "init", *(host.address for host in hosts[1:]), "--folder", keys, "--log", f"kafka://{broker.address}/hosts")
+        for host in hosts[1:]:
+            members.append(Member(folder, host, keys).start())
+        log_in(folder, keys, members)
         alive = list(members)
         pushers = [cluster.Pusher(number, lambda: list(alive), rng.random()) for number in range(1, 4)]
         reader = cluster.Reader(lambda: list(alive), rng.random())
@@ -172,7 +190,8 @@ def main():
                 # Nothing comes through its link, so it is asked from its own host.
                 cluster.until("a node that is cut off to answer 503", 60, lambda: subprocess.run(
                     victim.place.inside(["curl", "-s", "-m", "5", "-o", "/dev/null", "-w", "%{http_code}", "-d", "SELECT count(*) AS n FROM seen",
-                                         f"http://{victim.host}:7070/sql"]), capture_output=True, text=True, check=False).stdout == "503")
+                                         "--cacert", f"{keys}/ca.pem", "-H", "@-", f"{victim.url}/sql"]),
+                    input=f"Authorization: Bearer {victim.token}", capture_output=True, text=True, check=False).stdout == "503")
             time.sleep(max(0, arguments.seconds - (time.monotonic() - began)))
             if fault == "killed":
                 victim.start()

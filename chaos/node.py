@@ -69,6 +69,8 @@ class Refused(Exception):
 
 class Node:
     host = "127.0.0.1"
+    # For a node with TLS, an ssl.SSLContext. For one that asks for a log-in, the token of requests that name no other.
+    tls = token = None
 
     def __init__(self, data, pipeline, port=None, workers=2, environment=None, log=None):
         self.data, self.pipeline, self.workers = data, pipeline, workers
@@ -76,6 +78,10 @@ class Node:
         self.environment = dict(os.environ, SWIFT_BACKTRACE="enable=no", **(environment or {}))
         self.log_path = log or os.path.join(os.path.dirname(os.path.abspath(data)), "node.log")
         self.process = None
+
+    @property
+    def url(self):
+        return f"{'https' if self.tls else 'http'}://{self.host}:{self.port}"
 
     def start(self, wait=60.0):
         with open(self.log_path, "ab") as log:
@@ -122,16 +128,20 @@ class Node:
     def command(self, *arguments):
         """What a command of the CLI prints that asks this node. Raises Refused with the exit code if it fails."""
         ended = subprocess.run([binary(), *map(str, arguments)], capture_output=True, text=True, timeout=120, check=False,
-                               env=self.environment | {"DATAPRISM_URL": f"http://{self.host}:{self.port}"})
+                               env=self.environment | {"DATAPRISM_URL": self.url})
         if ended.returncode:
             raise Refused(ended.returncode, ended.stderr)
         return ended.stdout
 
     def request(self, method, path, body=None, headers=None, timeout=30.0):
         """(status, headers, body bytes) of one request on a connection of its own."""
-        connection = http.client.HTTPConnection(self.host, self.port, timeout=timeout)
+        if self.tls:
+            connection = http.client.HTTPSConnection(self.host, self.port, timeout=timeout, context=self.tls)
+        else:
+            connection = http.client.HTTPConnection(self.host, self.port, timeout=timeout)
+        login = {"Authorization": f"Bearer {self.token}"} if self.token else {}
         try:
-            connection.request(method, path, body=body, headers=headers or {})
+            connection.request(method, path, body=body, headers=login | (headers or {}))
             answer = connection.getresponse()
             return answer.status, {name.lower(): value for name, value in answer.getheaders()}, answer.read()
         except http.client.HTTPException as error:

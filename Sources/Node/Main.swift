@@ -20,7 +20,7 @@ struct Dataprism: AsyncParsableCommand {
         subcommands: [
             DevCommand.self, RunCommand.self, DescribeCommand.self, NodeCommand.self, SQLCommand.self,
             StatusCommand.self,
-            ClusterCommand.self,
+            ClusterCommand.self, LoginCommand.self, LogoutCommand.self, TokenCommand.self,
             AdminCommand.self, SinkCommand.self, SnapshotCommand.self, BackupCommand.self, LogCommand.self,
         ])
 
@@ -76,6 +76,8 @@ struct CommandFailure: Error, CustomStringConvertible {
     var description: String
     /// The node's answer, for users who asked for JSON.
     var json: String?
+    /// The node has asked for a log-in.
+    var isUnauthenticated: Bool = false
 
     init(_ description: String) { self.description = description }
 

@@ -88,6 +88,9 @@ struct NodeAssembly {
                     port: port.continuation, bound: bound.continuation))
         }
         let assembly = self
+        if let certificates: NodeCertificates = NodeCertificates(settings) {
+            services.append(BodyService { [logger] in await certificates.watch(logger) })
+        }
         if isHeld { services.append(BodyService { await assembly.followHolds() }) }
         services.append(
             BodyService {

@@ -138,7 +138,7 @@ import Testing
 
     @Test(arguments: ["foo://x", "http://a b", "http://", "http://127.0.0.1:99999", "http://127.0.0.1:0", "x"])
     func anAddressThatNoNodeHasIsRefused(url: String) async {
-        await #expect(throws: ConfigurationFailure.self) { _ = try await NodeClient(url: url).request("GET", "/") }
+        await #expect(throws: ConfigurationFailure.self) { _ = try await NodeClient(NodeURL(url)).request("GET", "/") }
     }
 
     @Test func defaults() async throws {

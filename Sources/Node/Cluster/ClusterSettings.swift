@@ -25,6 +25,16 @@ struct ClusterSettings: Sendable {
         var tlsCert: String?
         var tlsKey: String?
         var tlsCA: String?
+
+        /// With what the other places say where no flag is given.
+        func completed(from places: SettingPlaces) async throws -> Flags {
+            try await Flags(
+                name: places.text("name", name), listen: places.text("listen", listen),
+                advertise: places.text("advertise", advertise), join: places.list("join", join, ","),
+                zone: places.text("zone", zone), secretFile: places.file("cluster-secret-file", secretFile),
+                tlsCert: places.file("tls-cert", tlsCert), tlsKey: places.file("tls-key", tlsKey),
+                tlsCA: places.file("tls-ca", tlsCA))
+        }
     }
 
     /// nil if no flag asks for a cluster.

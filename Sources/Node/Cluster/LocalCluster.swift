@@ -137,9 +137,18 @@ final class LocalCluster: Sendable {
         return "its log, \(path), ends with: \(TableText.printable(String(line.prefix(500))))"
     }
 
+    /// Once a user exists, a node asks for a log-in, and keeps the administrator's token in its data directory.
+    func client(of child: Child) throws -> NodeClient {
+        let path: String =
+            ProcessInfo.processInfo.environment["DATAPRISM_ADMIN_TOKEN_FILE"]
+            ?? "\(directory.path)/\(child.name)/admin.token"
+        let token: String? = FileManager.default.fileExists(atPath: path) ? try Credentials.token(in: path) : nil
+        return try NodeClient(NodeURL(child.http), Credentials(token: token))
+    }
+
     private func isReady(_ child: Child) async throws -> Bool {
         do {
-            let answer = try await NodeClient(url: child.http).request("GET", "/admin/v1/cluster")
+            let answer = try await client(of: child).request("GET", "/admin/v1/cluster")
             guard answer.status == 200 else { return false }
             let status = try JSONDecoder().decode(ClusterStatus.self, from: Data(answer.body.utf8))
             return status.isReady && status.members.count { $0.vnodes > 0 } >= min(children.count, 256)

@@ -65,7 +65,7 @@ struct ClusterCommand: AsyncParsableCommand {
                         try cluster.start(names, http: http)
                         try await cluster.waitUntilReady()
                         if let pipeline, let first = cluster.children.first {
-                            try await pipeline.deploy(to: NodeClient(url: first.http), replacing: replace, force: force)
+                            try await pipeline.deploy(to: cluster.client(of: first), replacing: replace, force: force)
                         }
                         Self.report(cluster.children, json: json)
                         try await cluster.watch(json: json)

@@ -118,12 +118,11 @@ struct ClusterFlags: ParsableArguments {
     @Flag(help: .hidden)
     var nextWireVersion = false
 
-    func settings() throws -> ClusterSettings? {
+    func given() throws -> ClusterSettings.Flags {
         if nextWireVersion { try Self.useNextVersion() }
-        return try ClusterSettings(
-            ClusterSettings.Flags(
-                name: name, listen: listen, advertise: advertise, join: join, zone: zone, secretFile: clusterSecretFile,
-                tlsCert: tlsCert, tlsKey: tlsKey, tlsCA: tlsCA))
+        return ClusterSettings.Flags(
+            name: name, listen: listen, advertise: advertise, join: join, zone: zone, secretFile: clusterSecretFile,
+            tlsCert: tlsCert, tlsKey: tlsKey, tlsCA: tlsCA)
     }
 }
 
@@ -137,13 +136,15 @@ extension ClusterFlags {
 }
 
 extension NodeFlags {
-    func settings(_ serve: ServeFlags? = nil) async throws -> NodeSettings {
+    func settings(_ serve: ServeFlags? = nil, _ cluster: ClusterFlags? = nil) async throws -> NodeSettings {
         var flags: NodeSettings.Flags = NodeSettings.Flags(
             data: data, log: log, workers: workers, memory: memory, stateMemory: stateMemory, stateDisk: stateDisk,
             backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots,
             snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, configuration: config)
         serve?.add(to: &flags)
-        let settings = try await NodeSettings.load(flags)
+        if let cluster { flags.cluster = try cluster.given() }
+        var settings: NodeSettings = try await NodeSettings.load(flags)
+        if serve != nil, let paths: HTTPSFiles.Paths = settings.httpsPaths { settings.https = try HTTPSFiles(paths) }
         guard check else { return settings }
         // A start would notice these by itself.
         try DataDirectory.check(settings.data, "data")

@@ -31,7 +31,7 @@ struct DevCommand: AsyncParsableCommand {
 
     func run() async throws {
         let settings = try await node.settings(serve)
-        try settings.checkNotSafe()
+        try settings.checkDeployable()
         let pipeline = try Pipeline(path: file)
         if node.check { return node.report(settings, pipeline) }
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))
@@ -61,6 +61,7 @@ struct NodeCommand: AsyncParsableCommand {
               dataprism node --data d/a --log embedded:d/log --http 127.0.0.1:7070
               DATAPRISM_DATA=/var/lib/dataprism dataprism node
               dataprism node --data d/a --safe
+              dataprism node --config /etc/dataprism/dataprism.yaml
               dataprism node --name a --listen 127.0.0.1:7701 \\
                 --data d/a --log embedded:d/log
               dataprism node --name b --listen 127.0.0.1:7702 \\
@@ -75,9 +76,9 @@ struct NodeCommand: AsyncParsableCommand {
     var safe = false
 
     func run() async throws {
-        var settings = try await node.settings(serve)
+        var settings = try await node.settings(serve, cluster)
         if safe { settings.isSafe = true }
-        settings.cluster = try cluster.settings()
+        settings.cluster = try ClusterSettings(settings.clusterFlags)
         try settings.cluster?.check(forLater: node.check)
         if node.check { return node.report(settings) }
         if settings.cluster != nil, settings.hasDefaultAddress {
@@ -119,7 +120,7 @@ struct RunCommand: AsyncParsableCommand {
         var settings = try await node.settings()
         // Nobody goes on from the middle of a job.
         settings.snapshotInterval = nil
-        try settings.checkNotSafe()
+        try settings.checkDeployable()
         let pipeline = try Pipeline(path: file)
         if node.check { return node.report(settings, pipeline) }
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))

@@ -42,7 +42,7 @@ struct SQLCommand: AsyncParsableCommand {
         var isRight = true
         let text: String? = if let file, command == nil { try SQLConsole.read(file) } else { command }
         if let text {
-            let client = SQLClient(flags.client, json: flags.json, isInteractive: false)
+            let client = SQLClient(try flags.client, json: flags.json, isInteractive: false)
             client.style = style
             isRight = try await client.executeAll(text)
         } else {

@@ -22,7 +22,7 @@ struct SinkCommand: AsyncParsableCommand {
         @OptionGroup var flags: ClientFlags
 
         func send(_ verb: String) async throws {
-            let client = SQLClient(flags.client, json: flags.json, isInteractive: false)
+            let client = SQLClient(try flags.client, json: flags.json, isInteractive: false)
             guard try await client.executeAll("ALTER SINK \(SQLText.identifier(sink)) \(verb)") else {
                 throw ExitCode(1)
             }

@@ -29,6 +29,10 @@ struct NodeSettings: Sendable {
     var adminTokenFile: String?
     /// The proxies that speak TLS with clients in the node's place.
     var proxies: [AddressRange] = []
+    /// Set if the node speaks TLS with clients.
+    var httpsPaths: HTTPSFiles.Paths?
+    /// What these files hold. Only commands that serve read them.
+    var https: HTTPSFiles?
     /// Web pages from these sites may use the node (``OriginCheck``).
     var allowedOrigins: Set<String> = []
     /// The files that sources may read.
@@ -37,6 +41,8 @@ struct NodeSettings: Sendable {
     var postTargets = PostTargets.standard
     /// nil for a node that is alone for good.
     var cluster: ClusterSettings?
+    /// What all places say about the cluster. Only `dataprism node` makes ``cluster`` of it.
+    var clusterFlags: ClusterSettings.Flags = ClusterSettings.Flags()
     /// The folder of snapshots as given: `none` for none. By default it is beside an embedded log.
     var snapshots: String?
     /// Set if that is the address of a bucket.
@@ -62,6 +68,9 @@ struct NodeSettings: Sendable {
         var insecure = false
         var adminTokenFile: String?
         var proxy: [String] = []
+        var httpCert: String?
+        var httpKey: String?
+        var httpClientCA: String?
         var allowOrigin: [String] = []
         var files: [String] = []
         var postTo: [String] = []
@@ -69,78 +78,61 @@ struct NodeSettings: Sendable {
         var snapshotInterval: Int?
         var snapshotsKept: Int?
         var configuration: String?
+        var cluster: ClusterSettings.Flags = ClusterSettings.Flags()
     }
 
     static let keys = [
         "data", "log", "http", "workers", "memory", "insecure", "allow-origin", "files", "post-to", "snapshots",
         "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk", "safe",
-        "admin-token-file", "proxy",
+        "admin-token-file", "proxy", "http-cert", "http-key", "http-client-ca", "name", "listen", "advertise", "join",
+        "zone",
+        "cluster-secret-file", "tls-cert", "tls-key", "tls-ca",
     ]
 
     /// Searches the places in their order. An invalid value is refused with its place and key.
     static func load(
         _ flags: Flags, environment: [String: String] = ProcessInfo.processInfo.environment
     ) async throws -> NodeSettings {
-        var providers: [any ConfigProvider] = [
-            EnvironmentVariablesProvider(environmentVariables: environment).prefixKeys(with: "dataprism")
-        ]
-        let path = flags.configuration ?? environment["DATAPRISM_CONFIG"]
-        if let path { providers.append(try await ConfigurationFile.provider(path, keys: keys)) }
-        let reader = ConfigReader(providers: providers)
-        /// Reads a value. If that fails, the error names the place that the value comes from.
-        func asking<Value>(_ key: String, _ wanted: String, _ value: () async throws -> Value?) async throws -> Value? {
-            do {
-                return try await value()
-            } catch {
-                let name = "DATAPRISM_" + key.uppercased().replacing("-", with: "_")
-                let place = environment[name].map { "\(name)=\($0)" } ?? "\(key) in \(path ?? "the configuration")"
-                throw ConfigurationFailure("\(place) is not \(wanted)")
-            }
-        }
-        func text(_ key: String) async throws -> String? {
-            try await asking(key, "text") { try await reader.fetchString(forKey: ConfigKey(key)) }
-        }
-        let data = if let given = flags.data { given } else { try await text("data") ?? "data" }
-        let http = if let given = flags.http { given } else { try await text("http") }
-        let log = if let given = flags.log { given } else { try await text("log") }
+        let places: SettingPlaces = try await SettingPlaces(
+            file: flags.configuration, environment: environment, keys: keys)
+        let (reader, path): (ConfigReader, String?) = (places.reader, places.path)
+        let data = try await places.text("data", flags.data) ?? "data"
+        let http = try await places.text("http", flags.http)
+        let log = try await places.text("log", flags.log)
         let (host, port) = try address(http ?? "127.0.0.1:7070")
         let workers =
             if let given = flags.workers {
                 given
             } else {
-                try await asking("workers", "a whole number") { try await reader.fetchInt(forKey: "workers") }
+                try await places.asking("workers", "a whole number") { try await reader.fetchInt(forKey: "workers") }
                     ?? defaultWorkers(
                         processors: ProcessInfo.processInfo.activeProcessorCount, allowed: ControlGroups().processors)
             }
         try check(workers: workers)
-        let memory = if let given = flags.memory { given } else { try await text("memory") }
+        let memory = try await places.text("memory", flags.memory)
         let insecure =
             if flags.insecure {
                 true
             } else {
-                try await asking("insecure", "true or false") { try await reader.fetchBool(forKey: "insecure") }
+                try await places.asking("insecure", "true or false") { try await reader.fetchBool(forKey: "insecure") }
                     ?? false
             }
-        /// Flags that may be repeated. In the other places, one text lists all values.
-        func list(_ key: String, _ given: [String], _ separator: Character) async throws -> [String] {
-            if !given.isEmpty { return given }
-            return try await text(key)?.split(separator: separator).map { $0.trimmingCharacters(in: .whitespaces) }
-                ?? []
-        }
-        let proxies: [AddressRange] = try await list("proxy", flags.proxy, ",").map { text in
+        let proxies: [AddressRange] = try await places.list("proxy", flags.proxy, ",").map { text in
             guard let range: AddressRange = AddressRange(text) else {
                 throw ConfigurationFailure("proxy: \"\(text)\" is not ADDRESS or ADDRESS/BITS, such as 10.0.0.0/24")
             }
             return range
         }
         let servesOthers: Bool = !["127.0.0.1", "localhost", "::1"].contains(host) || !proxies.isEmpty
-        if servesOthers, !insecure, proxies.isEmpty {
+        let https: HTTPSFiles.Paths? = try await HTTPSFiles.Paths(flags, places)
+        if servesOthers, !insecure, proxies.isEmpty, https == nil {
             throw ConfigurationFailure(
-                "http: \(host) is not a loopback address, and there is no TLS; use 127.0.0.1, or add --insecure")
+                "http: \(host) is not a loopback address, and there is no TLS; run dataprism init, give --http-cert or --proxy, "
+                    + "or add --insecure to let everybody do everything")
         }
-        let origins = try await list("allow-origin", flags.allowOrigin, ",").map(OriginCheck.origin)
-        let postTo = try await list("post-to", flags.postTo, ",")
-        let folders = try await list("files", flags.files, ":")
+        let origins = try await places.list("allow-origin", flags.allowOrigin, ",").map(OriginCheck.origin)
+        let postTo = try await places.list("post-to", flags.postTo, ",")
+        let folders = try await places.list("files", flags.files, ":")
         let files: FileFolders
         do throws(ConnectorError) {
             files = folders.isEmpty ? .all : try FileFolders(folders)
@@ -151,7 +143,7 @@ struct NodeSettings: Sendable {
             if let given = flags.snapshotInterval {
                 given
             } else {
-                try await asking("snapshot-interval", "a whole number of seconds") {
+                try await places.asking("snapshot-interval", "a whole number of seconds") {
                     try await reader.fetchInt(forKey: "snapshot-interval")
                 } ?? 10
             }
@@ -169,17 +161,20 @@ struct NodeSettings: Sendable {
             hasDefaultAddress: http == nil)
         settings.proxies = proxies
         settings.adminTokenFile =
-            if let given = flags.adminTokenFile { given } else { try await text("admin-token-file") }
-        settings.needsLogIn = settings.adminTokenFile != nil || (servesOthers && !insecure)
-        settings.snapshots = if let given = flags.snapshots { given } else { try await text("snapshots") }
+            try await places.file("admin-token-file", flags.adminTokenFile)
+        settings.httpsPaths = https
+        settings.clusterFlags = try await flags.cluster.completed(from: places)
+        settings.needsLogIn =
+            settings.adminTokenFile != nil || https?.clientAuthority != nil || (servesOthers && !insecure)
+        settings.snapshots = try await places.text("snapshots", flags.snapshots)
         settings.isSafe =
-            try await asking("safe", "true or false") { try await reader.fetchBool(forKey: "safe") } ?? false
+            try await places.asking("safe", "true or false") { try await reader.fetchBool(forKey: "safe") } ?? false
         settings.snapshotInterval = interval
         settings.snapshotsKept =
             if let given = flags.snapshotsKept {
                 given
             } else {
-                try await asking("snapshots-kept", "a whole number") {
+                try await places.asking("snapshots-kept", "a whole number") {
                     try await reader.fetchInt(forKey: "snapshots-kept")
                 } ?? SnapshotSettings.keptDefault
             }
@@ -188,10 +183,10 @@ struct NodeSettings: Sendable {
             throw ConfigurationFailure(
                 "snapshots-kept: \(settings.snapshotsKept); it must be \(range.lowerBound) to \(range.upperBound)")
         }
-        let stateMemory = if let given = flags.stateMemory { given } else { try await text("state-memory") }
-        let stateDisk = if let given = flags.stateDisk { given } else { try await text("state-disk") }
+        let stateMemory = try await places.text("state-memory", flags.stateMemory)
+        let stateDisk = try await places.text("state-disk", flags.stateDisk)
         settings.state = try StateLimit(memory: stateMemory, disk: stateDisk, all: settings.memory)
-        let backlogDisk: String? = if let given = flags.backlogDisk { given } else { try await text("backlog-disk") }
+        let backlogDisk: String? = try await places.text("backlog-disk", flags.backlogDisk)
         if let backlogDisk { settings.backlogDisk = try MemoryLimit.bytes(backlogDisk, for: "backlog-disk") }
         guard settings.snapshots != "" else {
             throw ConfigurationFailure("snapshots: the name of the folder is empty; leave it out, or say none")
@@ -210,7 +205,11 @@ struct NodeSettings: Sendable {
     }
 
     /// For commands that deploy a file.
-    func checkNotSafe() throws(ConfigurationFailure) {
+    func checkDeployable() throws(ConfigurationFailure) {
+        if clusterFlags.listen != nil {
+            throw ConfigurationFailure(
+                "listen: this command runs a node that is alone; for a cluster, run dataprism node")
+        }
         guard isSafe else { return }
         throw ConfigurationFailure("safe: a paused node creates nothing; leave the setting out, or run dataprism node")
     }
@@ -257,7 +256,22 @@ struct NodeSettings: Sendable {
 
     private static func location(_ text: String?, _ data: String, _ kafka: [String: String]) throws -> LogLocation {
         guard let text else { return .embedded(directory: data + "/log") }
+        guard !text.isEmpty else { throw ConfigurationFailure("log: it is empty; write \(LogLocation.forms)") }
         return try LogLocation.given(text, properties: kafka)
+    }
+}
+
+extension HTTPSFiles.Paths {
+    /// nil if the node serves plain HTTP.
+    fileprivate init?(_ flags: NodeSettings.Flags, _ places: SettingPlaces) async throws {
+        let certificate: String? = try await places.file("http-cert", flags.httpCert)
+        let key: String? = try await places.file("http-key", flags.httpKey)
+        let authority: String? = try await places.file("http-client-ca", flags.httpClientCA)
+        if certificate == nil, key == nil, authority == nil { return nil }
+        guard let certificate, let key else {
+            throw ConfigurationFailure("TLS for clients needs both --http-cert and --http-key")
+        }
+        self.init(certificate: certificate, key: key, clientAuthority: authority)
     }
 }
 
@@ -277,7 +291,21 @@ struct ServeFlags: ParsableArguments {
     @Option(help: ArgumentHelp("Where to serve (default: 127.0.0.1:7070).", valueName: "host:port"))
     var http: String?
 
-    @Flag(help: "Allow serving on other addresses than loopback, without authentication.")
+    @Option(
+        help: ArgumentHelp(
+            "A PEM file with the certificate that clients see. The node then serves https only.", valueName: "file"))
+    var httpCert: String?
+
+    @Option(help: ArgumentHelp("A PEM file with its private key.", valueName: "file"))
+    var httpKey: String?
+
+    @Option(
+        help: ArgumentHelp(
+            "A PEM file with the authority whose certificates log in as the user in their common name.",
+            valueName: "file"))
+    var httpClientCA: String?
+
+    @Flag(help: "Serve other machines without TLS, and without a log-in as long as no user exists.")
     var insecure = false
 
     @Option(
@@ -303,12 +331,13 @@ struct ServeFlags: ParsableArguments {
         flags.insecure = insecure
         flags.adminTokenFile = adminTokenFile
         flags.proxy = proxy
+        (flags.httpCert, flags.httpKey, flags.httpClientCA) = (httpCert, httpKey, httpClientCA)
         flags.allowOrigin = allowOrigin
     }
 }
 
 /// Something given wrongly at the start: one line, exit code 78.
-struct ConfigurationFailure: Error, CustomStringConvertible {
+struct ConfigurationFailure: Error, Equatable, CustomStringConvertible {
     var description: String
 
     init(_ description: String) { self.description = description }

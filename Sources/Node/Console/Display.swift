@@ -17,7 +17,9 @@ struct Display: Sendable {
     private var firstRefusals: [String: Refusal.First] = [:]
     /// The last line printed about each table and source.
     private var told: [String: String] = [:]
-    private var url: String { "\(settings.host.contains(":") ? "[\(settings.host)]" : settings.host):\(port)" }
+    private var url: String {
+        "\(settings.https == nil ? "http" : "https")://\(settings.host.contains(":") ? "[\(settings.host)]" : settings.host):\(port)"
+    }
 
     init(json: Bool, settings: NodeSettings) {
         self.json = json
@@ -82,9 +84,9 @@ struct Display: Sendable {
         port = try await assembly.listening()
         let event = settings.isSafe ? "paused" : "ready"
         if json {
-            print(json: ["event": JSON(event), "http": JSON("http://\(url)"), "pid": JSON(getpid())])
+            print(json: ["event": JSON(event), "http": JSON(url), "pid": JSON(getpid())])
         } else if !isTerminal {
-            print("\(event): http://\(url) (pid \(getpid()))")
+            print("\(event): \(url) (pid \(getpid()))")
         }
         var round = 0
         while !Task.isCancelled {
@@ -167,7 +169,7 @@ struct Display: Sendable {
             value.map { $0 < 10_000 ? "\(Double($0 / 100) / 10) ms" : "\($0 / 1000) ms" } ?? "–"
         }
         var head = [
-            bold("Dataprism") + "  \(TableText.printable(settings.data))  http://\(url)",
+            bold("Dataprism") + "  \(TableText.printable(settings.data))  \(url)",
             "\(bold(Self.count(Int64(status.recordsPerSecond)))) events/s   epoch \(bold(Self.count(status.committedEpoch.rawValue)))   \(Int(status.epochsPerSecond)) epochs/s   \(Self.count(status.refused)) refused   \(status.memoryBytes >> 20) MB",
             Self.delay(status, milliseconds),
         ]
@@ -264,7 +266,7 @@ struct Display: Sendable {
             "", dim("query it from another terminal:"),
             "  curl -s \(url)/sql --data 'SELECT * FROM \(example) LIMIT 5'",
             "  curl -s '\(url)/views/\(example)?limit=5'",
-            "  \(CommandLine.arguments[0]) sql --url http://\(url) -c 'SELECT * FROM \(example) LIMIT 5'",
+            "  \(CommandLine.arguments[0]) sql --url \(url) -c 'SELECT * FROM \(example) LIMIT 5'",
             dim("Ctrl-C stops it. Run it again, and it continues from there."),
         ]
     }

@@ -10,10 +10,11 @@ final class SQLConsole {
     /// The last statement that ran, for `\watch` and `\g`.
     private var last = ""
 
-    init(_ flags: ClientFlags, style: AnswerStyle) {
+    init(_ flags: ClientFlags, style: AnswerStyle) throws {
+        let node: NodeClient = try flags.client
         editor = LineEditor()
-        url = flags.client.url
-        client = SQLClient(flags.client, json: flags.json, isInteractive: editor.isInteractive)
+        url = node.url
+        client = SQLClient(node, json: flags.json, isInteractive: editor.isInteractive)
         client.style = style
     }
 

@@ -67,7 +67,7 @@ struct FailureMiddleware: RouterMiddleware {
     }
 
     static func serves(_ authority: String, _ settings: NodeSettings) -> Bool {
-        settings.isInsecure || settings.needsLogIn || authority.isEmpty
+        settings.isInsecure || settings.needsLogIn || settings.https != nil || authority.isEmpty
             || ["127.0.0.1", "localhost", "[::1]"].contains(OriginCheck.host(of: authority).lowercased())
     }
 

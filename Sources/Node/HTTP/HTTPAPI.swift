@@ -41,7 +41,7 @@ struct HTTPAPI {
         AdminRoutes(coordinator: coordinator, sessions: sessions).add(to: router)
         StatusRoutes(
             coordinator: coordinator, link: link, logDirectory: settings.log.directory, requests: requests,
-            queries: queries, sessions: sessions
+            queries: queries, sessions: sessions, certificates: NodeCertificates(settings)
         ).add(to: router)
         router.get("/openapi.json") { _, _ in Response(json: OpenAPIDocument.text) }
         return router

@@ -53,7 +53,8 @@ struct OriginCheck: Sendable {
     /// Whether the origin is this node, by its IP address. A name is not accepted: it may point here today and belong
     /// to another site.
     func isOwn(_ origin: String, _ authority: String?) -> Bool {
-        guard let authority = authority?.lowercased(), origin == "http://" + authority else {
+        guard let authority = authority?.lowercased(), ["http://" + authority, "https://" + authority].contains(origin)
+        else {
             return false
         }
         let name = Self.host(of: authority)

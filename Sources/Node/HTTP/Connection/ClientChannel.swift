@@ -1,8 +1,9 @@
 internal import HummingbirdCore
 internal import Logging
 internal import NIOCore
+internal import NIOSSL
 
-/// Sets up a client's connection: who is at the other end, the node's own handlers, and HTTP.
+/// Sets up a client's connection: who is at the other end, TLS, the node's own handlers, and HTTP.
 struct ClientChannel: ServerChildChannel {
     struct Value: ServerChildChannelValue {
         let http: HTTP1Channel.Value
@@ -16,8 +17,18 @@ struct ClientChannel: ServerChildChannel {
     let way: PushShortcut.Way
 
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<Value> {
+        let tls: NIOSSLContext? = way.settings.https?.context
         let connection: ClientConnection = ClientConnection(
-            from: channel.remoteAddress, isEncrypted: false, proxies: way.settings.proxies)
+            from: channel.remoteAddress, isEncrypted: tls != nil, proxies: way.settings.proxies)
+        if let tls {
+            do {
+                try channel.pipeline.syncOperations.addHandlers(
+                    PlainRequestGuard(), NIOSSLServerHandler(context: tls),
+                    HandshakeWatch(connection, time: limits.headerTime))
+            } catch {
+                return channel.eventLoop.makeFailedFuture(error)
+            }
+        }
         return http(for: connection).setup(channel: channel, logger: logger).map {
             Value(http: $0, connection: connection)
         }

@@ -13,6 +13,7 @@ struct StatusRoutes {
     let requests: RequestMetrics
     let queries: QueryMetrics
     let sessions: Sessions
+    let certificates: NodeCertificates?
 
     func add(to router: Router<NodeRequestContext>) {
         router.get("/status") { _, _ in try await status() }
@@ -24,7 +25,9 @@ struct StatusRoutes {
     private func status() async throws -> Response {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        let data = try encoder.encode(await coordinator.status())
+        var status: PipelineStatus = await coordinator.status()
+        for warning in certificates?.warnings ?? [] { status.warnings = (status.warnings ?? []) + [warning] }
+        let data = try encoder.encode(status)
         return Response(
             status: .ok, headers: [.contentType: "application/json"],
             body: ResponseBody(byteBuffer: ByteBuffer(bytes: data)))
@@ -62,6 +65,7 @@ struct StatusRoutes {
         metrics.gauge(
             "snapshot_failing", "1 if this node could not write a snapshot, and none was made since.",
             await coordinator.snapshotsFail ? 1 : 0)
+        certificates?.append(to: &metrics)
         requests.append(to: &metrics)
         queries.append(to: &metrics, running: sessions.running.count)
         if let link, let figures = await coordinator.clusterFigures() {

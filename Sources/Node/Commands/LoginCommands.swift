@@ -1,0 +1,119 @@
+internal import ArgumentParser
+internal import Foundation
+internal import Glibc
+
+/// `dataprism login`.
+struct LoginCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "login", abstract: "Logs in to a node, and remembers that for the other commands.",
+        discussion: """
+            With --user, the command asks for the password and gets a new token for it. Without, it takes a token or a
+            certificate that you have. A password or token may also come from standard input. The token and the node's
+            authority are kept by URL in ~/.config/dataprism/logins, or below $XDG_CONFIG_HOME. The password is not.
+
+            Examples:
+              dataprism login https://a.example.com:7070 --ca-file ca.pem --user ada
+              dataprism login https://a.example.com:7070 --token-file admin.token
+              dataprism sql --url https://a.example.com:7070
+            """)
+
+    @Argument(help: "The node (default: http://127.0.0.1:7070, or $DATAPRISM_URL).")
+    var url: String?
+
+    @Option(help: ArgumentHelp("Log in with the password of this user.", valueName: "name"))
+    var user: String?
+
+    @OptionGroup var terms: TokenTerms
+    @OptionGroup var credentials: CredentialFlags
+
+    func validate() throws {
+        if user != nil, credentials.tokenFile != nil {
+            throw ValidationError("--user and --token-file cannot be combined")
+        }
+        if user == nil, terms.scope != nil || terms.expires != nil {
+            throw ValidationError("--scope and --expires are for the new token of --user")
+        }
+    }
+
+    func run() async throws {
+        var kept: Credentials = try credentials.read()
+        var url: NodeURL = try ClientFlags.url(url, prefersTLS: kept.authority != nil)
+        if !url.isPrivate { url = try ClientFlags.url(self.url, prefersTLS: true) }
+        try NodeClient.checkPrivate(url, for: "a log-in")
+        let remembered: RememberedLogIn = RememberedLogIn(url: url)
+        kept.authority = try kept.authority ?? remembered.read()?.authority
+        if let user {
+            kept.token = nil
+            var client: NodeClient = try NodeClient(url, kept)
+            let password: String = try Self.secret("Password of \(user): ", "password")
+            client.authorization = "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
+            kept.token = try await client.row(terms.statement(name: nil, user: nil))["token"]
+        } else if kept.token == nil, kept.certificateFile == nil {
+            let text: String = try Self.secret("Token (for a password, use --user): ", "token")
+            kept.token = try Credentials.token(text, from: "the input")
+        }
+        let access: OrderedRow = try await NodeClient(url, kept).row("SHOW ACCESS")
+        try remembered.write(kept)
+        print(TableText.printable("logged in to \(url.text) as \(access["user"] ?? "nobody")"))
+        if (try ClientFlags.url(nil)).identity != url.identity {
+            print("to use it, add --url \(url.text) to commands, or run: export DATAPRISM_URL=\(url.text)")
+        }
+        if ProcessInfo.processInfo.environment["DATAPRISM_TOKEN"].map({ !$0.isEmpty && $0 != kept.token }) == true {
+            complain("dataprism: notice: commands use DATAPRISM_TOKEN instead, as long as it is set")
+        }
+    }
+
+    /// A line that a terminal does not show, or the first one of the standard input.
+    private static func secret(_ prompt: String, _ what: String) throws(ConfigurationFailure) -> String {
+        let line: String? = isatty(STDIN_FILENO) == 1 ? getpass(prompt).map { String(cString: $0) } : readLine()
+        guard let line, !line.isEmpty else {
+            throw ConfigurationFailure(
+                "no \(what) was given; type it, or write it to the standard input. See dataprism login --help")
+        }
+        return line
+    }
+}
+
+/// `dataprism logout`.
+struct LogoutCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "logout", abstract: "Revokes the token that dataprism login has remembered, and forgets it.",
+        discussion: """
+            Examples:
+              dataprism logout https://a.example.com:7070
+              dataprism logout https://a.example.com:7070 --keep-token
+            """)
+
+    @Argument(help: "The node (default: http://127.0.0.1:7070, or $DATAPRISM_URL).")
+    var url: String?
+
+    @Flag(help: "Only forget the token, because others use it or the node is gone.")
+    var keepToken: Bool = false
+
+    func run() async throws {
+        let url: NodeURL = try ClientFlags.url(url)
+        let remembered: RememberedLogIn = RememberedLogIn(url: url)
+        guard let credentials: Credentials = try remembered.read() else { return print("not logged in to \(url.text)") }
+        var outcome: String = credentials.token == nil ? "" : "; the token stays valid"
+        if credentials.token != nil, !keepToken {
+            do {
+                outcome = try await Self.revoke(NodeClient(url, credentials))
+            } catch let failure as CommandFailure where failure.isUnauthenticated {
+                outcome = "; the token was no longer valid"
+            } catch {
+                throw CommandFailure(
+                    "\(error)\n  hint: the token is not revoked. To forget it anyway, add --keep-token")
+            }
+        }
+        try remembered.forget()
+        print("logged out of \(url.text)\(outcome)")
+    }
+
+    private static func revoke(_ client: NodeClient) async throws -> String {
+        guard let id: String = try await client.row("SHOW ACCESS")["token"] else {
+            return "; the token stays valid, because it is from a file or an identity provider"
+        }
+        _ = try await client.row(TokenCommand.Revoke.statement(id))
+        return "; the token is revoked"
+    }
+}

@@ -1,0 +1,97 @@
+internal import ArgumentParser
+internal import Coordination
+internal import Foundation
+
+/// `dataprism status`.
+struct StatusCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "status", abstract: "Shows what a node is doing.",
+        discussion: """
+            Examples:
+              dataprism status
+              dataprism status --json | jq .views
+            """)
+
+    @OptionGroup var flags: ClientFlags
+
+    func run() async throws {
+        let answer = try await flags.client.request("GET", "/status")
+        guard answer.status == 200 else { throw CommandFailure(answer: answer.body) }
+        if flags.json { return print(answer.body, terminator: answer.body.hasSuffix("\n") ? "" : "\n") }
+        guard let status = try JSONSerialization.jsonObject(with: Data(answer.body.utf8)) as? [String: Any] else {
+            return print(answer.body)
+        }
+        func number(_ value: Any?) -> String { (value as? NSNumber).map { Display.count($0.int64Value) } ?? "–" }
+        print(
+            "phase \(status["phase"] ?? "?"), epoch \(number(status["committedEpoch"])), \(number(status["recordsPerSecond"])) records/s, \(number((status["memoryBytes"] as? NSNumber).map { NSNumber(value: $0.int64Value >> 20) })) MB"
+        )
+        if let trouble = status["logTrouble"] as? [String: Any] {
+            let kind = (trouble["kind"] as? String).flatMap { LogTrouble.Kind(rawValue: $0) }
+            print(
+                "\(kind?.text ?? "the log has trouble") (\(TableText.printable("\(trouble["message"] ?? "")")))")
+        }
+        for warning in status["warnings"] as? [String] ?? [] { print("warning: \(TableText.printable(warning))") }
+        if let memory = status["memory"] as? [String: Any] {
+            func size(_ key: String) -> String {
+                "\(Display.count(((memory[key] as? NSNumber)?.int64Value ?? 0) >> 20)) MB"
+            }
+            print(
+                "memory: views \(size("views")) of \(size("viewsMax")); queries \(size("queries")), answers \(size("answers")), buffers \(size("buffers")) of \(size("othersMax"))"
+            )
+        }
+        func table(_ title: String, _ key: String, _ columns: [(String, ([String: Any]) -> String)]) {
+            guard let entries = status[key] as? [String: [String: Any]], !entries.isEmpty else { return }
+            print("")
+            let cells = entries.sorted { $0.key < $1.key }.map { name, fields in [name] + columns.map { $0.1(fields) } }
+            let texts: Set<String> = ["node", "state", "stopped", "last error"]
+            let numbers = columns.indices.filter { !texts.contains(columns[$0].0) }.map { $0 + 1 }
+            TableText.show([title] + columns.map(\.0), cells, numbers: Set(numbers))
+        }
+        table(
+            "view", "views",
+            [
+                ("rows", { number($0["rows"]) }), ("bytes", { number($0["bytes"]) }),
+                ("state", Self.state),
+            ])
+        table(
+            "source", "sources",
+            [
+                ("read", "read"), ("applied", "applied"), ("late", "late"), ("skewed", "skewed"),
+                ("malformed", "malformed"),
+            ].map { title, key in
+                (title, { number(($0["counters"] as? [String: Any])?[key]) })
+            } + [
+                ("lag", { number($0["lag"]) }), ("oldest", { Display.age(($0["oldestAge"] as? NSNumber)?.int64Value) }),
+                ("stopped", { "\($0["failure"] ?? "")" }),
+            ])
+        table(
+            "connector", "connectors",
+            [
+                ("node", { "\($0["node"] ?? "")" }), ("state", { "\($0["state"] ?? "")" }),
+                ("records", { number($0["records"]) }),
+                ("restarts", { number($0["restarts"]) }),
+                ("behind", { Display.lag(($0["lag"] as? NSNumber)?.int64Value) }),
+                ("last error", { "\($0["lastError"] ?? "")" }),
+            ])
+        table("sink", "sinks", [("rows", { number($0["rows"]) })])
+        let notes = Self.notes(status).flatMap(\.lines)
+        if !notes.isEmpty { print("\n" + notes.joined(separator: "\n")) }
+    }
+
+    private static func notes(_ status: [String: Any]) -> [InputNotes] {
+        let connectors = status["connectors"] as? [String: [String: Any]] ?? [:]
+        let sources = status["sources"] as? [String: [String: Any]] ?? [:]
+        return Set(sources.keys).union(connectors.keys).sorted().compactMap { name in
+            InputNotes(
+                table: name, notes: connectors[name]?["notes"] as? [String] ?? [],
+                fields: (sources[name]?["unknownFields"] as? [String: NSNumber] ?? [:]).mapValues(\.int64Value))
+        }
+    }
+
+    private static func state(_ view: [String: Any]) -> String {
+        if let failure = view["failure"] as? String { return failure }
+        if (view["isActive"] as? Bool) != true { return "building" }
+        let stopped = view["stoppedTables"] as? [String] ?? []
+        return stopped.isEmpty ? "active" : "stale: \(stopped.joined(separator: ", ")) stopped"
+    }
+}

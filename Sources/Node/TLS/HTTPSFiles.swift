@@ -1,0 +1,104 @@
+internal import Glibc
+internal import Logging
+internal import NIOCore
+internal import NIOSSL
+internal import Synchronization
+
+/// The certificate and key that a node shows to clients, and the authority of theirs. The files may change while the node
+/// runs. New connections use the newest valid ones, and open connections go on.
+final class HTTPSFiles: Sendable {
+    struct Paths: Sendable {
+        var certificate: String
+        var key: String
+        /// nil if clients cannot log in with certificates.
+        var clientAuthority: String?
+    }
+
+    private struct Content: Equatable {
+        let certificate: PEMFile
+        let key: PEMFile
+        let clientAuthority: PEMFile?
+
+        init(_ paths: Paths) throws(ConfigurationFailure) {
+            certificate = try PEMFile("http-cert", paths.certificate)
+            key = try PEMFile("http-key", paths.key, isPrivate: true)
+            clientAuthority =
+                if let path: String = paths.clientAuthority { try PEMFile("http-client-ca", path) } else { nil }
+        }
+    }
+
+    private struct Loaded {
+        let content: Content
+        let context: NIOSSLContext
+        let lives: [CertificateLife]
+    }
+
+    private static let interval: Duration = .seconds(1)
+
+    private let paths: Paths
+    private let loaded: Mutex<Loaded>
+    private let refusal: Mutex<String?> = Mutex(nil)
+
+    init(_ paths: Paths) throws(ConfigurationFailure) {
+        self.paths = paths
+        loaded = Mutex(try Self.load(try Content(paths)))
+    }
+
+    var context: NIOSSLContext { loaded.withLock { $0.context } }
+    var lives: [CertificateLife] { loaded.withLock { $0.lives } }
+    /// Set while the files hold something that the node cannot use.
+    var warning: String? { refusal.withLock { $0 } }
+
+    private static func load(_ content: Content) throws(ConfigurationFailure) -> Loaded {
+        var lives: [CertificateLife] = [try CertificateLife(content.certificate, isAuthority: false)]
+        var configuration: TLSConfiguration = .makeServerConfiguration(
+            certificateChain: try content.certificate.certificates().map { .certificate($0) },
+            privateKey: .privateKey(try content.key.key()))
+        configuration.minimumTLSVersion = .tlsv12
+        configuration.cipherSuites = "ECDHE+AESGCM:ECDHE+CHACHA20"
+        configuration.applicationProtocols = ["http/1.1"]
+        // Few clients answer the end of a connection, and a node that stops waits for all.
+        configuration.shutdownTimeout = .seconds(2)
+        configuration.trustRoots = .certificates(try content.clientAuthority?.certificates() ?? [])
+        if let authority: PEMFile = content.clientAuthority {
+            configuration.certificateVerification = .optionalVerification
+            // Browsers then offer only certificates of this authority.
+            configuration.sendCANameList = true
+            lives.append(try CertificateLife(authority, isAuthority: true))
+        }
+        if let problem: String = lives.compactMap({ $0.problem(now: time(nil)) }).first {
+            throw ConfigurationFailure(problem)
+        }
+        do {
+            return Loaded(content: content, context: try NIOSSLContext(configuration: configuration), lives: lives)
+        } catch {
+            throw ConfigurationFailure(
+                "http-key: \(content.key.path) is not the key of the certificate in \(content.certificate.path)")
+        }
+    }
+
+    /// Follows the files until the task is cancelled.
+    func watch(_ logger: Logger) async throws {
+        var before: Result<Content, ConfigurationFailure>?
+        while true {
+            try await Task.sleep(for: Self.interval)
+            let found: Result<Content, ConfigurationFailure> = Result { () throws(ConfigurationFailure) in
+                try Content(paths)
+            }
+            // A look may catch a file half written, or the new key beside the old certificate.
+            guard found == exchange(&before, with: found) else { continue }
+            do throws(ConfigurationFailure) {
+                let content: Content = try found.get()
+                if content != loaded.withLock({ $0.content }) {
+                    let new: Loaded = try Self.load(content)
+                    loaded.withLock { $0 = new }
+                    logger.notice("new connections of clients use the new certificates")
+                }
+                refusal.withLock { $0 = nil }
+            } catch {
+                let text: String = "\(error); the node goes on with the certificates that it has"
+                if refusal.withLock({ exchange(&$0, with: text) }) != text { logger.error("\(text)") }
+            }
+        }
+    }
+}
