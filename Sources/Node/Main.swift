@@ -20,7 +20,7 @@ struct Dataprism: AsyncParsableCommand {
         subcommands: [
             DevCommand.self, RunCommand.self, DescribeCommand.self, NodeCommand.self, SQLCommand.self,
             StatusCommand.self,
-            ClusterCommand.self, LoginCommand.self, LogoutCommand.self, TokenCommand.self,
+            ClusterCommand.self, InitCommand.self, LoginCommand.self, LogoutCommand.self, TokenCommand.self,
             AdminCommand.self, SinkCommand.self, SnapshotCommand.self, BackupCommand.self, LogCommand.self,
         ])
 

@@ -80,8 +80,8 @@ class Person:
 
 
 def access(node: Node, **headers: str) -> dict[str, Any]:
-    """What SHOW ACCESS or its refusal says, and the status."""
-    status, _, body = node.request("POST", "/sql", b"SHOW ACCESS", {name.replace("_", "-"): value for name, value in headers.items()})
+    """What SHOW ALL ACCESS or its refusal says, and the status."""
+    status, _, body = node.request("POST", "/sql", b"SHOW ALL ACCESS", {name.replace("_", "-"): value for name, value in headers.items()})
     return json.loads(body) | {"status": status}
 
 

@@ -54,7 +54,7 @@ def test_login_remembers_a_token_and_logout_revokes_it(closed, folder):
     assert "dataprism login" in ada.fails("sql", "--url", f"https://localhost:{closed.port}", *trusted, "-c", "SELECT 1")
     assert "hint:" in ada.fails("sql", "--url", url, "-c", "DROP TABLE t")
     assert "hint:" in ada.fails("snapshot", "create", "--url", url)
-    assert "admin" in ada.does("sql", "--url", url, "-c", "SHOW ACCESS", DATAPRISM_TOKEN=closed.token)
+    assert "admin" in ada.does("sql", "--url", url, "-c", "SHOW ALL ACCESS", DATAPRISM_TOKEN=closed.token)
 
     assert "is revoked" in ada.does("logout", url)
     assert not file.exists() and bearing(closed, token)["status"] == 401
@@ -104,7 +104,7 @@ def test_tokens_are_created_listed_and_revoked(closed, folder):
     admin.environment |= {"DATAPRISM_URL": closed.url, "DATAPRISM_CA_FILE": str(folder / "keys/ca.pem"), "DATAPRISM_TOKEN": closed.token}
     printed = admin.does("token", "create", "the shop's", "--user", "ada", "--scope", "reader", "--expires", "2 days")
     (admin.home / "shop.token").write_text(printed)
-    assert "ada" in admin.does("sql", "--token-file", "shop.token", "-c", "SHOW ACCESS")
+    assert "ada" in admin.does("sql", "--token-file", "shop.token", "-c", "SHOW ALL ACCESS")
     [listed] = [json.loads(line) for line in admin.does("token", "list", "--json").splitlines()]
     assert (listed["name"], listed["user"]) == ("the shop's", "ada")
     assert printed.strip() not in admin.does("token", "list")
@@ -122,6 +122,7 @@ def test_no_secret_goes_over_plain_http_to_another_machine(folder):
         url = f"http://0.0.0.0:{site.server_port}"
         for told in (ada.fails("status", "--url", url, code=78, DATAPRISM_TOKEN="dp_secret"),
                      ada.fails("login", url, "--user", "ada", code=78, typed="secret\n"),
+                     ada.fails("token", "revoke", "dp_secret", "--url", url, code=78),
                      ada.fails("sql", "--url", url, "-c", "create user ada with password 'secret'", code=78)):
             assert "use https://" in told and "secret" not in told
         assert not site.asked

@@ -176,11 +176,11 @@ def test_client_certificate_is_a_log_in(served, folder, authority):
     ada = Person(folder / "ada")
     flags = ["--ca-file", authority.write(folder / "ca")[0], "--cert-file", folder / "own.pem", "--key-file", folder / "own.key"]
     assert "as ada" in ada.does("login", served.url, *flags)
-    assert "ada" in ada.does("sql", "--url", served.url, "-c", "SHOW ACCESS")
+    assert "ada" in ada.does("sql", "--url", served.url, "-c", "SHOW ALL ACCESS")
     for issuer, days in ((clients, (-2, -1)), (others, (-1, 1))):
         with pytest.raises(OSError):
             showing("ada", issuer, days=days)
-    ada.fails("sql", "--url", served.url, "-c", "SHOW ACCESS")
+    ada.fails("sql", "--url", served.url, "-c", "SHOW ALL ACCESS")
     write_private(folder / "clients.pem", clients.pem + others.pem)
     until("the second authority", lambda: access(served)["user"] == "ada")
 
@@ -195,7 +195,7 @@ def test_named_proxy_says_who_its_client_is(bare):
     assert access(bare, Authorization="Bearer dp_wrong", X_Forwarded_For="127.0.0.66, 127.0.0.77:4711, 127.0.0.1")["status"] == 401
     # These headers mean nothing from another address.
     connection = http.client.HTTPConnection(bare.host, bare.port, timeout=PATIENCE_SECONDS, source_address=("127.0.0.2", 0))
-    connection.request("POST", "/sql", b"SHOW ACCESS", admin | {"X-Forwarded-Proto": "http"})
+    connection.request("POST", "/sql", b"SHOW ALL ACCESS", admin | {"X-Forwarded-Proto": "http"})
     assert connection.getresponse().status == 200
     connection.close()
 

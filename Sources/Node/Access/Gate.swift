@@ -36,11 +36,13 @@ final class Gate: Sendable {
     private let use: RoleUse
     private let needsLogIn: Bool
     private let keeper: KeeperToken
+    private let providers: OpenIDVerifier
     private let passwords: PasswordCheck = PasswordCheck()
 
     init(_ coordinator: Coordinator, _ use: RoleUse, _ settings: NodeSettings, _ logger: Logger) {
         (self.coordinator, self.use, needsLogIn) = (coordinator, use, settings.needsLogIn)
         keeper = KeeperToken(settings, logger)
+        providers = OpenIDVerifier(logger: logger)
         if needsLogIn { keeper.provide() }
         coordinator.watchUsers { [keeper] hasUsers in if hasUsers { keeper.provide() } }
     }
@@ -125,7 +127,13 @@ final class Gate: Sendable {
                 policy = await newest(policy, acceptsOldRights)
             }
             identity = policy.identity(ofToken: secret, now: WallClock.microseconds)
-        case .bearer: break
+        case .bearer(let secret):
+            do throws(OpenIDRefusal) {
+                let guest: OpenIDIdentity = try await providers.verify(secret, providers: policy.access.providers)
+                identity = .guest(guest.user, provider: guest.provider, roles: guest.roles, expires: guest.expires)
+            } catch {
+                reason = error.reason
+            }
         }
         // The check may have taken long.
         policy = try await self.policy(acceptsOldRights)

@@ -1,5 +1,6 @@
 internal import AsyncHTTPClient
 internal import Connectors
+internal import Coordination
 internal import Foundation
 internal import NIOCore
 internal import NIOHTTP1
@@ -47,12 +48,23 @@ struct NodeClient: Sendable {
     }
 
     func request(_ method: String, _ path: String, body: String? = nil) async throws -> Answer {
-        if !address.isPrivate, let body, StatementText.setsPassword(body) {
-            try Self.checkPrivate(address, for: "a password")
+        if !address.isPrivate, let body, Self.holdsSecret(body) {
+            try Self.checkPrivate(address, for: "a statement with a password or a token")
         }
         return try await exchange(method, path, body: body.map { .bytes(ByteBuffer(string: $0)) }) {
             try await Answer($0)
         }
+    }
+
+    /// Whether a text has `CREATE USER … PASSWORD`, or the like, or `DROP TOKEN` with the token itself. It need not be valid.
+    private static func holdsSecret(_ text: String) -> Bool {
+        var (isOfUser, before): (Bool, Substring) = (false, "")
+        for word in text.lowercased().split(whereSeparator: { !$0.isLetter && $0 != "_" }) {
+            if isOfUser && word == "password" || before == "token" && word.hasPrefix(Token.prefix) { return true }
+            if before == "create" || before == "alter" { isOfUser = word == "user" || word == "role" }
+            before = word
+        }
+        return false
     }
 
     /// The first row of a statement's answer.

@@ -47,12 +47,12 @@ struct LoginCommand: AsyncParsableCommand {
             var client: NodeClient = try NodeClient(url, kept)
             let password: String = try Self.secret("Password of \(user): ", "password")
             client.authorization = "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
-            kept.token = try await client.row(terms.statement(name: nil, user: nil))["token"]
+            kept.token = try await client.row(terms.statement(name: "login", user: nil))["token"]
         } else if kept.token == nil, kept.certificateFile == nil {
             let text: String = try Self.secret("Token (for a password, use --user): ", "token")
             kept.token = try Credentials.token(text, from: "the input")
         }
-        let access: OrderedRow = try await NodeClient(url, kept).row("SHOW ACCESS")
+        let access: OrderedRow = try await NodeClient(url, kept).row("SHOW ALL ACCESS")
         try remembered.write(kept)
         print(TableText.printable("logged in to \(url.text) as \(access["user"] ?? "nobody")"))
         if (try ClientFlags.url(nil)).identity != url.identity {
@@ -110,7 +110,7 @@ struct LogoutCommand: AsyncParsableCommand {
     }
 
     private static func revoke(_ client: NodeClient) async throws -> String {
-        guard let id: String = try await client.row("SHOW ACCESS")["token"] else {
+        guard let id: String = try await client.row("SHOW ALL ACCESS")["token"] else {
             return "; the token stays valid, because it is from a file or an identity provider"
         }
         _ = try await client.row(TokenCommand.Revoke.statement(id))

@@ -30,7 +30,7 @@ struct TokenCommand: AsyncParsableCommand {
             let made: OrderedRow = try await flags.client.row(terms.statement(name: name, user: user))
             if flags.json { return print(json: .object(made.names.map { ($0, JSON(made[$0])) })) }
             print(made["token"] ?? "")
-            complain("token \(made["id"] ?? "") " + (made["expires"].map { "expires at \($0)" } ?? "never expires"))
+            complain("token \(made["id"] ?? "") expires at \(made["expires"] ?? "")")
         }
     }
 
@@ -45,7 +45,7 @@ struct TokenCommand: AsyncParsableCommand {
 
         @OptionGroup var flags: ClientFlags
 
-        func run() async throws { try await TokenCommand.show("SHOW TOKENS", flags) }
+        func run() async throws { try await TokenCommand.show("SHOW ALL TOKENS", flags) }
     }
 
     struct Revoke: AsyncParsableCommand {
@@ -53,7 +53,7 @@ struct TokenCommand: AsyncParsableCommand {
             abstract: "Ends a token on all nodes.",
             discussion: """
                 Examples:
-                  dataprism token revoke 3f9c2a71d04be865
+                  dataprism token revoke 3f9c2a71d04b
                 """)
 
         @Argument(help: "Its id, as dataprism token list shows it.")
@@ -80,7 +80,9 @@ struct TokenTerms: ParsableArguments {
             valueName: "roles"))
     var scope: String?
 
-    @Option(help: ArgumentHelp("How long the token is valid, such as '30 days'.", valueName: "interval"))
+    @Option(
+        help: ArgumentHelp("How long the token is valid, such as '12 hours' (default: 90 days).", valueName: "interval")
+    )
     var expires: String?
 
     func statement(name: String?, user: String?) -> String {

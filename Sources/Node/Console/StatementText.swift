@@ -132,17 +132,3 @@ struct StatementText {
         return !(last.isLetter || last.isNumber || last == "_")
     }
 }
-
-extension StatementText {
-    /// Whether a text has a statement such as `CREATE USER ada PASSWORD '…'`, even with a mistake in it.
-    static func setsPassword(_ text: String) -> Bool {
-        var (isOfUser, before): (Bool, String) = (false, "")
-        for bytes in text.utf8.lazy.split(whereSeparator: { !(0x61...0x7A).contains($0 | 0x20) && $0 != 0x5F }) {
-            let word: String = String(decoding: bytes.map { $0 | 0x20 }, as: UTF8.self)
-            if isOfUser, word == "password" { return true }
-            if before == "create" || before == "alter" { isOfUser = word == "user" || word == "role" }
-            before = word
-        }
-        return false
-    }
-}

@@ -1,0 +1,90 @@
+internal import Coordination
+internal import Foundation
+
+/// A signed JSON Web Token (RFC 7519). What it says counts only once a key of its issuer has verified it.
+struct OpenIDToken {
+    /// How far a provider's clock may be ahead, in seconds.
+    private static let leeway: Double = 60
+    /// The end of the year 9999.
+    private static let secondsMax: Double = 253_402_300_799
+
+    private let algorithm: OpenIDKey.Algorithm
+    private let keyID: String?
+    private let claims: [String: Any]
+    private let signed: [UInt8]
+    private let signature: [UInt8]
+
+    init(_ text: String) throws(OpenIDRefusal) {
+        let parts: [Substring] = text.split(separator: ".", maxSplits: 3, omittingEmptySubsequences: false)
+        guard parts.count == 3, let header: [String: Any] = Base64URL.decode(parts[0]).flatMap(Self.object),
+            let claims: [String: Any] = Base64URL.decode(parts[1]).flatMap(Self.object),
+            let signature: [UInt8] = Base64URL.decode(parts[2])
+        else { throw OpenIDRefusal(reason: "the token is not a signed JSON Web Token") }
+        guard let algorithm = OpenIDKey.Algorithm.all.first(where: { $0.name == header["alg"] as? String }) else {
+            let names: String = OpenIDKey.Algorithm.all.map(\.name).sorted().joined(separator: ", ")
+            throw OpenIDRefusal(reason: "the token's algorithm is none of \(names)")
+        }
+        guard header["crit"] == nil else {
+            throw OpenIDRefusal(reason: "the token needs extensions (crit) that this node does not know")
+        }
+        (self.algorithm, self.claims, self.signature) = (algorithm, claims, signature)
+        keyID = header["kid"] as? String
+        signed = Array(text[..<parts[1].endIndex].utf8)
+    }
+
+    /// nil if the bytes are no JSON object.
+    static func object(_ bytes: [UInt8]) -> [String: Any]? {
+        do {
+            return try JSONSerialization.jsonObject(with: Data(bytes)) as? [String: Any]
+        } catch {
+            return nil
+        }
+    }
+
+    /// The provider that the token says it is from, and for.
+    func provider(among providers: [IdentityProvider]) throws(OpenIDRefusal) -> IdentityProvider {
+        let issuers: [IdentityProvider] = providers.filter { $0.issuer == claims["iss"] as? String }
+        guard !issuers.isEmpty else {
+            throw OpenIDRefusal(reason: "the token's issuer (iss) is that of no identity provider")
+        }
+        let audiences: [String] = claims["aud"] as? [String] ?? [claims["aud"] as? String].compactMap(\.self)
+        guard let provider: IdentityProvider = issuers.first(where: { audiences.contains($0.audience) }) else {
+            throw OpenIDRefusal(reason: "the token is for another audience (aud)")
+        }
+        return provider
+    }
+
+    func isSigned(byOneOf keys: [OpenIDKey]) -> Bool {
+        keys.contains { (keyID == nil || $0.id == keyID) && $0.verifies(signature, of: signed, by: algorithm) }
+    }
+
+    /// Who the token stands for at this time, in seconds since 1970.
+    func identity(of provider: IdentityProvider, now: Double) throws(OpenIDRefusal) -> OpenIDIdentity {
+        guard let end: Double = (claims["exp"] as? NSNumber)?.doubleValue else {
+            throw OpenIDRefusal(reason: "the token does not say when it expires (exp)")
+        }
+        guard now < end else { throw OpenIDRefusal(reason: "the token has expired") }
+        if let start: Any = claims["nbf"], (start as? NSNumber)?.doubleValue ?? .infinity > now + Self.leeway {
+            throw OpenIDRefusal(reason: "the token is not valid yet (nbf)")
+        }
+        guard let user: String = claim(provider.userClaim) as? String, !user.isEmpty else {
+            throw OpenIDRefusal(reason: "the token names no user in its claim \(provider.userClaim)")
+        }
+        // With many providers, people may enter any address.
+        let isVerified: Any? = claims["email_verified"]
+        if provider.userClaim == "email", isVerified as? Bool == false || isVerified as? String == "false" {
+            throw OpenIDRefusal(reason: "the token's email address is not verified")
+        }
+        let listed: Any? = claim(provider.rolesClaim)
+        let roles: [String] =
+            (listed as? [Any])?.compactMap { $0 as? String }
+            ?? (listed as? String)?.split { $0 == " " || $0 == "," }.map(String.init) ?? []
+        return OpenIDIdentity(
+            provider: provider.name, user: user, roles: roles, expires: Int64(min(end, Self.secondsMax) * 1e6))
+    }
+
+    /// The claim of this name, or else at this path, such as `realm_access.roles`.
+    private func claim(_ name: String) -> Any? {
+        claims[name] ?? name.split(separator: ".").reduce(claims as Any?) { ($0 as? [String: Any])?[String($1)] }
+    }
+}

@@ -1,0 +1,81 @@
+internal import Coordination
+internal import Foundation
+internal import Logging
+internal import Synchronization
+
+/// Who a token of an identity provider stands for.
+struct OpenIDIdentity: Sendable {
+    var provider: String
+    var user: String
+    /// As the provider names them. They need not exist here.
+    var roles: [String]
+    /// In microseconds since 1970.
+    var expires: Int64
+}
+
+/// Why a token does not count. The reason repeats nothing of the token, and clients may see it.
+struct OpenIDRefusal: Error {
+    var reason: String
+}
+
+/// Checks bearer tokens of OpenID Connect providers.
+final class OpenIDVerifier: Sendable {
+    private struct Verified {
+        let provider: IdentityProvider
+        let identity: OpenIDIdentity
+        /// In seconds since 1970.
+        let until: Double
+    }
+
+    private struct State {
+        var issuers: [String: OpenIDKeys] = [:]
+        var verified: [String: Verified] = [:]
+        /// Of the tokens in `verified`.
+        var bytes: Int = 0
+    }
+
+    /// How long a token is not checked again, in seconds.
+    private static let verifiedTime: Double = 60
+    private static let verifiedBytesMax: Int = 4 << 20
+
+    private let logger: Logger
+    private let state: Mutex<State> = Mutex(State())
+
+    init(logger: Logger) { self.logger = logger }
+
+    /// Only the issuers of `providers` are ever asked. A provider that is dropped or changed stops counting at once.
+    func verify(_ text: String, providers: [IdentityProvider]) async throws(OpenIDRefusal) -> OpenIDIdentity {
+        let now: Double = Date().timeIntervalSince1970
+        if let known: Verified = state.withLock({ $0.verified[text] }), now < known.until,
+            providers.contains(known.provider)
+        {
+            return known.identity
+        }
+        let token: OpenIDToken = try OpenIDToken(text)
+        let provider: IdentityProvider = try token.provider(among: providers)
+        let identity: OpenIDIdentity = try token.identity(of: provider, now: now)
+        let keys: OpenIDKeys = keys(of: provider.issuer, among: providers)
+        if !token.isSigned(byOneOf: try await keys.current(isLacking: false)),
+            !token.isSigned(byOneOf: try await keys.current(isLacking: true))
+        {
+            throw OpenIDRefusal(reason: "the token is not signed with a key of its issuer")
+        }
+        let until: Double = min(now + Self.verifiedTime, Double(identity.expires) / 1e6)
+        state.withLock { state in
+            if state.bytes + text.utf8.count > Self.verifiedBytesMax { (state.verified, state.bytes) = ([:], 0) }
+            let verified: Verified = Verified(provider: provider, identity: identity, until: until)
+            if state.verified.updateValue(verified, forKey: text) == nil { state.bytes += text.utf8.count }
+        }
+        return identity
+    }
+
+    private func keys(of issuer: String, among providers: [IdentityProvider]) -> OpenIDKeys {
+        state.withLock { state in
+            if let known: OpenIDKeys = state.issuers[issuer] { return known }
+            let keys: OpenIDKeys = OpenIDKeys(issuer: issuer, logger: logger)
+            state.issuers = state.issuers.filter { known, _ in providers.contains { $0.issuer == known } }
+            state.issuers[issuer] = keys
+            return keys
+        }
+    }
+}

@@ -1,0 +1,130 @@
+internal import Coordination
+internal import Foundation
+
+/// The folder of `dataprism init`. It makes what is missing there, and replaces nothing but certificates and copies.
+///
+/// Nodes have an authority of their own. They accept each other by any certificate from it, so no client may have one.
+struct KeyFolder {
+    struct Settings {
+        var values: [(key: String, value: String)]
+        /// They are written as comments for a node that is alone.
+        var cluster: [(key: String, value: String)]
+        var isCluster: Bool
+    }
+
+    private typealias Authority = (certificate: Certificate, key: PrivateKey)
+
+    static let settingsName: String = "dataprism.yaml"
+    static let authorityDays: Int = 3650
+    /// What every host gets a copy of.
+    private static let shared: [String] = ["ca.pem", "cluster-ca.pem", "cluster.secret", "admin.token"]
+
+    let path: String
+    private let days: Int
+    private let ofClients: Authority
+    private let ofNodes: Authority
+
+    var authorityPath: String { "\(path)/ca.pem" }
+    var tokenPath: String { "\(path)/admin.token" }
+
+    static func exists(at path: String) -> Bool { FileManager.default.fileExists(atPath: "\(path)/ca.pem") }
+
+    init(path given: String, days: Int) throws {
+        let path: String = given.count > 1 && given.hasSuffix("/") ? String(given.dropLast()) : given
+        guard !path.isEmpty else { throw ConfigurationFailure("folder: its name is empty") }
+        (self.path, self.days) = (path, days)
+        ofClients = try Self.authority("\(path)/ca", "Dataprism")
+        ofNodes = try Self.authority("\(path)/cluster-ca", "Dataprism cluster")
+        _ = try Self.keep("\(path)/cluster.secret") { Array((Self.random(32) + "\n").utf8) }
+        _ = try Self.keep(tokenPath) { Array((Token.make() + "\n").utf8) }
+    }
+
+    func path(of host: String) -> String { "\(path)/hosts/\(host)" }
+
+    /// Those that have a folder.
+    func hosts() throws -> [String] {
+        let folder: String = "\(path)/hosts"
+        guard FileManager.default.fileExists(atPath: folder) else { return [] }
+        return try FileManager.default.contentsOfDirectory(atPath: folder)
+    }
+
+    /// - Returns: whether the host has got its settings now.
+    func add(host: String, aliases: [String], settings: Settings) throws -> Bool {
+        let folder: String = path(of: host)
+        let name: String = String(host.prefix(Certificate.nameMax))
+        let names: Set<String> = Set([host, "localhost", "127.0.0.1"] + aliases)
+        try issue("\(folder)/http", name, .server(names.sorted()), by: ofClients)
+        try issue("\(folder)/cluster", name, .node, by: ofNodes)
+        for file in Self.shared {
+            try PrivateFile.write(try PrivateFile.read("\(path)/\(file)", "folder"), to: "\(folder)/\(file)")
+        }
+        let target: String = "\(folder)/\(Self.settingsName)"
+        guard !FileManager.default.fileExists(atPath: target) else { return false }
+        func lines(_ values: [(key: String, value: String)], mark: String = "") -> String {
+            values.map { "\(mark)\($0.key): \(JSON($0.value).text)\n" }.joined()
+        }
+        let forClients: [(key: String, value: String)] = [
+            ("http-cert", "http.pem"), ("http-key", "http.key"), ("http-client-ca", "ca.pem"),
+            ("admin-token-file", "admin.token"),
+        ]
+        let forNodes: [(key: String, value: String)] = [
+            ("cluster-secret-file", "cluster.secret"), ("tls-cert", "cluster.pem"), ("tls-key", "cluster.key"),
+            ("tls-ca", "cluster-ca.pem"),
+        ]
+        let text: String =
+            "# The node on \(host). Certificates, keys and secrets are found beside this file.\n"
+            + lines(settings.values + forClients) + "\n# In a cluster. All its nodes need the same log.\n"
+            + lines(settings.cluster + forNodes, mark: settings.isCluster ? "" : "# ")
+        try PrivateFile.write(Array(text.utf8), to: target)
+        return true
+    }
+
+    /// - Returns: the path of its files, without their endings.
+    func add(client user: String) throws -> String {
+        let name: String = "\(path)/clients/\(user)"
+        try issue(name, user, .client, by: ofClients)
+        return name
+    }
+
+    /// The key stays, so that a node that runs never finds a certificate beside another's key.
+    private func issue(_ file: String, _ name: String, _ use: Certificate.Use, by authority: Authority) throws {
+        let made: Certificate = try Certificate(
+            name: name, use: use, key: Self.key(file), days: days, issuer: authority)
+        try PrivateFile.write(made.pem, to: file + ".pem")
+    }
+
+    private static func authority(_ file: String, _ name: String) throws -> Authority {
+        guard
+            FileManager.default.fileExists(atPath: file + ".key")
+                || !FileManager.default.fileExists(atPath: file + ".pem")
+        else { throw ConfigurationFailure("folder: \(file).key is missing; put it back, or name an empty folder") }
+        let key: PrivateKey = try key(file)
+        // Authorities of two clusters may be in one file, where their names tell them apart.
+        let text: [UInt8] = try keep(file + ".pem") {
+            try Certificate(name: "\(name) \(random(4))", use: .authority, key: key, days: authorityDays, issuer: nil)
+                .pem
+        }
+        guard let certificate: Certificate = Certificate(pem: text), certificate.belongs(to: key) else {
+            throw ConfigurationFailure("folder: \(file).pem does not begin with the certificate of \(file).key")
+        }
+        return (certificate, key)
+    }
+
+    private static func key(_ file: String) throws -> PrivateKey {
+        guard let key: PrivateKey = PrivateKey(pem: try keep(file + ".key") { try PrivateKey().pem }) else {
+            throw ConfigurationFailure("folder: \(file).key holds no PEM private key, or the key has a passphrase")
+        }
+        return key
+    }
+
+    /// What a file holds. If it is missing, it is made first.
+    private static func keep(_ path: String, _ make: () throws -> [UInt8]) throws -> [UInt8] {
+        if !FileManager.default.fileExists(atPath: path) { try PrivateFile.write(try make(), to: path) }
+        return try PrivateFile.read(path, "folder")
+    }
+
+    /// So many random bytes, in hexadecimal.
+    private static func random(_ count: Int) -> String {
+        (0..<2 * count).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
+    }
+}
