@@ -1,0 +1,408 @@
+"""Users, roles and rights: nothing is open by accident, and a right that was revoked is gone everywhere."""
+
+import base64
+import hashlib
+import hmac
+import json
+import re
+import socket
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from node import ROOT, Refused, log_of
+from support import until
+from users import User
+
+pytestmark = pytest.mark.seconds(10)
+SHOP = """
+CREATE TABLE staff (id int PRIMARY KEY, team text, salary text);
+CREATE TABLE clicks (id int);
+CREATE MATERIALIZED VIEW teams AS SELECT team, count(*) AS n FROM staff GROUP BY team;
+CREATE VIEW sales AS SELECT id, team FROM staff WHERE team = 'sales';
+INSERT INTO staff VALUES (1, 'sales', '10'), (2, 'board', 'a million');
+TABLE teams
+"""
+ROLES = ["nobody", "reader", "writer", "deployer", "operator", "monitor", "admin"]
+
+
+@pytest.fixture
+def admin(bare):
+    bare.start().sql(SHOP)
+    bare.sql("CREATE USER ada PASSWORD 'lovelace'; CREATE USER bob")
+    return User.keeper(bare)
+
+
+@pytest.fixture
+def users(admin):
+    """A user for each ready-made role, and one with none."""
+    for role in ROLES:
+        admin.sql(f"CREATE USER a_{role}" + ("" if role == "nobody" else f" IN ROLE {role}"))
+    return {role: admin.token(f"FOR a_{role}") for role in ROLES}
+
+
+def test_the_first_user_closes_the_node_and_its_file_gets_back_in(bare):
+    bare.start().sql("CREATE ROLE analysts; CREATE TABLE t (a int)")
+    assert User.bearing(bare, "anything").sql("SELECT 1 AS a") == [{"a": 1}]
+    assert not Path(bare.data, "admin.token").exists()
+    assert "admin.token" in json.dumps(bare.sql("CREATE USER ada PASSWORD 'é' IN ROLE analysts"))
+    for _ in range(2):
+        status, headers, _ = bare.request("POST", "/topics/t/records", b'{"a":1}')
+        assert (status, "realm" in headers["www-authenticate"]) == (401, True)
+        # The same letter, written in two parts.
+        assert User.named(bare, "ada", "e\u0301").sql("SHOW ACCESS")[0]["roles"] == "ada, analysts"
+        assert bare.stop() == 0
+        bare.start()
+    file = Path(bare.data, "admin.token")
+    assert file.stat().st_mode & 0o777 == 0o600
+    former = User.keeper(bare)
+    file.unlink()
+    former.refusal("SELECT 1", 401)
+    User.keeper(bare).sql("DROP USER ada")
+    assert bare.sql("TABLE t") == []
+
+
+def test_every_route_has_a_rule(admin, users):
+    allowed = {"a log-in": set(ROLES), "the role monitor": {"monitor", "operator", "admin"},
+               "the role operator": {"operator", "admin"}, "the role admin": {"admin"}}
+    of_relations = {"/views/{view}": {"reader", "admin"}, "/topics/{topic}/records": {"writer", "admin"}}
+    paths = json.loads(admin.request("GET", "/openapi.json")[2])["paths"]
+    assert len(paths) > 25
+    for template, methods in paths.items():
+        path = re.sub(r"\{\w+}", "999", template.replace("{view}", "teams").replace("/topics/{topic}/r", "/topics/clicks/r"))
+        for method, operation in methods.items():
+            def status(user, method=method, path=path):
+                return user.request(method.upper(), path, b"SELECT 1" if method == "post" else None)[0]
+
+            if template in ("/healthz", "/readyz"):
+                assert status(User(admin.node, None)) == status(User.bearing(admin.node, "wrong")) == 200
+                continue
+            assert status(User(admin.node, None)) == status(User.bearing(admin.node, "dp_wrong")) == 401, path
+            if method == "get":
+                assert admin.node.request("HEAD", path)[0] == 401, path
+            found = {role: status(user) for role, user in users.items()}
+            assert not {401, 500} & set(found.values()), (path, found)
+            assert {role for role in ROLES if found[role] != 403} == of_relations.get(template, allowed[operation["x-needs"]]), path
+    assert (admin.node.request("GET", "/other")[0], admin.request("GET", "/other")[0]) == (401, 404)
+
+
+# Each kind of statement, with the ready-made roles that may run it beside admin. {n} is a name that nothing has yet.
+EVERYBODY = " ".join(ROLES)
+STATEMENTS = {
+    "SELECT 1": EVERYBODY, "TABLE teams": "reader", "SELECT n FROM teams WHERE team = 'sales'": "reader", "TABLE sales": "reader",
+    "TABLE staff.dead": "reader", "TABLE teams.dead": "reader", "WITH t AS (TABLE staff) SELECT (SELECT count(*) FROM t)": "reader",
+    "EXPLAIN TABLE teams": "reader", "EXPLAIN ANALYZE TABLE teams": "reader", "EXPLAIN CREATE VIEW {n} AS TABLE staff": "reader",
+    "PREPARE p AS TABLE teams; EXECUTE p": "reader", "BEGIN; TABLE teams; COMMIT": "reader",
+    "INSERT INTO clicks VALUES (1)": "writer", "BEGIN; INSERT INTO staff VALUES (9); COMMIT": "writer",
+    "SHOW TABLES; SET statement_timeout = 9000; RESET ALL; DEALLOCATE ALL": EVERYBODY, "SHOW staff": "reader writer operator",
+    "CREATE TABLE {n} (a int)": "deployer", "CREATE SOURCE {n} (a int)": "deployer", "CREATE VIEW {n} AS SELECT 1": "deployer",
+    "CREATE MATERIALIZED VIEW {n} AS TABLE clicks": "", "CREATE SINK {n} FROM teams WITH (connector = 'blackhole')": "",
+    "CREATE SINK {n} FROM clicks.dead WITH (connector = 'blackhole')": "", "BEGIN; CREATE TABLE {n} (a int); COMMIT": "deployer",
+    "ALTER MATERIALIZED VIEW teams SET (memory = '1GB')": "", "ALTER MATERIALIZED VIEW teams RESUME": "operator",
+    "ALTER TABLE clicks SET (dead_letters = 'forever')": "", "ALTER TABLE clicks OWNER TO admin": "",
+    "ALTER SINK out PAUSE": "operator", "ALTER SINK out RESUME": "operator", "ALTER SINK out SKIP": "operator",
+    "ALTER SINK out SET FROM teams": "", "ALTER SINK out RESYNC": "", "ALTER SINK out RENAME TO gone": "", "DROP SINK gone": "",
+    "DROP VIEW sales": "", "DROP SOURCE clicks CASCADE": "", "BEGIN; DROP TABLE staff CASCADE; ROLLBACK": "",
+    "CREATE ROLE {n}": "", "ALTER USER bob PASSWORD 'x'": "", "ALTER ROLE bob SET (queries = 9)": "", "DROP ROLE IF EXISTS x": "",
+    "GRANT SELECT ON teams TO bob": "", "REVOKE ALL ON teams FROM bob": "", "GRANT admin TO bob": "", "GRANT USAGE ON FILES TO bob": "",
+    "GRANT CREATE ON SCHEMA public TO bob": "", "REASSIGN OWNED BY a_admin TO admin": "nobody writer monitor deployer",
+    "CREATE TOKEN": EVERYBODY, "CREATE TOKEN FOR bob": "", "DROP TOKEN 'none'": EVERYBODY,
+    "CREATE IDENTITY PROVIDER {n} WITH (issuer = 'https://{n}.invalid', audience = 'a')": "", "DROP IDENTITY PROVIDER x": "",
+    "SHOW ACCESS; SHOW ROLES; SHOW USERS; SHOW GRANTS; SHOW TOKENS": EVERYBODY, "SHOW AUDIT": "", "SHOW PROVIDERS": "",
+}
+
+
+def test_every_statement_has_a_rule(admin, users, folder):
+    admin.sql(f"CREATE SINK out FROM teams WITH (connector = 'file', path = '{folder}')")
+    # Whoever adds a statement must add it above.
+    sources = "".join(path.read_text() for path in Path(ROOT, "Sources").glob("S*/**/*.swift"))
+    forms = re.findall(r'static let form(?:: String)? =\s+"([A-Z]+ ?[A-Z]*)', sources)
+    assert len(forms) > 20
+    assert [form for form in forms if not any(text.startswith(form) for text in STATEMENTS)] == []
+    for number, (text, roles) in enumerate(STATEMENTS.items()):
+        assert User(admin.node, None).status(text) == 401
+        found = {role: user.status(text.format(n=f"n{number}{role}")) for role, user in users.items()}
+        assert not {401, 500} & set(found.values()), (text, found)
+        if text.startswith("REASSIGN"):
+            assert found["reader"] == 403
+        else:
+            assert {role for role in ROLES if found[role] != 403} == {"admin", *roles.split()}, (text, found)
+
+
+def test_a_view_reads_with_the_rights_of_its_owner(admin):
+    ada, bob = admin.token("FOR ada"), admin.token("FOR bob")
+    admin.sql("GRANT SELECT ON sales TO ada; GRANT deployer TO ada, bob")
+    assert ada.sql("TABLE sales") == [{"id": 1, "team": "sales"}]
+    assert "salary" not in ada.refusal("SELECT salry FROM staff") + ada.refusal("INSERT INTO staff (salry) VALUES (1)")
+    assert ada.sql("SELECT id FROM sales WHERE 1 / (id - 2) = -1") == [{"id": 1}]
+    ada.sql("CREATE MATERIALIZED VIEW copy AS SELECT id, count(*) AS n FROM sales GROUP BY id; GRANT SELECT ON copy TO bob")
+    bob.sql("CREATE VIEW again AS TABLE copy")
+    assert bob.sql("TABLE again") == [{"id": 1, "n": 1}]
+    assert bob.request("GET", "/views/copy?key=1")[0] == 200
+    for user in (ada, bob):
+        user.refusal("TABLE copy.dead")
+    assert "lacks the role admin" in ada.refusal("ALTER MATERIALIZED VIEW copy OWNER TO admin")
+    bob.refusal("GRANT SELECT ON copy TO PUBLIC")
+    admin.sql("REVOKE SELECT ON sales FROM ada")
+    for user, name in [(ada, "copy"), (bob, "copy"), (bob, "again")]:
+        assert 'reads with the rights of "ada"' in user.refusal(f"TABLE {name}")
+    assert bob.request("GET", "/views/copy?key=1")[0] == 403
+    assert "owns copy" in admin.refusal("DROP USER ada", 409)
+    admin.sql("REASSIGN OWNED BY ada TO admin; DROP USER ada; CREATE USER ada")
+    ada.refusal("SELECT 1", 401)
+    assert bob.sql("TABLE again") == [{"id": 1, "n": 1}]
+    # Rights go with their relation, not with its name.
+    admin.sql("ALTER MATERIALIZED VIEW copy RENAME TO kept; CREATE VIEW copy AS TABLE staff")
+    assert len(bob.sql("TABLE kept")) == 1
+    bob.refusal("TABLE copy")
+
+
+def test_lists_and_hints_name_only_what_one_may_see(admin):
+    admin.sql("""GRANT deployer TO ada; CREATE TABLE own (a int); ALTER TABLE own OWNER TO ada; GRANT SELECT ON sales TO PUBLIC;
+        CREATE MATERIALIZED VIEW teams2 AS SELECT a, count(*) FROM own GROUP BY a""")
+    ada = admin.token("FOR ada")
+    told = [ada.refusal(text, 404) for text in ("TABLE staf", "TABLE team", "INSERT INTO staf VALUES (1)", "DROP TABLE staf",
+                                                 "ALTER TABLE staf RENAME TO x")]
+    told += [ada.refusal("SHOW staf", 400), ada.refusal("DROP TABLE own", 409), ada.request("GET", "/views")[2],
+             ada.request("GET", "/admin/v1/pipeline")[2]]
+    told += [ada.sql(text) for text in ("SHOW TABLES", "SHOW VIEWS", "SHOW GRANTS", "SHOW ROLES", "EXPLAIN ANALYZE TABLE sales",
+                                        "EXPLAIN CREATE MATERIALIZED VIEW x AS SELECT a, count(*) FROM own GROUP BY a",
+                                        "DROP TABLE own CASCADE")]
+    assert [text for text in map(str, told) if re.search("staff|teams|clicks|bob", text)] == []
+    assert '"sales"' in ada.refusal("TABLE sale", 404)
+
+
+def test_a_table_cannot_reach_the_records_of_others(admin):
+    admin.sql("GRANT deployer TO ada, bob")
+    ada, bob = admin.token("FOR ada"), admin.token("FOR bob")
+    ada.sql("CREATE TABLE notes (a int); INSERT INTO notes VALUES (1)")
+    bob.refusal("CREATE TABLE peek (a int) WITH (topic = 'notes')")
+    assert bob.status("CREATE TABLE peek (a int) WITH (topic = '_dataprism.control')") in (400, 403)
+    ada.sql("DROP TABLE notes")
+    assert "somebody else" in bob.refusal("CREATE TABLE notes (a int)")
+    assert ada.sql("CREATE TABLE notes (a int); TABLE notes")[-1] == {"a": 1}
+
+
+def test_files_addresses_and_secrets_are_rights_of_their_own(admin, folder):
+    (folder / "in.json").write_text('{"a":1}\n')
+    (folder / "headers").write_text("X-Key: 1")
+    admin.sql("GRANT deployer TO ada")
+    ada = admin.token("FOR ada")
+    ada.sql("CREATE TABLE empty (a int)")
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        post = f"FROM empty WITH (connector = 'http', url = 'http://127.0.0.1:{server.getsockname()[1]}/'"
+        for right, text in [("FILES", f"CREATE TABLE f (a int) WITH (connector = 'file', path = '{folder}/in.json')"),
+                            ("ADDRESSES", f"CREATE SINK a {post})"),
+                            (f"SECRET 'file:{folder}/headers'", f"CREATE SINK s {post}, headers = 'file:{folder}/headers')")]:
+            assert f"lacks USAGE ON {right}" in ada.refusal(text)
+            admin.sql(f"GRANT USAGE ON {right} TO ada")
+            ada.sql(text)
+        ada.refusal(f"CREATE SINK other {post}, headers = 'env:DATAPRISM_SECRET_X')")
+        ada.sql("DROP SINK a, s")
+
+
+@pytest.mark.parametrize("keeps", [False, True], ids=["first request", "shortcut"])
+def test_replacing_and_deleting_rows_are_rights_of_their_own(admin, keeps):
+    bob = admin.token("FOR bob", keeps=keeps)
+
+    def statuses():
+        return [bob.request("POST", "/topics/staff/records", body)[0] for body in (b'{"id":7}', b'{"id":7,"_deleted":true}') * 2][2:]
+
+    for change, expected in [("GRANT INSERT", [403, 403]), ("GRANT UPDATE", [200, 403]), ("GRANT DELETE", [200, 200])]:
+        admin.sql(f"{change} ON staff TO bob")
+        assert statuses() == expected
+    assert bob.request("POST", "/topics/clicks/records", b'{"id":1}')[0] == 403
+    bob.authorization, former = None, bob.authorization
+    assert statuses() == [401, 401]
+    bob.authorization = former
+    admin.sql("REVOKE INSERT ON staff FROM bob")
+    assert statuses() == [403, 403]
+
+
+def test_a_token_may_do_only_what_its_user_and_its_scope_may(admin):
+    admin.sql("GRANT deployer TO ada; GRANT SELECT, INSERT ON clicks TO ada")
+    ada = User.named(admin.node, "ada", "lovelace")
+    ada.sql("CREATE TABLE own (a int)")
+    reads, deploys = ada.token("WITH (scope = 'reader')"), ada.token("WITH (scope = 'deployer')")
+    assert reads.sql("TABLE clicks") == reads.sql("TABLE own") == []
+    for text in ("TABLE staff", "INSERT INTO clicks VALUES (1)", "INSERT INTO own VALUES (1)", "DROP TABLE own", "CREATE TOKEN",
+                 "ALTER USER ada PASSWORD 'mine'"):
+        reads.refusal(text)
+    deploys.refusal("TABLE clicks")
+    deploys.sql("DROP TABLE own")
+    admin.token("WITH (scope = 'monitor')").refusal("CREATE USER eve")
+    ada.token("WITH (scope = 'admin')").refusal("CREATE USER eve")
+    assert {row["user"] for row in ada.sql("SHOW TOKENS")} == {"ada"}
+    other = next(row["id"] for row in admin.sql("SHOW TOKENS") if row["user"] == "admin")
+    ada.refusal(f"DROP TOKEN '{other}'", 400)
+    brief = ada.token("WITH (expires = '1 second')", keeps=True)
+    until("the token's end", lambda: brief.status("SELECT 1") == 401)
+
+
+def test_what_is_revoked_is_refused_on_every_node_and_in_open_connections(cluster):
+    a, b, c = cluster.start(3)
+    until("the table", lambda: a.sql("CREATE TABLE IF NOT EXISTS t (a int)"))
+    a.sql("CREATE USER ada PASSWORD 'one' IN ROLE writer")
+    admin = User.keeper(a)
+    secret = admin.sql("CREATE TOKEN FOR ada")[0]["token"]
+    bearers = [User.bearing(node, secret, keeps=True) for node in (a, b, c)]
+    typists = [User.named(node, "ada", "one", keeps=True) for node in (a, b, c)]
+
+    def wait(users, status):
+        for user in users:
+            until(f"{status} on {user.node.name}", lambda user=user: user.request("POST", "/topics/t/records", b'{"a":1}')[0] == status)
+
+    wait([User(node, None) for node in (a, b, c)], 401)
+    wait(bearers + typists, 200)
+    admin.sql("REVOKE writer FROM ada")
+    wait(bearers + typists, 403)
+    admin.sql(f"GRANT writer TO ada; DROP TOKEN '{secret}'")
+    wait(bearers, 401)
+    wait(typists, 200)
+    admin.sql("ALTER USER ada PASSWORD 'two'")
+    wait(typists, 401)
+    assert until("the audit log", lambda: {row["node"] for row in admin.sql("SHOW AUDIT")} == {"a", "b", "c"})
+
+
+def test_a_session_loses_a_right_between_two_statements(admin):
+    admin.sql("GRANT admin TO ada")
+    ada = admin.token("FOR ada")
+    ada.refusal("REVOKE admin FROM ada; TABLE staff")
+    ada.refusal(f"DROP TOKEN '{ada.authorization.split()[1]}'; SELECT 1", 401)
+
+
+def test_passwords_are_scram_verifiers_and_guessing_is_slow(admin):
+    salted = hashlib.pbkdf2_hmac("sha256", b"hopper", b"salt-of-16-bytes", 4096)
+    keys = [hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest(), hmac.digest(salted, b"Server Key", "sha256")]
+    salt, stored, server = (base64.b64encode(part).decode() for part in (b"salt-of-16-bytes", *keys))
+    admin.sql(f"CREATE USER grace PASSWORD 'SCRAM-SHA-256$4096:{salt}${stored}:{server}'")
+    assert User.named(admin.node, "grace", "hopper").status("ALTER USER grace PASSWORD 'cobol'") == 200
+    assert User.named(admin.node, "grace", "cobol").status("ALTER USER grace SUPERUSER") == 403
+    assert len({User.named(admin.node, name, "hopper").refusal("SELECT 1", 401) for name in ("grace", "bob", "reader", "eve")}) == 1
+    began = time.monotonic()
+    with ThreadPoolExecutor(4) as pool:
+        assert set(pool.map(lambda guess: User.named(admin.node, "ada", str(guess)).status("SELECT 1"), range(4))) <= {401, 429}
+    # Parallel guesses wait for each other: 0.2, 0.4, 0.8 and 1.6 seconds.
+    assert time.monotonic() - began > 2.9
+    assert User.named(admin.node, "ada", "lovelace").status("SELECT 1") == 200
+
+
+def test_limits_of_a_role_hold_for_all_its_members(admin):
+    admin.sql("CREATE ROLE analysts CONNECTION LIMIT 2; GRANT analysts TO ada, bob; ALTER ROLE analysts SET (memory = '1MB')")
+    first, second, third = (admin.token(f"FOR {name}", keeps=True) for name in ("ada", "bob", "bob"))
+    assert [user.status("SELECT 1") for user in (first, second, third)] == [200, 200, 429]
+    second.connection.close()
+    until("a free connection", lambda: third.status("SELECT 1") == 200)
+    large = "SELECT count(DISTINCT n) FROM generate_series(1, 200000) AS n"
+    assert 'role "analysts" may have 1048576 bytes' in first.refusal(large, 422)
+    admin.sql("ALTER ROLE analysts RESET (memory, connections); ALTER ROLE analysts SET (queries = 1); GRANT reader TO analysts")
+    assert first.status(large) == 200
+    waiting = threading.Thread(target=lambda: first.request("POST", "/sql?timeout=120&after=f1~staff.0.999", b"TABLE teams"))
+    waiting.start()
+    (query,) = until("the query", lambda: json.loads(admin.request("GET", "/admin/v1/queries")[2])["queries"])
+    assert "may have 1 queries" in third.refusal("TABLE teams", 429)
+    admin.request("POST", f"/admin/v1/queries/{query['id']}/cancel")
+    waiting.join()
+    assert third.status("TABLE teams") == 200
+
+
+def test_the_audit_log_says_who_did_what_and_what_was_refused(admin):
+    admin.sql("GRANT deployer, operator TO ada")
+    ada = admin.token("FOR ada")
+    ada.sql("CREATE TABLE own (a int)")
+    ada.request("POST", "/admin/v1/snapshots/create")
+    ada.request("POST", "/admin/v1/snapshots/999/delete")
+    ada.refusal("DROP TABLE clicks")
+    ada.refusal("TABLE staff")
+    ada.request("POST", "/topics/clicks/records", b"{}")
+    User.named(admin.node, "bob", "wrong").refusal("SELECT 1", 401)
+    expected = {("admin", "grant deployer to ada, grant operator to ada", "done"), ("ada", "log in", "done"),
+                ("ada", "create own", "done"), ("ada", "POST /admin/v1/snapshots/create", "done"),
+                ("ada", "POST /admin/v1/snapshots/999/delete", "failed"), ("ada", "drop clicks", "refused"),
+                ("ada", "query", "refused"), ("ada", "push", "refused"), ("bob", "log in", "refused")}
+
+    def has_all():
+        return expected <= {(row["user"], row["action"], row["outcome"]) for row in admin.sql("SHOW AUDIT")}
+
+    until("all entries", has_all)
+    admin.node.kill()
+    admin.node.start()
+    assert has_all()
+    assert {row["address"] for row in admin.sql("SHOW AUDIT")} == {"127.0.0.1"}
+
+
+def test_a_relation_keeps_the_name_of_a_list(bare):
+    bare.start().sql("CREATE TABLE users (a int); CREATE TABLE files (a int); CREATE ROLE r; GRANT SELECT ON files TO r")
+    assert [row["column"] for row in bare.sql("SHOW users")] == ["a"]
+    assert [row["name"] for row in bare.sql("SHOW ALL USERS")] == ["admin"]
+
+
+def test_roles_come_back_with_a_log_that_is_founded_from_a_snapshot(admin, folder):
+    node = admin.node
+    admin.request("POST", "/admin/v1/snapshots/create")
+    admin.sql("GRANT SELECT ON teams TO ada")
+    epoch = json.loads(admin.request("POST", "/admin/v1/snapshots/create")[2])["epoch"]
+    (folder / "export").write_bytes(admin.request("GET", f"/admin/v1/snapshots/{epoch}/export")[2])
+    node.kill()
+    node.data = str(folder / "new")
+    node.command("snapshot", "found", folder / "export", "--data", node.data)
+    node.start()
+    assert node.request("GET", "/views")[0] == 401
+    ada = User.named(node, "ada", "lovelace")
+    assert len(ada.sql("TABLE teams")) == 2
+    ada.refusal("TABLE staff")
+
+
+def test_secrets_appear_nowhere(bare, folder):
+    planted = [f"plantedsecret{number:02}xyz" for number in range(24)]
+    s = iter(planted)
+    (folder / "in").mkdir()
+    (headers := folder / "in" / "headers").write_text(f"X-Key: {next(s)}")
+    (broken := folder / "in" / "broken").write_text(f"{next(s)} is no header")
+    bare.environment |= {"DATAPRISM_SECRET_A": f"X-Key: {next(s)}", "DATAPRISM_SECRET_B": next(s), "DATAPRISM_SECRET_C": next(s)}
+    bare.start().sql(SHOP + f"; CREATE USER ada PASSWORD '{next(s)}'")
+    admin, answers = User.keeper(bare), []
+
+    def ask(user, text="SELECT 1", query=""):
+        answers.append(user.request("POST", "/sql" + query, text.encode()))
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        address = f"127.0.0.1:{server.getsockname()[1]}"
+        post = f"FROM teams WITH (connector = 'http', url = 'http://{address}/', headers"
+        kafka = (f"FROM teams WITH (connector = 'kafka', brokers = '{address}', topic = 't', security_protocol = 'sasl_plaintext', "
+                 "sasl_mechanism = 'PLAIN', sasl_username = 'u', sasl_password")
+        for text in [f"CREATE SINK a {post} = 'file:{headers}')", f"CREATE SINK b {post} = 'file:{broken}')",
+                     f"CREATE SINK c {post} = 'env:DATAPRISM_SECRET_A')", f"CREATE SINK d {post} = 'env:DATAPRISM_SECRET_C')",
+                     f"CREATE SINK e {kafka} = 'env:DATAPRISM_SECRET_B')", f"CREATE SINK f {post} = '{next(s)}')",
+                     f"CREATE SINK g {kafka} = '{next(s)}')", f"ALTER USER ada PASSWORD '{next(s)}'",
+                     f"CREATE USER ada PASSWORD '{next(s)}'", f"CREATE USER b '{next(s)}'", f"CREATE USER b PASSWORD {next(s)}",
+                     f"CREATE USER b PASSWORD '{next(s)}", f"ALTER USER b PASSWORD 'SCRAM-SHA-256${next(s)}'",
+                     f"PREPARE p AS ALTER USER ada PASSWORD '{next(s)}'; EXECUTE p", f"DROP TOKEN 'dp_{next(s)}'",
+                     f"GRANT USAGE ON SECRET '{next(s)}' TO ada", f"EXPLAIN CREATE USER c PASSWORD '{next(s)}'"]:
+            ask(admin, text)
+        ask(admin, "ALTER USER ada PASSWORD $1", f"?arg={next(s)}")
+        for user in [User.named(bare, "ada", next(s)), User.named(bare, next(s), "x"), User.bearing(bare, next(s)), User(bare, next(s)),
+                     User.bearing(bare, "dp_" + next(s))]:
+            ask(user)
+        assert next(s, None) is None
+        ada = admin.token("FOR ada")
+        ask(ada, "TABLE staff")
+        planted += [ada.authorization.split()[1], admin.authorization.split()[1]]
+        until("the errors of two sinks", lambda: {"b", "d"} <= json.loads(admin.request("GET", "/readyz")[2]).get("connectors", {}).keys())
+        assert admin.request("POST", "/admin/v1/snapshots/create")[0] == 200
+        ask(admin, "SHOW AUDIT LIMIT 1000")
+        ask(admin, "SHOW ROLES")
+        ask(admin, "SHOW TOKENS")
+        paths = json.loads(admin.request("GET", "/openapi.json")[2])["paths"]
+        answers += [admin.request("GET", path) for path, methods in paths.items() if "get" in methods and "{" not in path]
+        bare.kill()
+    topics = [bare.command("log", "read", f"_dataprism.{topic}", "--partition", partition, "--limit", 9999, "--log", log_of(bare.data)).encode()
+              for topic, partition in [("control", 0), ("audit", 0), ("audit", 1)]]
+    assert b"SCRAM-SHA-256$" in topics[0] and b"refused" in topics[2]
+    files = [path.read_bytes() for path in folder.rglob("*") if path.is_file() and path.name != "admin.token" and path.parent.name != "in"]
+    everything = b"\n".join([str(answers).encode(), *topics, *files])
+    assert [secret for secret in planted if secret.encode() in everything] == []
+    with pytest.raises(Refused):
+        bare.start().sql("SELECT 1")
