@@ -49,7 +49,7 @@ package import Logging
         generation = CurrentGeneration(context, control: control, seat: seat)
         served = Served(context, control: control, seat: seat, generation: generation)
         ticks = Ticks(context, control: control, generation: generation, served: served)
-        appends = Appends(context, control: control, served: served, epochBell: generation.bell)
+        appends = Appends(context, control: control, served: served, generation: generation)
         readers = SnapshotHolds(context, control: control)
         snapshots = Snapshots(
             context, control: control, seat: seat, generation: generation, served: served, holds: readers)
@@ -91,6 +91,8 @@ package import Logging
             group.addTask { await self.context.watchRoom() }
             group.addTask { await self.sourceTasks.run() }
             group.addTask { await self.ticks.run() }
+            let floors: Floors = Floors(context, control: control, generation: generation, appends: appends)
+            group.addTask { await floors.run() }
             do throws(CoordinationError) {
                 try await open()
                 if context.cluster != nil {
@@ -155,10 +157,12 @@ package import Logging
 
     /// Appends records to a table's topic, all or none. Returns when they are durable. See ``Appends``.
     package nonisolated func append(
-        topic: String, records: RecordSet, requests: [Int] = [], idempotency: AppendKey? = nil
+        topic: String, records: RecordSet, requests: [AppendRequest] = [], idempotency: AppendKey? = nil
     ) async throws(CoordinationError) -> AppendReceipt {
         try await appends.append(topic: topic, records: records, requests: requests, idempotency: idempotency)
     }
+
+    package nonisolated var lateForecast: LateForecast { appends.forecast }
 
     /// The connectors and formats that tables and sinks can use.
     package nonisolated var connectors: ConnectorRegistry { context.connectors }

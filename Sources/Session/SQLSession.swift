@@ -365,6 +365,11 @@ package actor SQLSession {
             let receipt = try await platform.append(records, to: topic)
             seen = seen.merging(receipt.frontier)
             result.frontier = receipt.frontier
+            // Each INSERT has told what else is wrong with its rows.
+            let tables: [TableSchema] = await platform.coordinator.tables(of: topic)
+            if tables.contains(where: { $0.lateTime != nil }) {
+                result.notice = verdict(on: records, receipt, tables: tables).lateWarning
+            }
         }
         return result
     }
@@ -410,8 +415,7 @@ package actor SQLSession {
         let (records, schema) = try Self.records(plan, catalog)
         let receipt = try await platform.append(records, to: schema.topic)
         seen = seen.merging(receipt.frontier)
-        var result = Self.inserted(
-            Verdict(records, tables: [schema], appendTime: receipt.appendTime ?? WallClock.microseconds))
+        var result = Self.inserted(verdict(on: records, receipt, tables: [schema]))
         result.frontier = receipt.frontier
         return result
     }
@@ -425,13 +429,16 @@ package actor SQLSession {
         return (Insertion.records(plan, schema), schema)
     }
 
+    private func verdict(on records: RecordSet, _ receipt: AppendReceipt, tables: [TableSchema]) -> Verdict {
+        var verdict = Verdict(records, tables: tables, appendTime: receipt.appendTime ?? WallClock.microseconds)
+        verdict.add(verdict.outlook(platform.coordinator.lateForecast, receipt, [AppendRequest(count: records.count)]))
+        return verdict
+    }
+
     private static func inserted(_ verdict: Verdict) -> StatementResult {
         let counts = verdict.counts
         var result = StatementResult(.inserted(counts.accepted))
-        if let first = verdict.firsts.first, counts.refused > 0 {
-            let count = "\(counts.refused) row\(counts.refused == 1 ? " was" : "s were")"
-            result.notice = "\(count) refused: \(first.message). \(Remedy.text(first.code))"
-        }
+        result.notice = verdict.warning
         return result
     }
 

@@ -1,3 +1,4 @@
+package import Coordination
 package import Dataflow
 package import Log
 internal import Reading
@@ -5,8 +6,8 @@ internal import Reading
 /// What becomes of appended records, as far as this is known at once. It decodes them just as the sources of their
 /// topic will.
 ///
-/// Whether a record is late depends on the records before it in its partition. That is known when it has been judged,
-/// and is added then. A record counts as refused if no table of the topic accepts it.
+/// Whether a record is late depends on the records before it in its partition. That is added from a ``LateForecast``,
+/// or when it has been judged. A record counts as refused if no table of the topic accepts it.
 package struct Verdict: Sendable {
     package struct Problem: Sendable {
         /// The record's number in the request, from 0.
@@ -21,6 +22,8 @@ package struct Verdict: Sendable {
         package var malformed = 0
         package var skewed = 0
         package var late = 0
+        /// How many of the accepted ones may still turn out to be late.
+        package var mayBeLate = 0
 
         package var refused: Int { malformed + skewed + late }
     }
@@ -34,6 +37,16 @@ package struct Verdict: Sendable {
     /// For each record, the reason that the first refusing table gives.
     private var reasons: [Reason] = []
     private var seen: Set<String> = []
+    /// For each table that can have late records, the event times of the records that it does not refuse.
+    private var times: [(table: TableSchema, isFirst: Bool, times: [Int64?])] = []
+    /// For each record, whether it may be late. Empty while none may.
+    private var doubts: [Bool] = []
+
+    /// The records of an append that are late, or may be.
+    package struct Outlook: Sendable {
+        fileprivate var late: [(problem: Problem, isListed: Bool)] = []
+        fileprivate var doubtful: [Int] = []
+    }
 
     private enum Reason: UInt8 {
         case none, malformed, skew, late
@@ -51,7 +64,7 @@ package struct Verdict: Sendable {
         tableCount = max(tables.count, 1)
         for (index, table) in tables.enumerated() {
             // A record is not refused if another table of the topic has accepted it.
-            if index > 0, refusals.isEmpty { break }
+            if index > 0, refusals.isEmpty, tables.allSatisfy({ $0.lateTime == nil }) { break }
             decode(records, as: table, isFirst: index == 0, appendTime)
         }
     }
@@ -68,6 +81,8 @@ package struct Verdict: Sendable {
         schema.eventTime?.lateness = .max
         let decoder = SourceDecoder(schema: schema, partition: 0, explainsSkew: true)
         decoder.needs = schema.sourceColumns.map { _ in .nothing }
+        var found: [Int64?] = Array(repeating: nil, count: table.lateTime == nil ? 0 : records.count)
+        defer { if table.lateTime != nil { times.append((table, isFirst, found)) } }
         records.lengths.withUnsafeBytes { lengths in
             records.bytes.withUnsafeBytes { bytes in
                 guard let lengthBase = lengths.baseAddress else { return }
@@ -75,12 +90,20 @@ package struct Verdict: Sendable {
                 var (first, position) = (0, 0)
                 while first < records.count {
                     let next = min(first + Self.batchMax, records.count)
-                    let dead = decoder.decode(
+                    let batch: SourceBatch = decoder.decode(
                         RawRecords(
                             bytes: base + position, lengths: lengthBase + first * 8, count: next - first,
                             firstOffset: Int64(first), appendTime: appendTime)
-                    ).dead
-                    add(dead, isFirst: isFirst)
+                    )
+                    add(batch.dead, isFirst: isFirst)
+                    if let column: Int = table.lateTime?.column {
+                        // The offset, which is the record's number, follows the partition.
+                        batch.rows.columns[table.columns.count + 1].withValues(as: Int64.self) { numbers in
+                            batch.rows.columns[column].withValues(as: Int64.self) { times in
+                                for row in 0..<batch.rows.count { found[Int(numbers[row])] = times[row] }
+                            }
+                        }
+                    }
                     for length in records.lengths[first..<next] {
                         position += Int(max(length.key, 0)) + Int(max(length.value, 0))
                     }
@@ -119,8 +142,34 @@ package struct Verdict: Sendable {
         for problem in late { refuse(problem, isListed: byFirstTable) }
     }
 
+    /// Ask once for each append, so that the forecast knows its records.
+    package func outlook(_ forecast: LateForecast, _ receipt: AppendReceipt, _ requests: [AppendRequest]) -> Outlook {
+        var outlook: Outlook = Outlook()
+        for (table, isFirst, times) in times {
+            forecast.judge(times, of: table, receipt, requests) { record, fate, message in
+                guard fate == .late else { return outlook.doubtful.append(record) }
+                outlook.late.append((Problem(record: record, code: "late", message: message), isFirst))
+            }
+        }
+        return outlook
+    }
+
+    /// - Parameter first: the number of this verdict's first record in the append.
+    package mutating func add(_ outlook: Outlook, from first: Int = 0) {
+        let own: Range<Int> = first..<first + recordCount
+        for (problem, isListed) in outlook.late where own.contains(problem.record) {
+            refuse(
+                Problem(record: problem.record - first, code: problem.code, message: problem.message),
+                isListed: isListed)
+        }
+        for record in outlook.doubtful where own.contains(record) {
+            if doubts.isEmpty { doubts = Array(repeating: false, count: recordCount) }
+            doubts[record - first] = true
+        }
+    }
+
     package var counts: Counts {
-        var counts = Counts(accepted: recordCount)
+        var counts = Counts(accepted: recordCount, mayBeLate: doubts.count { $0 })
         for (count, reason) in zip(refusals, reasons) where count >= tableCount {
             counts.accepted -= 1
             switch reason {
@@ -145,9 +194,36 @@ package enum Remedy {
         switch code {
         case "skew":
             "Event times are read as UTC. Send them in UTC, or send them with their offset to a timestamptz column. To accept them as they are, raise the table's skew = '…'."
-        case "late": "To accept such records, raise the table's lateness = '…', or give the table a primary key."
+        case "late":
+            "To accept such records, raise the table's lateness = '…', or give the table a primary key. Senders that are each in order can name themselves: push with ?origin=NAME."
         case "too_large": "Send smaller records."
         default: "Correct the record and send it again, or create the table with columns and options that fit it."
         }
+    }
+}
+
+/// What a statement says of its rows.
+extension Verdict {
+    /// nil if all are sure to be accepted.
+    var warning: String? {
+        let others: [Problem] = firsts.filter { $0.code != "late" }
+        let counts: Counts = counts
+        let parts: [String] = [Self.refusal(others.first, counts.refused - counts.late), lateWarning].compactMap { $0 }
+        return parts.isEmpty ? nil : parts.joined(separator: " ")
+    }
+
+    var lateWarning: String? {
+        let counts: Counts = counts
+        let doubt: String? =
+            counts.mayBeLate == 0
+            ? nil
+            : "\(counts.mayBeLate) row\(counts.mayBeLate == 1 ? "" : "s") may be late. Late rows are in the table's dead letters."
+        let parts: [String] = [Self.refusal(firsts.first { $0.code == "late" }, counts.late), doubt].compactMap { $0 }
+        return parts.isEmpty ? nil : parts.joined(separator: " ")
+    }
+
+    private static func refusal(_ first: Problem?, _ count: Int) -> String? {
+        guard let first, count > 0 else { return nil }
+        return "\(count) row\(count == 1 ? " was" : "s were") refused: \(first.message). \(Remedy.text(first.code))"
     }
 }

@@ -128,7 +128,7 @@ extension PipelineHarness {
         for (table, times) in point.times {
             guard case .table(let schema) = catalog[named: table]?.kind else { continue }
             decoders[table] = times.enumerated().map {
-                SourceDecoder(schema: schema, partition: $0.offset, highestEventTime: $0.element)
+                SourceDecoder(schema: schema, partition: $0.offset, origins: Origins(highest: $0.element))
             }
         }
         self.moves = moves

@@ -259,7 +259,7 @@ final class PipelineHarness {
                     let size = min(mine.count - position, 1 + rng.below(sizes))
                     let (decoder, records) = (partitions[partition], Array(mine[position..<position + size]))
                     let whole = SourceDecoder(
-                        schema: decoder.schema, partition: partition, highestEventTime: decoder.highestEventTime
+                        schema: decoder.schema, partition: partition, origins: decoder.origins
                     ).decode(records, from: offsets[table]?[partition] ?? 0)
                     decoder.needs = worker.needs(of: source)
                     let batch = decoder.decode(records, from: offsets[table]?[partition] ?? 0)

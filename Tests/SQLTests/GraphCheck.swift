@@ -47,7 +47,7 @@ struct GraphCheck {
             expect(expressions.map(\.type))
             for expression in expressions { check(expression, input, node.id) }
         case .unionAll: for types in inputs { expect(types) }
-        case .upsert(let key):
+        case .upsert(let key, _):
             expect(input)
             expectColumns(key, of: input)
         case .exchange(let key, let combine):

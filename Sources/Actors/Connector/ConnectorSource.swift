@@ -87,9 +87,10 @@ package actor ConnectorWriter {
     }
 
     /// Appends records to partitions together with the position that covers them, all or none. Records of one partition
-    /// keep their order.
+    /// keep their order. `marks` come last, and are not counted.
     package func append(
-        _ records: [(partition: Int, records: RecordSet)], position: [UInt8], identity: [UInt8]? = nil
+        _ records: [(partition: Int, records: RecordSet)], marks: [(partition: Int, records: RecordSet)] = [],
+        position: [UInt8], identity: [UInt8]? = nil
     ) async throws(ConnectorError) {
         var appends: [PartitionAppend] = []
         var count = 0
@@ -99,6 +100,7 @@ package actor ConnectorWriter {
             count += set.count
             bytes += set.bytes.count
         }
+        appends += marks.map { PartitionAppend(partition: TopicPartition(topic, $0.partition), records: $0.records) }
         var state = RecordSet()
         state.append(key: identity, value: position)
         appends.append(PartitionAppend(partition: positions, records: state))

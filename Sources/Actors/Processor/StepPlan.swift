@@ -1,5 +1,6 @@
 package import Dataflow
 package import Log
+package import Reading
 
 /// A *lane* is one dataflow that runs on all workers. The main lane runs all active relations. Each other lane replays
 /// the sources of relations that are being built, until the main lane takes them over.
@@ -152,9 +153,10 @@ package struct SourceReport: Hashable, Sendable, Codable {
     /// The offset of the next record.
     package var position: Int64
     package var counters: SourceCounters
-    /// The highest event time of accepted records, in microseconds since 1970. nil without event time, or before the
-    /// first.
+    /// The partition's watermark, in microseconds since 1970. nil without event time, or while any time may come.
     package var highestEventTime: Int64?
+    /// nil while no record has had a mark.
+    package var origins: Origins?
     /// Fields that match no column, and how many records had each. nil if there are none.
     package var unknownFields: [String: Int64]?
 
@@ -168,6 +170,9 @@ package struct SourceReport: Hashable, Sendable, Codable {
         self.counters = counters
         self.highestEventTime = highestEventTime
     }
+
+    /// What decides which of the next records are late.
+    package var times: Origins { origins ?? Origins(highest: highestEventTime) }
 }
 
 /// Why a step could not finish: the failed source and its error, or, without a source, why the generation is over.

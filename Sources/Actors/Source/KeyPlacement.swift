@@ -66,9 +66,19 @@ package final class KeyPlacement {
     }
 
     /// The records of each partition, in order, and the index of each record's set. `first` is the place of the first
-    /// record in its append, if that is made of several parts.
+    /// record in its append, if that is made of several parts. Every partition gets a copy of a truncation.
     package func place(_ records: RecordSet, from first: Int = 0) -> PlacedRecords {
-        let partitions: [Int] = partitions(of: records)
+        var (records, partitions): (RecordSet, [Int]) = (records, partitions(of: records))
+        if records.hasTruncation {
+            var own: IndexingIterator<[Int]> = exchange(&partitions, with: []).makeIterator()
+            exchange(&records, with: RecordSet()).forEachRecord { key, value in
+                let one: Int = own.next() ?? 0
+                for partition in RecordSet.isTruncation(key, value) ? 0..<partitionCount : one..<one + 1 {
+                    records.append(key: key, value: value)
+                    partitions.append(partition)
+                }
+            }
+        }
         // With only one partition, the offsets show the order already.
         let hasPlaces: Bool = partitions.contains { $0 != partitions[0] } || first > 0 && partitionCount > 1
         return PlacedRecords(records, partitions: partitions, placesFrom: hasPlaces ? first : nil)

@@ -24,7 +24,7 @@ final class StoredFeed: SourceFeed {
             start = table.start
             counters = table.known?.counters ?? SourceCounters()
             decoder = SourceDecoder(
-                schema: table.schema, partition: partition, highestEventTime: table.known?.highestEventTime)
+                schema: table.schema, partition: partition, origins: table.known?.times ?? Origins())
         }
 
         func decode(_ records: RawRecords, into worker: Worker) {
@@ -36,7 +36,9 @@ final class StoredFeed: SourceFeed {
             counters.skewed += Int64(batch.skewed)
             counters.malformed += Int64(batch.malformed)
             counters.skipped += Int64(batch.skipped)
-            if decoder.needs == nil {
+            if let parts = batch.parts {
+                for part in parts { worker.push(part, source: table.node) }
+            } else if decoder.needs == nil {
                 worker.push(batch.rows, source: table.node)
             } else {
                 worker.push(batch.rows, source: table.node) { decoder.wholeRows(records) }
@@ -186,6 +188,7 @@ final class StoredFeed: SourceFeed {
             var report = SourceReport(
                 table: input.table.schema.id, partition: partition, position: position, counters: input.counters,
                 highestEventTime: input.decoder.highestEventTime)
+            if input.decoder.origins.hasMarks { report.origins = input.decoder.origins }
             let fields = input.decoder.unknownFields.merging(
                 input.table.known?.unknownFields ?? [:], uniquingKeysWith: +)
             if !fields.isEmpty { report.unknownFields = fields }

@@ -24,6 +24,8 @@ package final class FileSet {
     private var silentSince: [Int: ContinuousClock.Instant] = [:]
     /// Notes that were not returned yet.
     private var notes: [String] = []
+    private var marks: OriginMarks
+    private var isAnnounced: Bool = false
 
     /// How many bytes and records of one file are read at once.
     private static let bytesPerRead = 2 << 20
@@ -42,6 +44,7 @@ package final class FileSet {
         self.files = files
         self.options = options
         self.partitionCount = partitionCount
+        marks = OriginMarks(files.schema)
         positions = try FilePosition.decode(recorded)
     }
 
@@ -51,6 +54,8 @@ package final class FileSet {
         package var records: [(partition: Int, records: RecordSet)] = []
         /// The position after these records.
         package var position: [UInt8] = []
+        /// Records that say which files have ended. They come after the others.
+        package var marks: [(partition: Int, records: RecordSet)] = []
         /// News for the user.
         package var notes: [String] = []
     }
@@ -58,21 +63,44 @@ package final class FileSet {
     package func next() throws(ConnectorError) -> Step {
         var step = Step()
         try findFiles()
+        announce()
         for place in positions.indices where !positions[place].isPast && !finished.contains(place) {
             let records = try read(place)
+            let partition: Int = positions[place].partition
+            defer { if finished.contains(place) { marks.end(origin(place), in: partition) } }
             guard records.count > 0 else { continue }
             silentSince[place] = nil
-            step.records.append((positions[place].partition, records))
+            step.records.append((partition, marks.marked(records, from: origin(place), in: partition)))
             // Rows of later files replace those with the same key, so they must not overtake them.
             if !files.schema.primaryKey.isEmpty, cursors[place]?.isAtEnd == false { break }
         }
         (step.notes, notes) = (notes, [])
+        step.marks = marks.takeRest()
         if !step.records.isEmpty { step.position = try FilePosition.encode(positions, rules: files.schema.rules) }
         return step
     }
 
+    /// A followed path gets other texts over time, and its place in the list changes.
+    private func origin(_ place: Int) -> Origin {
+        let position: FilePosition = positions[place]
+        return options.isFollowed
+            ? Origin(name: "\(position.inode) \(position.first ?? 0)") : Origin(id: UInt64(place + 1))
+    }
+
+    /// Of files that are read once, all are known. Followed ones are not announced, because more may come at any time.
+    private func announce() {
+        guard !options.isFollowed, !exchange(&isAnnounced, with: true) else { return }
+        for place in positions.indices { marks.begin(origin(place), in: positions[place].partition) }
+        for unused in Set(0..<partitionCount).subtracting(positions.map(\.partition)) {
+            marks.end(.unnamed, in: unused)
+        }
+    }
+
     private func read(_ place: Int) throws(ConnectorError) -> RecordSet {
-        guard let cursor = try cursor(place) else { return RecordSet() }
+        guard let cursor = try cursor(place) else {
+            if !options.isFollowed { finished.insert(place) }
+            return RecordSet()
+        }
         let records = try cursor.read(
             bytesMax: Self.bytesPerRead, recordsMax: Self.recordsPerRead, collecting: true)
         positions[place].mark = cursor.mark

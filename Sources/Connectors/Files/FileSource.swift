@@ -50,13 +50,17 @@ struct FileSource: ConnectorSource {
             files, options, partitionCount: writer.partitionCount, recorded: await writer.position)
         // The first append is small, so that the first rows appear soon.
         var rounds = 1
+        // A start that finds nothing new appends nothing.
+        var appended: [UInt8]?
         while !Task.isCancelled {
             var batches = Batches()
             var last = FileSet.Step()
             var count = 0
+            var marks: [(partition: Int, records: RecordSet)] = []
             for _ in 0..<rounds {
                 let step = try await thread.nextOfSet(topic)
                 for note in step.notes { writer.note(note) }
+                marks += step.marks
                 guard !step.records.isEmpty else { break }
                 for (partition, records) in step.records {
                     guard let placement else {
@@ -72,10 +76,12 @@ struct FileSource: ConnectorSource {
             }
             let list: [(partition: Int, records: RecordSet)] = batches.take()
             if !list.isEmpty {
-                try await writer.append(list, position: last.position)
+                try await writer.append(list, marks: marks, position: last.position)
+                appended = last.position
                 rounds = min(2 * rounds, max(1, Self.piecesPerAppend / last.records.count))
                 continue
             }
+            if let appended, !marks.isEmpty { try await writer.append([], marks: marks, position: appended) }
             rounds = 1
             guard options.isFollowed else { break }
             do {

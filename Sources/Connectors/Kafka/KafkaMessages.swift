@@ -55,8 +55,10 @@ package final class KafkaMessages {
     var hasHeaders: Bool { parts.contains(.headers) }
 
     /// - Parameter partition: the records' in Kafka.
-    package func records(_ found: KafkaRecords, partition: Int) -> RecordSet {
+    /// - Parameter isOnly: whether the topic has no other partition.
+    package func records(_ found: KafkaRecords, partition: Int, isOnly: Bool = false) -> RecordSet {
         var builder = RecordBuilder(input)
+        builder.isInOneOrder = isOnly
         var lengths: [RecordSet.Lengths] = []
         builder.bytes.reserveCapacity(found.records.bytes.count)
         lengths.reserveCapacity(found.records.count)

@@ -59,6 +59,8 @@ struct KafkaSource: ConnectorSource {
         min(max(bytes / max(1, partitions), shareBytes.lowerBound), shareBytes.upperBound)
     }
 
+    private static func origin(_ partition: Int) -> Origin { Origin(id: UInt64(partition + 1)) }
+
     private func copy(
         _ consumer: KafkaConsumer, _ asker: KafkaConsumer, _ cursors: inout [KafkaCursor], to writer: ConnectorWriter
     ) async throws(ConnectorError) {
@@ -67,14 +69,17 @@ struct KafkaSource: ConnectorSource {
         var position = try KafkaPosition(await writer.position, identity: await writer.identity)
         var written = position
         var looked: ContinuousClock.Instant?
+        var marks: OriginMarks = OriginMarks(schema)
         while !Task.isCancelled {
             var batches: [(partition: Int, records: RecordSet)] = []
             var isDue = false
             if looked.map({ ContinuousClock.now - $0 > Self.partitionsInterval }) ?? true {
+                let known: Int = cursors.count
                 for gap in try await open(&cursors, &position, consumer, asker) {
                     writer.note(gap.text)
                     batches.append((gap.partition % writer.partitionCount, KafkaMessages.refusal(gap.text)))
                 }
+                for new in known..<cursors.count { marks.begin(Self.origin(new), in: new % writer.partitionCount) }
                 looked = ContinuousClock.now
                 // Where a table begins is settled before its first record comes. And the end of a transaction is no
                 // record: once it is deleted, it must not look like one that was missed.
@@ -86,13 +91,14 @@ struct KafkaSource: ConnectorSource {
                 for (cursor, records) in zip(cursors, try await next(cursors, withHeaders: messages.hasHeaders))
                 where records.records.count > 0 {
                     if let broker = cursor.broker { senders.insert(broker) }
-                    let records = messages.records(records, partition: cursor.partition)
+                    let records = messages.records(records, partition: cursor.partition, isOnly: cursors.count == 1)
                     if let placement {
                         let placed = placement.place(records, from: count)
                         count += records.count
                         for (partition, set) in zip(placed.partitions, placed.sets) { batches.append((partition, set)) }
                     } else {
-                        batches.append((cursor.partition % writer.partitionCount, records))
+                        let partition: Int = cursor.partition % writer.partitionCount
+                        batches.append((partition, marks.marked(records, from: Self.origin(cursor.partition), in: partition)))
                     }
                 }
                 try await check(position.id, knownTo: senders, asker)

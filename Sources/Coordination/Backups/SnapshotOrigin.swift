@@ -132,10 +132,7 @@ package struct SnapshotOrigin: Sendable {
         guard !below.isEmpty else { return state }
         var trim = ControlRecord.Trim(below: Frontier(below))
         trim.time = manifest.time
-        trim.highest = reports.reduce(into: [:]) { highest, report in
-            guard let time = report.highestEventTime else { return }
-            highest[report.table, default: [:]][report.partition.partition] = time
-        }
+        trim.keepTimes(of: reports)
         try apply(.trim(trim))
         return state
     }

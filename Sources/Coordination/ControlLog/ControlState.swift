@@ -2,6 +2,7 @@ package import Actors
 internal import Cluster
 package import Dataflow
 package import Log
+package import Reading
 
 /// The cluster's state according to the control log. It is a pure fold of the log's records, so it is the same on every
 /// node.
@@ -79,6 +80,8 @@ package struct ControlState: Sendable {
             package var start: [Int: Int64]
             /// For each partition, the highest event time among the deleted records. It decides which others are late.
             package var highest: [Int: Int64]?
+            /// The same for partitions whose deleted records had marks.
+            package var origins: [Int: Origins]?
         }
 
         package var partitions: [TopicPartition] {
@@ -636,6 +639,9 @@ package struct ControlState: Sendable {
             let (number, end) = (partition.partition, max(topic.trimmed[partition.partition] ?? 0, below[partition]))
             for (index, table) in topic.tables.enumerated() where end > topic.start(of: table)[number] ?? 0 {
                 catalog.cut(table.schema.id, upTo: trim.time ?? 0)
+                if let origins: Origins = trim.origins?[table.schema.id]?[number] {
+                    topic.tables[index].origins = (table.origins ?? [:]).merging([number: origins]) { $1 }
+                }
                 guard let time = trim.highest?[table.schema.id]?[number] else { continue }
                 topic.tables[index].highest = (table.highest ?? [:]).merging([number: time]) { $1 }
             }

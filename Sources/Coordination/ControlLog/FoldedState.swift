@@ -1,5 +1,6 @@
 package import Actors
 package import Dataflow
+package import Reading
 
 /// A ``ControlState`` as a record. If a log begins with it, the fold starts from it.
 ///
@@ -46,6 +47,7 @@ package struct FoldedState: Hashable, Sendable, Codable {
             package var start: [Int: Int64]
             /// See ``ControlState/Topic/Table/highest``.
             package var highest: [Int: Int64]?
+            package var origins: [Int: Origins]?
         }
 
         init(_ topic: ControlState.Topic) {
@@ -55,7 +57,9 @@ package struct FoldedState: Hashable, Sendable, Codable {
             files = topic.files
             createdVersion = topic.createdVersion
             createdTime = topic.createdTime
-            tables = topic.tables.map { Table(schema: $0.schema, node: $0.node, start: $0.start, highest: $0.highest) }
+            tables = topic.tables.map {
+                Table(schema: $0.schema, node: $0.node, start: $0.start, highest: $0.highest, origins: $0.origins)
+            }
             trimmed = topic.trimmed.isEmpty ? nil : topic.trimmed
         }
 
@@ -67,7 +71,10 @@ package struct FoldedState: Hashable, Sendable, Codable {
                     plan: try connectors.plan(of: first.schema, found: files), frontierName: frontierName,
                     partitionCount: partitionCount, files: files, createdVersion: createdVersion,
                     createdTime: createdTime,
-                    tables: tables.map { .init(schema: $0.schema, node: $0.node, start: $0.start, highest: $0.highest) }
+                    tables: tables.map {
+                        .init(
+                            schema: $0.schema, node: $0.node, start: $0.start, highest: $0.highest, origins: $0.origins)
+                    }
                 )
                 topic.trimmed = trimmed ?? [:]
                 return topic

@@ -157,7 +157,7 @@ package struct SourceReports: Sendable {
         }
     }
 
-    /// For each table, the lowest of its partitions' highest event times. Missing while a partition has none.
+    /// For each table, the lowest of its partitions' watermarks. Missing while a partition has none.
     func watermarks(_ fold: ControlState) -> [RelationID: Int64] {
         var watermarks: [RelationID: Int64] = [:]
         for topic in fold.orderedTopics {

@@ -44,6 +44,8 @@ internal import Synchronization
     var leads: Bool { part?.leads == true }
     var runsEpochs: Bool { leads && !isPaused }
     var progress: EpochProgress { EpochProgress(driver) }
+    /// That part of it which appends need.
+    var sourceReports: SourceReports { driver.reports }
     /// What other nodes are told of it.
     var notice: CommitNotice { driver.notice(control.state) }
     /// How long each step took until it had caught up.

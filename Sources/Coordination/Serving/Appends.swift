@@ -1,6 +1,7 @@
 internal import Actors
 internal import Dataflow
 internal import Log
+package import Reading
 
 /// A client's key for one append. A retry with the same key gets the first answer.
 package struct AppendKey: Sendable, Equatable {
@@ -15,24 +16,34 @@ package struct AppendKey: Sendable, Equatable {
     }
 }
 
+/// The part of an append that one request has brought.
+package struct AppendRequest: Sendable {
+    /// How many records.
+    package var count: Int
+    /// nil if the sender has named none.
+    package var origin: Origin?
+
+    package init(count: Int, origin: Origin? = nil) { (self.count, self.origin) = (count, origin) }
+}
+
 /// Appends to the topics of tables. The records of one request are in one atomic append.
 @NodeActor final class Appends {
     private nonisolated let context: NodeContext
     private let control: ControlLog
     private let served: Served
-    /// Rung after each append, so that an epoch covers it.
-    private let epochBell: Doorbell
+    private let generation: CurrentGeneration
+    nonisolated let forecast: LateForecast = LateForecast()
     private var writer: (any LogWriter)?
     /// The partition for the next request's records, by topic.
     private var nextPartition: [String: Int] = [:]
     /// By topic, records that clients have appended here.
     private(set) var records: [String: Int64] = [:]
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, served: Served, epochBell: Doorbell) {
+    nonisolated init(_ context: NodeContext, control: ControlLog, served: Served, generation: CurrentGeneration) {
         self.context = context
         self.control = control
         self.served = served
-        self.epochBell = epochBell
+        self.generation = generation
     }
 
     /// Opens this node's writer. Call it once.
@@ -57,18 +68,29 @@ package struct AppendKey: Sendable, Equatable {
         records[topic, default: 0] += Int64(count)
         let isCovered = served.serving?.frontier.covers(frontier) == true
         served.throughput.appended(frontier, start: start, isCovered: isCovered)
-        epochBell.ring()
+        generation.bell.ring()
+    }
+
+    /// Appends a mark to each of the partitions, all or none.
+    func append(_ mark: RecordMark, to partitions: [TopicPartition]) async throws(CoordinationError) {
+        try served.check()
+        guard let writer else { return }
+        let appends: [PartitionAppend] = partitions.map {
+            PartitionAppend(partition: $0, records: RecordSet(marks: [mark]))
+        }
+        _ = try await context.once { () async throws(LogError) in try await writer.append(appends, idempotency: nil) }
+        generation.bell.ring()
     }
 
     /// Appends records to a table's topic, all or none. Returns when they are durable.
     ///
     /// If an upsert table reads the topic, a record's key decides its partition (``KeyPlacement``). Otherwise all
-    /// records go to one partition, and requests that follow each other use another one.
+    /// records go to one partition. Their origin decides which, or else requests that follow each other use another one.
     /// - Throws: ``CoordinationError``: `topicUnknown`, `notWritable`, `tooLarge`, `idempotencyConflict`, `logBusy`,
     ///   `diskFull`, `indefinite`, `log`; `notReady` while the node replays.
-    /// - Parameter requests: if the records are those of several requests, how many each has.
+    /// - Parameter requests: those that have brought the records. It may be empty for one without an origin.
     nonisolated func append(
-        topic name: String, records: RecordSet, requests: [Int], idempotency: AppendKey?
+        topic name: String, records: RecordSet, requests: [AppendRequest], idempotency: AppendKey?
     ) async throws(CoordinationError) -> AppendReceipt {
         let start = MonotonicClock.nanoseconds
         guard records.bytes.count <= context.configuration.appendBytesMax else {
@@ -112,34 +134,45 @@ package struct AppendKey: Sendable, Equatable {
         /// The table whose key decides the partition. nil if the partition is fixed.
         var keyed: TableSchema?
         var partition: Int
-        /// If they go to one partition after the other, how many records each request has.
-        var requests: [Int] = []
+        var requests: [AppendRequest]
+        /// Whether requests without an origin go to one partition after the other.
+        var spreads: Bool = false
 
         func place(_ records: RecordSet) -> PlacedRecords {
+            let hasOrigins: Bool = requests.contains { $0.origin != nil }
+            let records: RecordSet =
+                hasOrigins
+                ? records.marked(only: requests.flatMap { repeatElement($0.origin, count: $0.count) }) : records
             if let keyed { return KeyPlacement(keyed, partitionCount: partitionCount).place(records) }
-            if requests.isEmpty { return PlacedRecords(records, partition: partition) }
-            let partitions: [Int] = requests.enumerated().flatMap { number, count in
-                repeatElement((partition + number) % partitionCount, count: count)
+            guard spreads || hasOrigins else { return PlacedRecords(records, partition: partition) }
+            var next: Int = partition
+            let partitions: [Int] = requests.flatMap { request in
+                defer { if spreads, request.origin == nil { next += 1 } }
+                return repeatElement(
+                    request.origin?.partition(among: partitionCount) ?? next % partitionCount, count: request.count)
             }
             return PlacedRecords(records, partitions: partitions)
         }
     }
 
-    private func target(_ name: String, _ requests: [Int]) throws(CoordinationError) -> AppendTarget {
+    private func target(_ name: String, _ requests: [AppendRequest]) throws(CoordinationError) -> AppendTarget {
         try served.check()
         let topic = try writableTopic(name)
         guard let writer else { preconditionFailure("the node is ready before the writer is open") }
-        var target = AppendTarget(writer: writer, partitionCount: topic.partitionCount, partition: 0)
+        var target = AppendTarget(
+            writer: writer, partitionCount: topic.partitionCount, partition: 0, requests: requests)
+        if topic.tables.contains(where: { $0.schema.lateTime != nil }) {
+            forecast.learn(topic, generation.sourceReports, control.state.catalog)
+        }
         if let table = topic.tables.first(where: { !$0.schema.primaryKey.isEmpty }), topic.partitionCount > 1 {
             target.keyed = table.schema
             return target
         }
         // Requests that come together make one batch, unless that could make some of them late.
-        if requests.count > 1, topic.tables.contains(where: { $0.schema.eventTime != nil }) {
-            target.requests = requests
-        }
+        target.spreads = requests.count > 1 && topic.tables.contains { $0.schema.eventTime != nil }
         target.partition = nextPartition[name] ?? 0
-        nextPartition[name] = (target.partition + max(target.requests.count, 1)) % topic.partitionCount
+        let turns: Int = target.spreads ? requests.count { $0.origin == nil } : requests.first?.origin == nil ? 1 : 0
+        nextPartition[name] = (target.partition + turns) % topic.partitionCount
         return target
     }
 

@@ -82,20 +82,14 @@ internal import Logging
         }
     }
 
-    /// The highest event times among the records below these offsets, by table and partition. Only tables that can have
-    /// late records are read.
-    func highestEventTimes(below: Frontier) async throws(CoordinationError) -> [RelationID: [Int: Int64]] {
+    /// What came of the records below these offsets. Only tables that can have late records are read.
+    func reports(below: Frontier) async throws(CoordinationError) -> [SourceReport] {
         var read = newRead()
         for topic in state.orderedTopics where topic.partitions.contains(where: { below[$0] > 0 }) {
-            let tables = topic.tables.filter { $0.schema.eventTime != nil && $0.schema.primaryKey.isEmpty }
+            let tables = topic.tables.filter { $0.schema.lateTime != nil }
             if !tables.isEmpty { read.setup.sources.append(LaneSetup.Source(topic, tables: tables, keeping: [])) }
         }
-        guard !read.setup.sources.isEmpty else { return [:] }
-        var times: [RelationID: [Int: Int64]] = [:]
-        for report in try await perform(read, to: below).reports.all {
-            times[report.table, default: [:]][report.partition.partition] = report.highestEventTime
-        }
-        return times
+        return read.setup.sources.isEmpty ? [] : try await perform(read, to: below).reports.all
     }
 
     private typealias Found = (rows: [RelationID: [Delta]], reports: SourceReports)

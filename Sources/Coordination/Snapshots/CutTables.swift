@@ -1,6 +1,7 @@
 internal import Actors
 internal import Dataflow
 internal import Log
+internal import Reading
 
 /// Tables whose first records were deleted. What was made of these records is in snapshots only.
 ///
@@ -95,11 +96,14 @@ extension ControlState.Topic {
 
     /// What a reader that begins there must know of the records before.
     func known(of table: Table) -> [Int: SourceReport]? {
-        table.highest?.reduce(into: [:]) { known, entry in
-            known[entry.key] = SourceReport(
-                table: table.schema.id, partition: TopicPartition(frontierName, entry.key),
-                position: trimmed[entry.key] ?? 0, counters: SourceCounters(), highestEventTime: entry.value)
+        var known: [Int: SourceReport] = [:]
+        for number in 0..<partitionCount where table.highest?[number] != nil || table.origins?[number] != nil {
+            known[number] = SourceReport(
+                table: table.schema.id, partition: TopicPartition(frontierName, number), position: trimmed[number] ?? 0,
+                counters: SourceCounters(), highestEventTime: table.highest?[number])
+            known[number]?.origins = table.origins?[number]
         }
+        return known.isEmpty ? nil : known
     }
 
     fileprivate func isCut(_ table: Table) -> Bool { trimmed.contains { $0.value > table.start[$0.key] ?? 0 } }

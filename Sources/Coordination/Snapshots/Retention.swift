@@ -236,8 +236,7 @@ internal import Logging
             let time = batches.first { $0.records.count > 0 }?.appendTime ?? WallClock.microseconds
             record.time = max(record.time ?? 0, time)
         }
-        let highest = try await tableReads.highestEventTimes(below: below)
-        if !highest.isEmpty { record.highest = highest }
+        record.keepTimes(of: try await tableReads.reports(below: below))
         _ = try await control.decide(.trim(record))
     }
 }

@@ -2,6 +2,7 @@ package import Actors
 package import Cluster
 package import Dataflow
 package import Log
+package import Reading
 
 /// The control log's record of a snapshot: the epoch whose state it has, and the files that have it.
 ///
@@ -120,7 +121,21 @@ extension ControlRecord {
         package var time: Int64?
         /// Their highest event times, by table and partition. nil if no table has late records.
         package var highest: [RelationID: [Int: Int64]]?
+        /// Their origins, where they had marks.
+        package var origins: [RelationID: [Int: Origins]]?
 
         package init(below: Frontier, author: Incarnation? = nil) { (self.below, self.author) = (below.token, author) }
+
+        /// Keeps what decides which of the records that are left are late.
+        mutating func keepTimes(of reports: [SourceReport]) {
+            var times: [RelationID: [Int: Int64]] = [:]
+            var marked: [RelationID: [Int: Origins]] = [:]
+            for report in reports {
+                let partition: Int = report.partition.partition
+                if let time: Int64 = report.highestEventTime { times[report.table, default: [:]][partition] = time }
+                if let origins: Origins = report.origins { marked[report.table, default: [:]][partition] = origins }
+            }
+            (highest, origins) = (times.isEmpty ? nil : times, marked.isEmpty ? nil : marked)
+        }
     }
 }

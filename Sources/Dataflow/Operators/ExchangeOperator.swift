@@ -26,6 +26,10 @@ final class ExchangeOperator: Operator {
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         guard workerCount > 1 else { return emit(delta) }
+        if UpsertOperator.isTruncation(delta) {
+            for target in 0..<workerCount where target != index { send(target, delta) }
+            return emit(delta)
+        }
         encoder.encode(key.map { delta.columns[$0] }, count: delta.count, into: encoded)
         if let made = combiner?.combined(delta, hashes: encoded.hashes) {
             for part in made where part.count > 0 {

@@ -2,6 +2,8 @@
 /// epoch a key emits at most one retraction and one insertion.
 final class UpsertOperator: Operator {
     private let key: [Int]
+    /// A row does not replace one that has a greater value in this column. NULL is the least.
+    private let newestBy: Int?
     private let keys: KeyTable
     private let rows: RowStore
     private let encoded = EncodedKeys()
@@ -15,14 +17,16 @@ final class UpsertOperator: Operator {
 
     private static let untouched: Int32 = -2
 
-    init(key: [Int], types: [DataType]) {
+    init(key: [Int], newestBy: Int? = nil, types: [DataType]) {
         self.key = key
+        self.newestBy = newestBy
         keys = KeyTable(encoder: KeyEncoder(types: key.map { types[$0] }, equality: .sql))
         rows = RowStore(types: types)
         unread = types.map { UnreadColumn($0) }
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        if Self.isTruncation(delta) { return truncate(by: delta) }
         keys.encoder.encode(key.map { delta.columns[$0] }, count: delta.count, into: encoded)
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count * 3) { memory in
             let base = memory.baseAddress.unsafelyUnwrapped
@@ -33,22 +37,51 @@ final class UpsertOperator: Operator {
             for row in 0..<delta.count { indices[row] = Int32(row) }
             rows.insert(delta.columns, rows: UnsafeBufferPointer(start: indices, count: delta.count), numbers: numbers)
             for row in 0..<delta.count {
-                let slot = Int(slots[row])
-                keys.noteChange(slots[row])
-                if before[slot] == Self.untouched {
-                    touched.append(slots[row])
-                    before[slot] = current[slot]
-                } else if current[slot] >= 0, current[slot] != before[slot] {
-                    rows.remove(current[slot])
-                }
-                if delta.weight(at: row) > 0 {
-                    current[slot] = numbers[row]
-                } else {
+                let slot: Int32 = slots[row]
+                if delta.weight(at: row) <= 0 {
                     rows.remove(numbers[row])
-                    current[slot] = -1
+                    set(slot, to: -1)
+                } else if let newestBy, isOlder(numbers[row], than: current[Int(slot)], by: newestBy) {
+                    rows.remove(numbers[row])
+                } else {
+                    set(slot, to: numbers[row])
                 }
             }
         }
+    }
+
+    @inline(__always)
+    private func set(_ slot: Int32, to number: Int32) {
+        let index: Int = Int(slot)
+        keys.noteChange(slot)
+        if before[index] == Self.untouched {
+            touched.append(slot)
+            before[index] = current[index]
+        } else if current[index] >= 0, current[index] != before[index] {
+            rows.remove(current[index])
+        }
+        current[index] = number
+    }
+
+    private func isOlder(_ number: Int32, than stored: Int32, by column: Int) -> Bool {
+        guard stored >= 0, !rows.isNull(column: column, row: stored) else { return false }
+        return rows.isNull(column: column, row: number) || rows.compare(column: column, number, stored) < 0
+    }
+
+    static func isTruncation(_ delta: Delta) -> Bool { delta.count == 1 && delta.weight(at: 0) == UpsertWeight.truncation }
+
+    /// Removes the rows that came from the truncation's partition. Rows of other partitions may be newer than it.
+    private func truncate(by truncation: Delta) {
+        guard let partition: Int = truncation.columns.firstIndex(where: { !$0.isNull(0) }) else { return }
+        var number: Int32 = 0
+        withUnsafePointer(to: Int32(0)) {
+            rows.insert(truncation.columns, rows: UnsafeBufferPointer(start: $0, count: 1), numbers: &number)
+        }
+        for slot in 0..<current.count
+        where current[slot] >= 0 && rows.compare(column: partition, current[slot], number) == 0 {
+            set(Int32(slot), to: -1)
+        }
+        rows.remove(number)
     }
 
     override func flush(_ emit: (Delta) -> Void) { flush(batches: { emit($0(nil)) }) }

@@ -105,7 +105,8 @@ struct Ingest {
     /// `{"token":…,"records":n,"offsets":[{"partition":p,"offset":o,"count":c}…],"errors":[{"line":n,"code":…,"message":…}…],
     /// "repeated":…,"accepted":n,"malformed":n,"skewed":n,"late":n,"refused":[{"line":n,"code":…,"message":…,"hint":…}…]}`.
     ///
-    /// `late` is present if it is known. `refused` has the first record of each code. `notes` is present if something
+    /// `late` is present if the records were judged, or some are known to be late. `may_be_late` is present if that is
+    /// not known of some accepted ones. `refused` has the first record of each code. `notes` is present if something
     /// was found in the text that may surprise the sender, such as columns that are left out.
     func answer(_ receipt: AppendReceipt, _ verdict: Verdict, isJudged: Bool) -> JSON {
         var runs: [(partition: Int, offset: Int64, count: Int64)] = []
@@ -125,7 +126,7 @@ struct Ingest {
         }
         let counts = verdict.counts
         let answer: JSON = [
-            "token": JSON(receipt.frontier.token), "records": JSON(receipt.locations.count),
+            "token": JSON(receipt.frontier.token), "records": JSON(records.count),
             "offsets": .array(
                 runs.map { ["partition": JSON($0.partition), "offset": JSON($0.offset), "count": JSON($0.count)] }),
             "errors": .array(
@@ -137,7 +138,22 @@ struct Ingest {
             "refused": .array(verdict.firsts.map { members($0) + ["hint": JSON(Remedy.text($0.code))] })
         ]
         let notes: JSON = layout.notes.isEmpty ? [:] : ["notes": .array(layout.notes.map { JSON($0) })]
-        return answer + (isJudged ? ["late": JSON(counts.late)] : [:]) + refused + notes
+        let late: JSON = isJudged || counts.late > 0 ? ["late": JSON(counts.late)] : [:]
+        let doubt: JSON = counts.mayBeLate > 0 ? ["may_be_late": JSON(counts.mayBeLate)] : [:]
+        return answer + late + doubt + refused + notes
+    }
+
+    /// The origin that a push names.
+    static func origin(named name: String, _ tables: [TableSchema]) throws(Failure) -> Origin {
+        guard (1...256).contains(name.utf8.count) else {
+            throw Failure(.badRequest("parameter"), "origin has \(name.utf8.count) bytes; it must have 1 to 256")
+        }
+        guard tables.allSatisfy({ $0.rules >= ReadingRules.origins }) else {
+            throw Failure(
+                .badRequest("parameter"), "the table has the rules of an earlier release, which know no origins",
+                hint: "Leave origin out, or upgrade all nodes and create a table with a new topic.")
+        }
+        return Origin(name: name)
     }
 
     /// The error of an append without usable records, for clients that ask with `?strict=1`.

@@ -4,6 +4,7 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 internal import NIOCore
+internal import Reading
 internal import Session
 internal import Synchronization
 
@@ -22,6 +23,8 @@ final class SmallPushes: Sendable {
     struct Push: Sendable {
         var body: [UInt8]
         var mayDelete: Bool
+        /// The name that the sender gives itself.
+        var origin: String?
         var loop: any EventLoop
         /// It is called on the `loop`.
         var answer: @Sendable (Answer) -> Void
@@ -60,7 +63,7 @@ final class SmallPushes: Sendable {
         let tables: [TableSchema] = await coordinator.tables(of: topic)
         var taken: [(push: Push, ingest: Ingest)] = []
         for push in group {
-            if let ingest: Ingest = ingest(push.body, tables), push.mayDelete || !ingest.deletes {
+            if let ingest: Ingest = ingest(push, tables), push.mayDelete || !ingest.deletes {
                 taken.append((push, ingest))
             } else {
                 Self.send([(push, .declined)])
@@ -68,23 +71,29 @@ final class SmallPushes: Sendable {
         }
         if taken.isEmpty { return }
         let records: RecordSet = RecordSet(joining: taken.map { $0.ingest.records })
+        let requests: [AppendRequest] = taken.map {
+            AppendRequest(count: $0.ingest.records.count, origin: $0.push.origin.map(Origin.init(name:)))
+        }
         let receipt: AppendReceipt
         do throws(CoordinationError) {
-            receipt = try await coordinator.append(
-                topic: topic, records: records, requests: taken.map { $0.ingest.records.count })
+            receipt = try await coordinator.append(topic: topic, records: records, requests: requests)
         } catch {
             return Self.send(taken.map { ($0.push, .failed(Failure(error))) })
         }
-        // The next group is written meanwhile.
-        Task { [taken] in Self.answer(taken, records, receipt, topic, tables) }
+        let answer: @Sendable () -> Void = { [taken, forecast = coordinator.lateForecast] in
+            Self.answer(taken, records, receipt, topic, tables) { $0.outlook(forecast, receipt, requests) }
+        }
+        // The next group is written meanwhile, unless the forecast must see this one first.
+        if tables.contains(where: { $0.lateTime != nil }) { answer() } else { Task { answer() } }
     }
 
-    /// nil unless the body is plain text with records.
-    private func ingest(_ body: [UInt8], _ tables: [TableSchema]) -> Ingest? {
-        guard !tables.isEmpty, BodyEncoding(firstBytesOf: body) == nil else { return nil }
+    /// nil unless the body is plain text with records, each of which goes to one partition.
+    private func ingest(_ push: Push, _ tables: [TableSchema]) -> Ingest? {
+        guard !tables.isEmpty, BodyEncoding(firstBytesOf: push.body) == nil else { return nil }
         do {
-            let ingest: Ingest = try Ingest(body, tables: tables, formats: coordinator.connectors.formats)
-            return ingest.records.count > 0 ? ingest : nil
+            if let name: String = push.origin { _ = try Ingest.origin(named: name, tables) }
+            let ingest: Ingest = try Ingest(push.body, tables: tables, formats: coordinator.connectors.formats)
+            return ingest.records.count > 0 && !ingest.records.hasTruncation ? ingest : nil
         } catch {
             return nil
         }
@@ -92,19 +101,21 @@ final class SmallPushes: Sendable {
 
     private static func answer(
         _ group: [(push: Push, ingest: Ingest)], _ records: RecordSet, _ receipt: AppendReceipt, _ topic: String,
-        _ tables: [TableSchema]
+        _ tables: [TableSchema], _ foresee: (Verdict) -> Verdict.Outlook
     ) {
         let time: Int64 = receipt.appendTime ?? WallClock.microseconds
         let all: Verdict = Verdict(records, tables: tables, appendTime: time)
+        let outlook: Verdict.Outlook = foresee(all)
         var rest: ArraySlice<AppendReceipt.Location> = receipt.locations[...]
         send(
             group.map { push, ingest in
                 let count: Int = ingest.records.count
                 let own: AppendReceipt = AppendReceipt(
                     topic: topic, locations: Array(rest.prefix(count)), appendTime: time)
-                rest = rest.dropFirst(count)
-                let verdict: Verdict =
+                defer { rest = rest.dropFirst(count) }
+                var verdict: Verdict =
                     all.ofAccepted(count: count) ?? Verdict(ingest.records, tables: tables, appendTime: time)
+                verdict.add(outlook, from: rest.startIndex)
                 return (push, .stored(ingest.answer(own, verdict, isJudged: false).line))
             })
     }

@@ -42,7 +42,8 @@ package struct GraphNode: Hashable, Sendable, Codable {
 package enum OperatorKind: Hashable, Sendable, Codable {
     /// The accepted records of a table. The columns are ``TableSchema/sourceColumns``: the declared ones, then
     /// `_partition` (integer), `_offset` (bigint), `_append_time` (timestamp) and, for some tables, the place in the
-    /// request (integer). A tombstone of an upsert table is a row of weight −1 with its key columns set.
+    /// request (integer). A tombstone of an upsert table is a row of weight −1 with its key columns set. See
+    /// ``UpsertWeight`` for its other changes.
     case source(table: RelationID)
     /// The rows of a materialised view or table at the query's epoch; only in ad-hoc queries.
     case scan(relation: RelationID)
@@ -55,8 +56,8 @@ package enum OperatorKind: Hashable, Sendable, Codable {
     /// All rows of all inputs, which have the same types.
     case unionAll
     /// The latest row per key: +1 replaces the key's row, −1 removes it. The rows of a key come in the order of
-    /// arrival.
-    case upsert(key: [Int])
+    /// arrival. With `newestBy`, a row does not replace one that has a greater value in that column.
+    case upsert(key: [Int], newestBy: Int? = nil)
     case join(Join)
     case aggregate(Aggregate)
     case topN(TopN)

@@ -112,6 +112,13 @@ package struct TableSchema: Hashable, Sendable, Codable {
             self.lateness = lateness
             self.skew = skew
         }
+
+        /// Records below this time are late, once `highest` was seen.
+        @inline(__always)
+        package func earliest(after highest: Int64) -> Int64 {
+            let (limit, overflow) = highest.subtractingReportingOverflow(lateness)
+            return overflow ? .min : limit
+        }
     }
 
     package init(
@@ -131,6 +138,20 @@ package struct TableSchema: Hashable, Sendable, Codable {
 
     /// How long the log keeps a record, in microseconds. nil for ever.
     package var retention: Int64? { options["retention"].flatMap(OptionType.microseconds) }
+
+    /// Its event time, if records can be late. Upsert tables take records of any age.
+    package var lateTime: EventTime? { primaryKey.isEmpty ? eventTime : nil }
+
+    /// After so many microseconds without a record, an origin no longer holds back the watermark.
+    package var idleTimeout: Int64 {
+        OptionType.microseconds(options["idle_timeout"] ?? ConnectorOption.standardIdleTimeout) ?? .max
+    }
+
+    /// The most that a record of this append time raises the highest event time to. An event that is ahead must not
+    /// make correct events late.
+    package func highestTimeMax(at appendTime: Int64) -> Int64 {
+        rules >= ReadingRules.lenient && eventTime?.skew != nil ? appendTime : .max
+    }
 
     /// The columns that every source has after the declared ones.
     package static let metadataColumns = [

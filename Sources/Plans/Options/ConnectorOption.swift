@@ -36,6 +36,8 @@ package struct ConnectorOption: Sendable {
     /// With more partitions, the bookkeeping of an epoch costs too much.
     package static let partitionsMax = 1024
 
+    static let standardIdleTimeout = "5 minutes"
+
     /// The options that every table has.
     package static let common: [ConnectorOption] = [
         ConnectorOption("connector", .text, "Where the records come from.", standard: "http").kept(as: nil),
@@ -63,12 +65,19 @@ package struct ConnectorOption: Sendable {
         ).kept(as: nil),
         ConnectorOption(
             "lateness", .interval(orNone: false),
-            "How far a record may be behind the highest time in its partition.", standard: "0 seconds"
+            "How far a record may be behind the highest time of its [origin](ideas.md#origins).", standard: "0 seconds"
         ).kept(as: nil),
+        ConnectorOption(
+            "idle_timeout", .interval(orNone: false),
+            "How long an origin may be silent before the watermark goes on without it.", standard: standardIdleTimeout),
         ConnectorOption(
             "skew", .interval(orNone: true),
             "How far a record's time may be ahead of the time when it is appended. Use `none` for synthetic times.",
             standard: "1 hour"
+        ).kept(as: nil),
+        ConnectorOption(
+            "newest_by", .text,
+            "In an upsert table, the column that tells which row of a key is the newest. Without it, the last one is."
         ).kept(as: nil),
     ]
 
@@ -145,6 +154,8 @@ package enum OptionType: Sendable {
         case .interval(let orNone):
             if Self.microseconds(value) != nil || orNone && value == "none" {
                 nil
+            } else if let days = Self.days(ofMonths: value) {
+                "in days or shorter units, because months and years differ in length: write '\(days) days'"
             } else {
                 orNone ? "an interval such as '1 hour', or 'none'" : "an interval such as '5 seconds'"
             }
@@ -175,6 +186,13 @@ package enum OptionType: Sendable {
         // This is far below the range of Int64, so that sums with times of day do not overflow.
         guard !days.overflow, !total.overflow, total.partialValue >= 0, total.partialValue < 1 << 60 else { return nil }
         return total.partialValue
+    }
+
+    /// So many days are never shorter than an interval with months. nil for other texts.
+    private static func days(ofMonths text: String) -> Int? {
+        guard case .interval(let interval) = datum(text, .interval), interval.months > 0 else { return nil }
+        let rest = (Double(interval.microseconds) / Double(Timestamp.microsecondsPerDay)).rounded(.up)
+        return Int(interval.months) / 12 * 366 + Int(interval.months) % 12 * 31 + Int(interval.days) + Int(rest)
     }
 
     /// Microseconds since 1970, from such a number or from a timestamp.

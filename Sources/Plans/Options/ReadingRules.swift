@@ -8,6 +8,8 @@ package enum ReadingRules {
     package static let lenient = 2
     /// Also reads Debezium's encodings of values, binary headers, and messages with the prefix of a schema registry.
     package static let messages = 3
-    /// A new table gets the first rules that read its records as these do, so that older builds can run it if possible.
-    package static let newest = messages
+    /// Also reads the marks that name origins and truncate tables, and never takes an hour for a year.
+    package static let origins = 4
+    /// What a new table gets. While nodes of an older build run, it gets the first rules that its source needs.
+    package static let newest = origins
 }

@@ -39,4 +39,6 @@ package struct SourceBatch: Sendable {
     package var malformed = 0
     /// How many records do not belong to this table.
     package var skipped = 0
+    /// If records truncate the table, what takes the place of ``rows``: these, and the truncations between them.
+    package var parts: [Delta]?
 }

@@ -38,7 +38,7 @@ final class TextRecordParser: RecordParser {
         unread = schema.columns.map { _ in nil }
         precondition(isLenient || !readsFields, "fields by the first rules have a parser of their own")
         let timeUnit = TimeUnit.code(options.timeUnit)
-        reader = JSONValueReader(schema.columns, lenient: isLenient ? InputText(options) : nil)
+        reader = JSONValueReader(schema.columns, lenient: isLenient ? InputText(options, rules: schema.rules) : nil)
         let names = schema.columns.map { Array($0.name.utf8.map { CChar(bitPattern: $0) }) }
         let flat = names.flatMap { $0 }
         let context = Unmanaged.passUnretained(reader).toOpaque()

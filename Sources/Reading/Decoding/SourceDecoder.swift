@@ -3,7 +3,7 @@
 ///
 /// Each record is judged once, in this order. Is it small enough (``recordBytesMax``)? Do all declared columns decode?
 /// Is its event time within the allowed skew of its append time? Is it within the allowed lateness of the highest event
-/// time accepted before in this partition? Only accepted records raise that highest time. Refused records become dead
+/// time accepted before (``Origins``)? Only accepted records raise that highest time. Refused records become dead
 /// letters. Tombstones are never too early or late, and upsert tables accept late records.
 package final class SourceDecoder {
     package let schema: TableSchema
@@ -12,15 +12,19 @@ package final class SourceDecoder {
     private let isLenient: Bool
     /// Dead letters say how far ahead a record is. For older tables they do not, so that a replay gives the same ones.
     private let explainsSkew: Bool
-    /// The highest event time accepted so far, in microseconds since 1970.
-    package private(set) var highestEventTime: Int64?
+    package private(set) var origins: Origins
+    /// The partition's watermark, in microseconds since 1970.
+    package var highestEventTime: Int64? { origins.watermark }
+    private let readsMarks: Bool
+    /// The keys with marks in the batch. Pushed records of one origin that follow each other share an entry.
+    private var marks: [(records: Range<Int>, key: UnsafeRawBufferPointer)] = []
     /// For each row from the parser, its record's number in the batch.
     private var numbers: [Int32] = []
     private var tombstones: [Bool] = []
     /// How many keys and values lie before the record that was last refused for its time, and their bytes.
     private var passed: (lengths: Int, bytes: Int) = (0, 0)
-    /// The highest event time before the last batch.
-    private var highestBefore: Int64?
+    /// As they were before the last batch.
+    private var originsBefore: Origins = Origins()
 
     /// What is read of each of the ``TableSchema/sourceColumns``; nil for all. The rows may lack the rest. It never
     /// changes which records are refused.
@@ -43,9 +47,10 @@ package final class SourceDecoder {
     /// The most bytes of a record.
     package static let recordBytesMax = 1 << 20
 
-    /// - Parameter highestEventTime: of the records before the first that it gets.
-    package init(schema: TableSchema, partition: Int, explainsSkew: Bool = false, highestEventTime: Int64? = nil) {
-        self.highestEventTime = highestEventTime
+    /// - Parameter origins: of the records before the first that it gets.
+    package init(schema: TableSchema, partition: Int, explainsSkew: Bool = false, origins: Origins = Origins()) {
+        self.origins = origins
+        readsMarks = schema.rules >= ReadingRules.origins
         self.schema = schema
         self.partition = partition
         isLenient = schema.rules >= ReadingRules.lenient
@@ -69,11 +74,13 @@ package final class SourceDecoder {
         parser.begin(appendTime: records.appendTime)
         numbers.removeAll(keepingCapacity: true)
         tombstones.removeAll(keepingCapacity: true)
-        let total = Self.byteCount(records)
+        let total = findMarks(records)
+        var markCount: Int = 0
+        var truncations: [Int] = []
         var position = 0
         var hasTombstones = false
         var index: Int = 0
-        (highestBefore, passed) = (highestEventTime, (0, 0))
+        (originsBefore, passed) = (origins, (0, 0))
         while true {
             let taken: Int = isQuick ? parser.addOrdinary(records, from: index, size: total, position: &position) : 0
             numbers.append(contentsOf: Int32(index)..<Int32(index + taken))
@@ -88,6 +95,17 @@ package final class SourceDecoder {
             position += max(keyLength, 0)
             let valueStart = position
             position += max(valueLength, 0)
+            let key = UnsafeRawBufferPointer(start: records.bytes + keyStart, count: max(keyLength, 0))
+            if readsMarks, valueLength < 0, RecordMark.isMarked(key) {
+                let truncates: Bool = key[2] == UInt8(ascii: "t")
+                if truncates, schema.primaryKey.isEmpty {
+                    dead.add(index, .malformed, Self.noKeyToTruncate, UnsafeRawBufferPointer(start: nil, count: 0))
+                } else {
+                    markCount += 1
+                    if truncates { truncations.append(index) }
+                }
+                continue
+            }
             let isTombstone = valueLength < 0 && !schema.primaryKey.isEmpty && keyLength >= 0
             let start = isTombstone ? keyStart : valueStart
             let record = UnsafeRawBufferPointer(
@@ -115,7 +133,7 @@ package final class SourceDecoder {
         }
         var columns = parser.finish()
         let parsed = numbers.count
-        let malformed = records.count - parsed
+        let malformed = records.count - markCount - parsed
         let kept = judge(columns, records, dead)
         addMetadata(records, &columns)
         var rows = Delta(columns: columns, count: parsed)
@@ -126,38 +144,131 @@ package final class SourceDecoder {
         }
         if let kept { rows = kept.withUnsafeBufferPointer { rows.gather($0) } }
         return SourceBatch(
-            rows: rows, dead: dead.finish(), read: records.count, applied: rows.count, late: dead.late,
-            skewed: dead.skewed,
-            malformed: malformed + dead.withoutEventTime, skipped: 0)
+            rows: rows, dead: dead.finish(), read: records.count - markCount + truncations.count,
+            applied: rows.count + truncations.count, late: dead.late, skewed: dead.skewed,
+            malformed: malformed + dead.withoutEventTime, skipped: 0,
+            parts: truncations.isEmpty ? nil : parts(of: rows, between: truncations, records))
+    }
+
+    private static let noKeyToTruncate: String = "the record truncates the table, but the table has no primary key"
+
+    /// The rows, with a batch for each of the records that truncate the table in its place.
+    private func parts(of rows: Delta, between truncations: [Int], _ records: RawRecords) -> [Delta] {
+        let offsets: [Int64] =
+            rows.count == 0 ? [] : rows.columns[schema.columns.count + 1].withValues(as: Int64.self) { Array($0) }
+        var parts: [Delta] = []
+        var first: Int = 0
+        for index in truncations + [records.count] {
+            let end: Int =
+                offsets[first..<rows.count].firstIndex { $0 > records.firstOffset + Int64(index) } ?? rows.count
+            if end > first {
+                parts.append(Array(Int32(first)..<Int32(end)).withUnsafeBufferPointer { rows.gather($0) })
+            }
+            first = end
+            guard index < records.count else { break }
+            var columns: [Column] = schema.columns.map { Column(nulls: 1, of: $0.type) }
+            numbers = [Int32(index)]
+            addMetadata(records, &columns)
+            var truncation: Delta = Delta(columns: columns, count: 1)
+            truncation.weights = Column(type: .bigint, count: 1) { (out: UnsafeMutableBufferPointer<Int64>) in
+                out[0] = UpsertWeight.truncation
+            }
+            parts.append(truncation)
+        }
+        return parts
     }
 
     /// The rows that the last ``decode(_:)`` gave for these records once more, with all their values.
     package func wholeRows(_ records: RawRecords) -> Delta {
-        SourceDecoder(schema: schema, partition: partition, highestEventTime: highestBefore).decode(records).rows
+        SourceDecoder(schema: schema, partition: partition, origins: originsBefore).decode(records).rows
     }
 
-    private static func byteCount(_ records: RawRecords) -> Int {
-        var total = 0
-        for index in 0..<2 * records.count {
-            total += Int(max(records.lengths.load(fromByteOffset: index &* 4, as: Int32.self), 0))
+    /// Sets ``marks``. Returns how many bytes the records have.
+    private func findMarks(_ records: RawRecords) -> Int {
+        marks.removeAll(keepingCapacity: true)
+        var (total, keyBytes): (Int, Int) = (0, 0)
+        for index in 0..<records.count {
+            keyBytes &+= Int(max(records.lengths.load(fromByteOffset: index &* 8, as: Int32.self), 0))
+            total &+= Int(max(records.lengths.load(fromByteOffset: index &* 8 &+ 4, as: Int32.self), 0))
+        }
+        total += keyBytes
+        guard readsMarks, schema.lateTime != nil else { return total }
+        var (index, position): (Int, Int) = (0, 0)
+        while keyBytes > 0 {
+            let length: Int = Int(max(records.lengths.load(fromByteOffset: index &* 8, as: Int32.self), 0))
+            let key = UnsafeRawBufferPointer(start: records.bytes + position, count: length)
+            if RecordMark.isMarked(key) {
+                if let last = marks.last, last.records.upperBound == index, Self.isSameSender(key, last.key) {
+                    marks[marks.count - 1].records = last.records.lowerBound..<index + 1
+                } else {
+                    marks.append((index..<index + 1, key))
+                }
+            }
+            position += length + Int(max(records.lengths.load(fromByteOffset: index &* 8 &+ 4, as: Int32.self), 0))
+            (keyBytes, index) = (keyBytes - length, index + 1)
         }
         return total
+    }
+
+    /// Whether both keys are the same ``RecordMark/only(_:)``.
+    private static func isSameSender(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Bool {
+        a.count == 11 && b.count == 11 && a[2] == UInt8(ascii: "o") && b[2] == a[2]
+            && a.loadUnaligned(fromByteOffset: 3, as: UInt64.self)
+                == b.loadUnaligned(fromByteOffset: 3, as: UInt64.self)
     }
 
     /// The accepted rows. nil means all.
     private func judge(_ columns: [Column], _ records: RawRecords, _ dead: DeadLetters) -> [Int32]? {
         guard let eventTime = schema.eventTime else { return nil }
-        let times = columns[eventTime.column]
+        let times: Column = columns[eventTime.column]
+        var refused: Set<Int32> = []
+        var (row, record): (Int, Int) = (0, 0)
+        func judgeRecords(below end: Int, areMarked: Bool) {
+            guard end > record else { return }
+            if !areMarked { origins.passUnmarked() }
+            let last: Int =
+                end == records.count ? numbers.count : numbers[row...].firstIndex { $0 >= end } ?? numbers.count
+            judge(row..<last, times, eventTime, records, dead, &refused)
+            origins.settle()
+            (row, record) = (last, end)
+        }
+        for mark in marks {
+            judgeRecords(below: mark.records.lowerBound, areMarked: false)
+            RecordMark.forEach(in: mark.key) { apply($0, records.appendTime) }
+            origins.settle()
+            judgeRecords(below: mark.records.upperBound, areMarked: true)
+        }
+        judgeRecords(below: records.count, areMarked: false)
+        guard !refused.isEmpty else { return nil }
+        return (0..<Int32(times.count)).filter { !refused.contains($0) }
+    }
+
+    private func apply(_ mark: RecordMark, _ appendTime: Int64) {
+        switch mark {
+        case .truncate: break
+        case .floor(let column, let time):
+            guard column == RecordMark.column(of: schema) else { break }
+            origins.apply(.floor(column: column, time: min(time, schema.highestTimeMax(at: appendTime))))
+        default: origins.apply(mark)
+        }
+    }
+
+    /// Judges rows of one origin.
+    private func judge(
+        _ rows: Range<Int>, _ times: Column, _ eventTime: TableSchema.EventTime, _ records: RawRecords,
+        _ dead: DeadLetters, _ refused: inout Set<Int32>
+    ) {
         let isUpsert = !schema.primaryKey.isEmpty
         var newest = Int64.max
         if let skew = eventTime.skew {
             let (sum, overflow) = records.appendTime.addingReportingOverflow(skew)
             newest = overflow ? .max : sum
         }
-        var highest = highestEventTime ?? .min
-        var refused: Set<Int32> = []
+        let seenMax: Int64 = schema.highestTimeMax(at: records.appendTime)
+        var highest: Int64 = origins.highest
+        var least: Int64?
         times.withValues(as: Int64.self) { values in
-            for row in 0..<times.count {
+            for row in rows {
                 if tombstones[row] { continue }
                 if times.isNull(row) {
                     refuse(row, .malformed, "the event time is null", records, dead)
@@ -175,22 +286,16 @@ package final class SourceDecoder {
                     refused.insert(Int32(row))
                     continue
                 }
-                let (limit, overflow) = highest.subtractingReportingOverflow(eventTime.lateness)
-                if !isUpsert, !overflow, time < limit {
-                    refuse(
-                        row, .late, "the event time is more than the allowed lateness behind its partition", records,
-                        dead)
+                if !isUpsert, time < eventTime.earliest(after: highest) {
+                    refuse(row, .late, origins.lateMessage, records, dead)
                     refused.insert(Int32(row))
                     continue
                 }
-                // An event that is ahead must not make correct events late.
-                let seen = isLenient && eventTime.skew != nil ? min(time, records.appendTime) : time
-                if seen > highest { highest = seen }
+                let seen: Int64 = min(time, seenMax)
+                (highest, least) = (max(highest, seen), min(least ?? .max, seen))
             }
         }
-        if highest != .min { highestEventTime = highest }
-        guard !refused.isEmpty else { return nil }
-        return (0..<Int32(times.count)).filter { !refused.contains($0) }
+        if let least { origins.accept(highest: highest, least: least, appendTime: records.appendTime) }
     }
 
     private func refuse(

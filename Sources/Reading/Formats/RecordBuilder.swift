@@ -23,6 +23,8 @@ package struct RecordBuilder {
     package var bytes: [UInt8] = []
     /// In the order of ``FormatInput/given``.
     package var given: [Given]
+    /// False if the table also gets records that are neither before nor after these, as from other Kafka partitions.
+    package var isInOneOrder: Bool = true
 
     private let form: InputLayout.Form
     /// The primary key, if it is one column.
@@ -90,6 +92,9 @@ package struct RecordBuilder {
     /// Deletes the row with a key: a JSON object with the key's columns, or else the value of its only column.
     package mutating func addDeletion(key: UnsafeRawBufferPointer?) -> Outcome {
         guard let key else { return .nothing }
+        if keyColumn == nil, RecordMark.isMarked(key) {
+            return addRefusal(key, because: "the record deletes a row, but its key cannot be read")
+        }
         guard let keyColumn, isKeyedByMessage || key.first != UInt8(ascii: "{") else {
             bytes.append(contentsOf: key)
             return .deletion
@@ -103,6 +108,12 @@ package struct RecordBuilder {
             keyColumn.name.withUnsafeBytes { addField($0, key, as: keyColumn.type) }
         }
         return endRow(isDeleted: true)
+    }
+
+    /// Deletes all rows of an upsert table. It needs ``ReadingRules/origins``.
+    package mutating func addTruncation() -> Outcome {
+        bytes.append(contentsOf: RecordMark.key([.truncate]))
+        return .deletion
     }
 
     /// The JSON in the key of a message. A key that a column holds as it is stays whole.

@@ -4,9 +4,11 @@ internal import CRecords
 /// dates and numbers. An ambiguous text is refused until an option says which reading is meant.
 struct InputText {
     private let options: ReadingOptions
+    private let takesHourForYear: Bool
 
-    init(_ options: ReadingOptions) {
+    init(_ options: ReadingOptions, rules: Int = ReadingRules.newest) {
         self.options = options
+        takesHourForYear = rules < ReadingRules.origins
     }
 
     func datum(
@@ -26,7 +28,7 @@ struct InputText {
         _ text: UnsafeBufferPointer<UInt8>, _ type: DataType, _ modifier: TypeModifier?
     ) throws(RowFailure) -> Datum {
         var plain: [UInt8] = []
-        if let date = SpelledDate(text) {
+        if let date = SpelledDate(text, takesHourForYear: takesHourForYear) {
             try date.append(options.dateOrder, to: &plain)
         } else if text.count == 14, text.allSatisfy({ $0 &- 0x30 <= 9 }), text.starts(with: "20".utf8) {
             // Date and time without separators.
@@ -37,6 +39,12 @@ struct InputText {
                 return try JSONValueReader.parse(text, as: type, modifier)
             } catch {
                 if let reason = Self.reason(text) { throw reason }
+                if SpelledDate(text, takesHourForYear: true) != nil {
+                    throw RowFailure(
+                        .invalidDatetimeFormat,
+                        "\(String(decoding: text.prefix(200), as: UTF8.self)) has no year before its time: "
+                            + "send the year, or read it as text and add the year in a view")
+                }
                 if type != .date, let time = Self.milliseconds(text) {
                     return type == .timestamp ? .timestamp(time) : .timestamptz(time)
                 }

@@ -12,7 +12,8 @@ struct SpelledDate {
     private let rest: Slice<UnsafeBufferPointer<UInt8>>
 
     /// nil if the text does not begin with such a date.
-    init?(_ text: UnsafeBufferPointer<UInt8>) {
+    /// - Parameter takesHourForYear: as tables do whose rules are older than ``ReadingRules/origins``.
+    init?(_ text: UnsafeBufferPointer<UInt8>, takesHourForYear: Bool = false) {
         var scanner = Scanner(text)
         if let month = scanner.month() {
             scanner.skip { $0 == 0x20 || $0 == 0x2E }
@@ -37,12 +38,21 @@ struct SpelledDate {
         }
         guard let year = scanner.number(4), year.digits == 4 || year.digits == 2 else { return nil }
         (self.year, hasWholeYear) = (year.value, year.digits == 4)
+        if !hasWholeYear, !takesHourForYear, Self.isHour(endingAt: scanner.position, in: text) { return nil }
         if let next = scanner.next {
             guard next <= 0x20 || [0x2C, 0x3A, 0x54, 0x74].contains(next) else { return nil }
             // Some people write a comma between date and time.
             if next == 0x2C { scanner.position += 1 }
         }
         rest = text[scanner.position...]
+    }
+
+    /// Whether two digits are an hour, as in `Mar 17 10:20:31` or `Mar 17 10 PM`. In `17/Mar/26:10:20:31` they are not.
+    private static func isHour(endingAt end: Int, in text: UnsafeBufferPointer<UInt8>) -> Bool {
+        let rest = text[end...]
+        if rest.first == 0x3A { return text[end - 3] == 0x20 || rest.prefix(9).count { $0 == 0x3A } < 3 }
+        let word = rest.drop { $0 == 0x20 }.prefix(2).map { $0 | 0x20 }
+        return word.elementsEqual("am".utf8) || word.elementsEqual("pm".utf8)
     }
 
     /// Which of the two numbers is the day, if only one can be. With points it is the first, by custom.

@@ -11,7 +11,7 @@ package struct DebeziumRecordFormat: RecordFormat {
                 "decimal_handling", .oneOf(["precise", "string"]),
                 "Debezium's `decimal.handling.mode`, for records without a schema.")
         ],
-        output: .init(mediaType: "application/x-ndjson", ending: ".ndjson"), rules: ReadingRules.messages)
+        output: .init(mediaType: "application/x-ndjson", ending: ".ndjson"), rules: ReadingRules.origins)
 
     package init() {}
 
@@ -30,6 +30,7 @@ private final class DebeziumReader: RecordReader {
     private let cutter: JSONCutter
     private let hasKey: Bool
     private let isKeyedByMessage: Bool
+    private let truncates: Bool
     /// They decode the values of rows and of keys. nil if the table's rules take values as they are.
     private let rows: DebeziumRows?
     private let keys: DebeziumRows?
@@ -39,6 +40,7 @@ private final class DebeziumReader: RecordReader {
         cutter = JSONCutter(input.layout)
         hasKey = !input.table.primaryKey.isEmpty
         isKeyedByMessage = input.isKeyedByMessage
+        truncates = input.table.rules >= ReadingRules.origins
         let decodes = input.table.rules >= ReadingRules.messages
         (rows, keys) = decodes ? (DebeziumRows(input), DebeziumRows(input)) : (nil, nil)
     }
@@ -108,10 +110,16 @@ private final class DebeziumReader: RecordReader {
             try rows.decode(before, before: nil, onlyKey: true)
             return rows.text.withUnsafeBytes { builder.addDeletion(key: $0) }
         case "u", "d": throw DebeziumRefusal("the record changes a row, but the table has no primary key")
-        case "t" where rows != nil:
-            throw DebeziumRefusal(
-                "the database's table was truncated, but this one keeps its rows. To be rid of them, create it again "
-                    + "and let it begin behind this record")
+        case "t" where truncates:
+            guard hasKey else {
+                throw DebeziumRefusal("the record truncates the table, but the table has no primary key")
+            }
+            guard builder.isInOneOrder else {
+                throw DebeziumRefusal(
+                    "the database's table was truncated, but this one keeps its rows, because Kafka has no order across "
+                        + "partitions. Give the topic one partition, and use storage = 'stored'")
+            }
+            return builder.addTruncation()
         default:
             let name = String(decoding: operation, as: UTF8.self)
             throw DebeziumRefusal("Debezium's operation \(name) is not known here")

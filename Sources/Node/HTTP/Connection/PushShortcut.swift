@@ -83,7 +83,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
             let bound: NIOLoopBound<(PushShortcut, ChannelHandlerContext)> = NIOLoopBound(
                 (self, context), eventLoop: context.eventLoop)
             let push: SmallPushes.Push = SmallPushes.Push(
-                body: request.body, mayDelete: request.mayDelete, loop: context.eventLoop
+                body: request.body, mayDelete: request.mayDelete, origin: Self.split(request.head.uri).origin, loop: context.eventLoop
             ) {
                 bound.value.0.finish($0, bound.value.1)
             }
@@ -130,13 +130,24 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         return rights.allows(.write(topic: topic, deletes: false)) ? false : nil
     }
 
+    /// Takes off a query that has nothing but an origin without escapes.
+    private static func split(_ uri: String) -> (path: Substring, origin: String?) {
+        let query: String = "?origin="
+        guard let mark: String.Index = uri.utf8.firstIndex(of: UInt8(ascii: "?")),
+            uri.utf8[mark...].starts(with: query.utf8),
+            !uri.utf8[mark...].contains(where: { "&#%+".utf8.contains($0) })
+        else { return (uri[...], nil) }
+        return (uri[..<mark], String(decoding: uri.utf8[mark...].dropFirst(query.utf8.count), as: UTF8.self))
+    }
+
     /// The topic, if the request is a small, plain push.
     private func topic(of head: HTTPRequestHead) -> String? {
         let (prefix, suffix): (String, String) = ("/topics/", "/records")
-        guard head.method == .POST, head.version == .http1_1, head.uri.utf8.starts(with: prefix.utf8),
-            head.uri.utf8.suffix(suffix.utf8.count).elementsEqual(suffix.utf8)
+        let path: Substring.UTF8View = Self.split(head.uri).path.utf8
+        guard head.method == .POST, head.version == .http1_1, path.starts(with: prefix.utf8),
+            path.suffix(suffix.utf8.count).elementsEqual(suffix.utf8)
         else { return nil }
-        let name: [UInt8] = Array(head.uri.utf8.dropFirst(prefix.utf8.count).dropLast(suffix.utf8.count))
+        let name: [UInt8] = Array(path.dropFirst(prefix.utf8.count).dropLast(suffix.utf8.count))
         guard !name.contains(where: { "/?#%".utf8.contains($0) }) else { return nil }
         var (isSmall, hosts): (Bool, Int) = (false, 0)
         for (header, value) in head.headers {

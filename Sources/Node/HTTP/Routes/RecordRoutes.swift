@@ -4,6 +4,7 @@ internal import Dataflow
 internal import HTTPTypes
 internal import Hummingbird
 internal import Log
+internal import Reading
 internal import Session
 
 /// `/topics/{topic}/records`. Small, plain pushes usually take the ``PushShortcut`` instead.
@@ -22,7 +23,7 @@ struct RecordRoutes {
     }
 
     /// `?judged=1` waits until the records are judged, and counts late ones too. `?strict=1` answers 422 if no record
-    /// is usable.
+    /// is usable. `?origin=` names the sender, whose records only its own make late.
     private func append(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         let topic = try context.name("topic")
         let parameters = request.parameters
@@ -38,6 +39,7 @@ struct RecordRoutes {
         let body = try bodies.unpacked(try await bodies.read(request, context, in: room), request, in: room)
         let key = try Self.key(request, body)
         let tables: [TableSchema] = await coordinator.tables(of: topic)
+        let origin: Origin? = try parameters.get("origin").map { try Ingest.origin(named: $0, tables) }
         let ingest = try Ingest(
             body, tables: tables, formats: coordinator.connectors.formats,
             charset: request.headers[.contentType].flatMap(Self.charset)
@@ -48,13 +50,16 @@ struct RecordRoutes {
         let caller: Caller = Caller(context.client, coordinator)
         try await caller.require(
             [.write(topic: topic, deletes: ingest.deletes)], try await caller.rights(), for: "push")
+        let requests: [AppendRequest] = [AppendRequest(count: ingest.records.count, origin: origin)]
         let receipt: AppendReceipt
         do throws(CoordinationError) {
-            receipt = try await coordinator.append(topic: topic, records: ingest.records, idempotency: key)
+            receipt = try await coordinator.append(
+                topic: topic, records: ingest.records, requests: requests, idempotency: key)
         } catch {
             throw Failure(error)
         }
         var verdict = Verdict(ingest.records, tables: tables, appendTime: receipt.appendTime ?? WallClock.microseconds)
+        let outlook: Verdict.Outlook = verdict.outlook(coordinator.lateForecast, receipt, requests)
         var notice: JSON = [:]
         if isJudged {
             do throws(SessionError) {
@@ -64,6 +69,7 @@ struct RecordRoutes {
                 notice = ["notice": JSON("not judged yet: \(error.message)")]
             }
         }
+        if !isJudged || !notice.isEmpty { verdict.add(outlook) }
         let answer = ingest.answer(receipt, verdict, isJudged: isJudged && notice.isEmpty) + notice
         let counts = verdict.counts
         guard isStrict, counts.accepted == 0, counts.refused > 0 else { return Response(answer) }

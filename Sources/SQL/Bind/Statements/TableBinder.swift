@@ -16,12 +16,14 @@ enum TableBinder {
         let time = try eventTime(options, columns, create)
         // Records without an event time are refused, so only tombstones lack it.
         if let time, primaryKey.isEmpty { columns[time.column].isNullable = false }
+        let newRules: Int = catalog.numbersIDs ? ReadingRules.newest : options.rules
         var schema = TableSchema(
             name: name, topic: options.topic ?? name, columns: columns, primaryKey: primaryKey, eventTime: time,
             format: options.logForm, connector: options.connector,
-            options: options.options, rules: rules(ofTopic: options.topic ?? name, catalog) ?? options.rules)
+            options: options.options, rules: rules(ofTopic: options.topic ?? name, catalog) ?? newRules)
         schema.id = catalog.newID(for: name)
         if create.hasNullKeys { schema.hasNullKeys = true }
+        try checkNewOptions(schema, create, catalog)
         do throws(OptionProblem) {
             try options.check(schema)
         } catch {
@@ -31,9 +33,53 @@ enum TableBinder {
         if !primaryKey.isEmpty, options.source.isPushed, options.options["partitions"] != "1" {
             schema.hasPlaces = true
         }
-        var (deployment, lowering): (Deployment, Lowering) = lower(schema, statement, catalog)
+        var (deployment, lowering): (Deployment, Lowering) = lower(
+            schema, newestBy: try newestBy(schema, create), statement, catalog)
         deployment.relation.dropsDeadLetters = try dropsDeadLetters(schema, create, catalog) ? true : nil
         return (deployment, lowering)
+    }
+
+    /// Refuses options that would have no effect, because a node or the table's rules do not know them.
+    private static func checkNewOptions(
+        _ schema: TableSchema, _ create: CreateTableSyntax, _ catalog: Catalog
+    ) throws(Failure) {
+        for option in create.options where option.name == "newest_by" || option.name == "idle_timeout" {
+            guard catalog.numbersIDs else {
+                throw Failure(
+                    .invalidParameterValue, "option \"\(option.name)\" needs all nodes to be upgraded",
+                    at: option.location)
+            }
+            guard option.name == "idle_timeout", schema.options["storage"] == "virtual" || schema.lateTime == nil else {
+                continue
+            }
+            throw Failure(
+                .invalidParameterValue, "option \"idle_timeout\" is for stored tables without a primary key",
+                at: option.location, hint: "Leave it out.")
+        }
+    }
+
+    private static func newestBy(_ schema: TableSchema, _ create: CreateTableSyntax) throws(Failure) -> Int? {
+        guard let option: OptionSyntax = create.options.first(where: { $0.name == "newest_by" }) else { return nil }
+        guard !schema.primaryKey.isEmpty else {
+            throw Failure(
+                .invalidParameterValue, "option \"newest_by\" needs a primary key", at: option.location,
+                hint: "It chooses among the rows of one key. Add PRIMARY KEY (…).")
+        }
+        guard let index: Int = schema.columns.firstIndex(where: { $0.name == option.value }) else {
+            throw Failure(
+                .undefinedColumn, "the column \"\(option.value)\" of option \"newest_by\" does not exist",
+                at: option.location, hint: Suggestion.hint(for: option.value, among: schema.columns.map(\.name)))
+        }
+        let type: DataType = schema.columns[index].type
+        guard type.isNumeric || ClockTypes.all.contains(type) || [.date, .text, .uuid].contains(type),
+            !schema.primaryKey.contains(index)
+        else {
+            throw Failure(
+                .datatypeMismatch, "the column \"\(option.value)\" cannot tell which row of a key is the newest",
+                at: option.location,
+                hint: "Name a timestamp, a date, a number, a text or a uuid that is not in the key.")
+        }
+        return index
     }
 
     private static func dropsDeadLetters(
@@ -210,8 +256,9 @@ enum TableBinder {
 
     // MARK: graph
 
-    private static func lower(_ schema: TableSchema, _ statement: String, _ catalog: Catalog) -> (Deployment, Lowering)
-    {
+    private static func lower(_ schema: TableSchema, newestBy: Int?, _ statement: String, _ catalog: Catalog) -> (
+        Deployment, Lowering
+    ) {
         let all = schema.sourceColumns
         let lowering = Lowering(mode: .maintained, owner: schema.id, catalog: catalog)
         let source = Lowered(
@@ -234,8 +281,10 @@ enum TableBinder {
         } else {
             let keyed = lowering.exchange(source, schema.primaryKey)
             let key = schema.primaryKey.map { schema.columns[$0].name }.joined(separator: ", ")
+            let newest: String = newestBy.map { ", newest by \(schema.columns[$0].name)" } ?? ""
             node = lowering.node(
-                .upsert(key: schema.primaryKey), [keyed.id], keyed.types, "Upsert by (\(key)); state kept")
+                .upsert(key: schema.primaryKey, newestBy: newestBy), [keyed.id], keyed.types,
+                "Upsert by (\(key))\(newest); state kept")
         }
         let relation = Relation(
             id: schema.id, name: schema.name, kind: .table(schema), columns: schema.columns, node: node,

@@ -49,7 +49,7 @@ struct TableOptions {
 
     private mutating func readTime(_ given: [String: OptionSyntax]) throws(Failure) {
         if let option = given["event_time"] { eventTime = (option.value, option.location) }
-        for name in ["lateness", "skew"] {
+        for name in ["lateness", "skew", "idle_timeout"] {
             guard let option = given[name] else { continue }
             guard eventTime != nil else {
                 throw Failure(
@@ -57,7 +57,7 @@ struct TableOptions {
                     hint: "Name the timestamp column: event_time = 'ts'.")
             }
             let value = OptionType.microseconds(option.value)
-            if name == "lateness" { lateness = value ?? 0 } else { skew = value }
+            if name == "lateness" { lateness = value ?? 0 } else if name == "skew" { skew = value }
         }
     }
 

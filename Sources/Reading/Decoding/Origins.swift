@@ -1,0 +1,144 @@
+/// What the records of a partition have said so far about a table's event times. It decides which of the next are late.
+///
+/// A record is judged by the highest time of its origin, or by the floor if that is higher. So the floor is the
+/// partition's watermark. It follows the least of the origins that were announced, and the marks that name a floor.
+/// Until the first mark, all records are of the unnamed origin, and its highest time is the watermark.
+///
+/// No verdict depends on where batches begin and end. `Int64.min` stands for no time.
+package struct Origins: Hashable, Sendable, Codable {
+    private struct Entry: Hashable, Sendable, Codable {
+        var id: UInt64
+        var highest: Int64 = .min
+        var isAnnounced: Bool = false
+
+        init(_ origin: Origin) { id = origin.id }
+
+        // Reports and snapshots may have thousands.
+        init(from decoder: any Decoder) throws {
+            var list = try decoder.unkeyedContainer()
+            (id, highest, isAnnounced) = try (list.decode(UInt64.self), list.decode(Int64.self), !list.isAtEnd)
+        }
+
+        func encode(to encoder: any Encoder) throws {
+            var list = encoder.unkeyedContainer()
+            try list.encode(id)
+            try list.encode(highest)
+            if isAnnounced { try list.encode(1) }
+        }
+    }
+
+    /// The records that were accepted since the last mark of a floor.
+    package struct Recent: Hashable, Sendable, Codable {
+        /// The append times of the first and the last.
+        package var since: Int64
+        package var until: Int64
+        /// Their least event time.
+        package var least: Int64
+    }
+
+    /// The origin of the last record. Its entry in the list may be out of date.
+    private var current: Entry = Entry(.unnamed)
+    /// Whether records without a mark are of that origin, too.
+    private var isRun: Bool = true
+    /// In the order of their ids.
+    private var entries: [Entry] = []
+    private var hasAnnounced: Bool = false
+    private var floor: Int64 = .min
+    package private(set) var hasMarks: Bool = false
+    package private(set) var recent: Recent?
+    /// Whether its writer has no more records for this partition.
+    package private(set) var hasEnded: Bool = false
+
+    /// With so many origins, only announced ones are still added. Records of the others are judged by the floor.
+    package static let countMax: Int = 2048
+
+    /// - Parameter highest: of the records before, none of which had a mark.
+    package init(highest: Int64? = nil) { current.highest = highest ?? .min }
+
+    /// No record is accepted any more that is more than the lateness behind this time.
+    package var watermark: Int64? {
+        let time: Int64 = hasMarks ? floor : current.highest
+        return time == .min ? nil : time
+    }
+
+    /// The time by which the next record is judged.
+    package var highest: Int64 { max(floor, current.highest) }
+
+    package var lateMessage: String {
+        hasMarks
+            ? "the event time is more than the allowed lateness behind its origin, or behind the watermark"
+            : "the event time is more than the allowed lateness behind its partition"
+    }
+
+    /// Records of the current origin were accepted.
+    package mutating func accept(highest: Int64, least: Int64, appendTime: Int64) {
+        current.highest = highest
+        guard hasMarks else { return }
+        recent = Recent(since: recent?.since ?? appendTime, until: appendTime, least: min(recent?.least ?? .max, least))
+    }
+
+    /// The next records have no mark.
+    package mutating func passUnmarked() {
+        if !isRun { turn(to: .unnamed, isRun: true) }
+    }
+
+    package mutating func apply(_ mark: RecordMark) {
+        if !hasMarks { (hasMarks, floor) = (true, current.highest) }
+        switch mark {
+        case .from(let origin): turn(to: origin, isRun: true)
+        case .only(let origin): turn(to: origin, isRun: false)
+        case .begin(let origin):
+            let place: Int = place(of: origin.id)
+            if !has(origin.id, at: place) { entries.insert(Entry(origin), at: place) }
+            entries[place].isAnnounced = true
+            if current.id == origin.id { current.isAnnounced = true }
+            (hasAnnounced, hasEnded) = (true, false)
+        case .end(let origin):
+            entries.removeAll { $0.id == origin.id }
+            if current.id == origin.id { current = Entry(origin) }
+            hasAnnounced = entries.contains { $0.isAnnounced }
+            hasEnded = !hasAnnounced
+        case .floor(_, let time):
+            (floor, recent) = (max(floor, time), nil)
+            entries.removeAll { [floor] in !$0.isAnnounced && $0.highest <= floor }
+        case .truncate: break
+        }
+    }
+
+    /// Lets the floor follow the announced origins. Call it after the marks of a key, and after records.
+    package mutating func settle() {
+        guard hasAnnounced else { return }
+        if current.isAnnounced { store() }
+        var least: Int64?
+        for entry in entries where entry.isAnnounced { least = min(least ?? .max, entry.highest) }
+        floor = max(floor, least ?? .min)
+    }
+
+    private mutating func turn(to origin: Origin, isRun: Bool) {
+        (self.isRun, hasEnded) = (isRun, false)
+        guard origin.id != current.id else { return }
+        store()
+        let place: Int = place(of: origin.id)
+        current = has(origin.id, at: place) ? entries[place] : Entry(origin)
+    }
+
+    private mutating func store() {
+        let place: Int = place(of: current.id)
+        if has(current.id, at: place) {
+            entries[place] = current
+        } else if current.highest > floor, entries.count < Self.countMax {
+            entries.insert(current, at: place)
+        }
+    }
+
+    private func has(_ id: UInt64, at place: Int) -> Bool { place < entries.count && entries[place].id == id }
+
+    private func place(of id: UInt64) -> Int {
+        var (low, high): (Int, Int) = (0, entries.count)
+        while low < high {
+            let middle: Int = (low + high) / 2
+            if entries[middle].id < id { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+}

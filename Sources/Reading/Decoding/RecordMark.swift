@@ -1,0 +1,93 @@
+/// A sequence of records that its sender keeps in order: a Kafka partition, a file, a sender with a name.
+package struct Origin: Hashable, Sendable {
+    package let id: UInt64
+
+    /// The records of a partition that name no origin.
+    package static let unnamed: Origin = Origin(id: 0)
+
+    package init(id: UInt64) { self.id = id }
+
+    /// The id is the name's FNV-1a hash. This is a stored format.
+    package init(name: String) {
+        id = max(1, name.utf8.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 })
+    }
+
+    /// The partition that gets all pushes of this origin.
+    package func partition(among count: Int) -> Int { Int((id ^ id >> 40) % UInt64(count)) }
+}
+
+/// What the key of a record tells the tables of its topic, from ``ReadingRules/origins`` on. It takes effect before the
+/// record's value is judged. A record that has only marks is neither a row nor a dead letter, and is not counted.
+///
+/// The key is `0xFF`, `M`, and the marks. Each is a letter and its numbers, of eight bytes with the lowest first.
+package enum RecordMark: Equatable, Sendable {
+    /// This record and the next ones are of this origin.
+    case from(Origin)
+    /// This record is of this origin. Pushes name it each time, because those of several nodes may mix.
+    case only(Origin)
+    /// The origin holds back the watermark, even before its first record.
+    case begin(Origin)
+    /// The origin has no more records.
+    case end(Origin)
+    /// Origins below this time are idle. It is for the tables whose event time is in a column with this name.
+    case floor(column: UInt64, time: Int64)
+    /// The rows that came from this partition go.
+    case truncate
+
+    private static let prefix: [UInt8] = [0xFF, UInt8(ascii: "M")]
+
+    /// How a floor names the table's column of event times.
+    package static func column(of table: TableSchema) -> UInt64 {
+        table.eventTime.map { Origin(name: table.columns[$0.column].name).id } ?? 0
+    }
+
+    @inline(__always)
+    package static func isMarked(_ key: UnsafeRawBufferPointer) -> Bool {
+        key.count > 2 && key[0] == 0xFF && key[1] == UInt8(ascii: "M")
+    }
+
+    package static func key(_ marks: [RecordMark]) -> [UInt8] {
+        var key: [UInt8] = prefix
+        func add(_ letter: Unicode.Scalar, _ numbers: UInt64...) {
+            key.append(UInt8(ascii: letter))
+            for number in numbers { withUnsafeBytes(of: number.littleEndian) { key.append(contentsOf: $0) } }
+        }
+        for mark in marks {
+            switch mark {
+            case .from(let origin): add("f", origin.id)
+            case .only(let origin): add("o", origin.id)
+            case .begin(let origin): add("b", origin.id)
+            case .end(let origin): add("e", origin.id)
+            case .floor(let column, let time): add("l", column, UInt64(bitPattern: time))
+            case .truncate: add("t")
+            }
+        }
+        return key
+    }
+
+    /// Goes through the marks of a key that ``isMarked(_:)``, as far as they can be read.
+    static func forEach(in key: UnsafeRawBufferPointer, _ body: (RecordMark) -> Void) {
+        var position: Int = 2
+        func number() -> UInt64? {
+            guard position + 8 <= key.count else { return nil }
+            defer { position += 8 }
+            return UInt64(littleEndian: key.loadUnaligned(fromByteOffset: position, as: UInt64.self))
+        }
+        while position < key.count {
+            position += 1
+            let mark: RecordMark? =
+                switch Unicode.Scalar(key[position - 1]) {
+                case "f": number().map { .from(Origin(id: $0)) }
+                case "o": number().map { .only(Origin(id: $0)) }
+                case "b": number().map { .begin(Origin(id: $0)) }
+                case "e": number().map { .end(Origin(id: $0)) }
+                case "l":
+                    number().flatMap { column in number().map { .floor(column: column, time: Int64(bitPattern: $0)) } }
+                case "t": .truncate
+                default: nil
+                }
+            guard let mark else { return }
+            body(mark)
+        }
+    }
+}
