@@ -98,7 +98,8 @@ struct KafkaSource: ConnectorSource {
                         for (partition, set) in zip(placed.partitions, placed.sets) { batches.append((partition, set)) }
                     } else {
                         let partition: Int = cursor.partition % writer.partitionCount
-                        batches.append((partition, marks.marked(records, from: Self.origin(cursor.partition), in: partition)))
+                        batches.append(
+                            (partition, marks.marked(records, from: Self.origin(cursor.partition), in: partition)))
                     }
                 }
                 try await check(position.id, knownTo: senders, asker)

@@ -38,11 +38,14 @@ final class UpsertOperator: Operator {
             rows.insert(delta.columns, rows: UnsafeBufferPointer(start: indices, count: delta.count), numbers: numbers)
             for row in 0..<delta.count {
                 let slot: Int32 = slots[row]
-                if delta.weight(at: row) <= 0 {
+                let weight: Int64 = delta.weight(at: row)
+                if weight <= 0 {
                     rows.remove(numbers[row])
                     set(slot, to: -1)
                 } else if let newestBy, isOlder(numbers[row], than: current[Int(slot)], by: newestBy) {
                     rows.remove(numbers[row])
+                } else if UpsertWeight.keepsAny(weight), current[Int(slot)] >= 0 {
+                    set(slot, to: merge(numbers[row], with: current[Int(slot)], weight))
                 } else {
                     set(slot, to: numbers[row])
                 }
@@ -63,20 +66,38 @@ final class UpsertOperator: Operator {
         current[index] = number
     }
 
+    /// Replaces a new row by one that has the stored row's values in the columns that it keeps.
+    private func merge(_ number: Int32, with stored: Int32, _ weight: Int64) -> Int32 {
+        let columns: [Column] = unread.indices.map { column in
+            withUnsafePointer(to: UpsertWeight.keeps(column, weight) ? stored : number) {
+                rows.gather(column: column, UnsafeBufferPointer(start: $0, count: 1))
+            }
+        }
+        defer { rows.remove(number) }
+        return insert(one: columns)
+    }
+
+    private func insert(one columns: [Column]) -> Int32 {
+        var number: Int32 = 0
+        withUnsafePointer(to: Int32(0)) {
+            rows.insert(columns, rows: UnsafeBufferPointer(start: $0, count: 1), numbers: &number)
+        }
+        return number
+    }
+
     private func isOlder(_ number: Int32, than stored: Int32, by column: Int) -> Bool {
         guard stored >= 0, !rows.isNull(column: column, row: stored) else { return false }
         return rows.isNull(column: column, row: number) || rows.compare(column: column, number, stored) < 0
     }
 
-    static func isTruncation(_ delta: Delta) -> Bool { delta.count == 1 && delta.weight(at: 0) == UpsertWeight.truncation }
+    static func isTruncation(_ delta: Delta) -> Bool {
+        delta.count == 1 && delta.weight(at: 0) == UpsertWeight.truncation
+    }
 
     /// Removes the rows that came from the truncation's partition. Rows of other partitions may be newer than it.
     private func truncate(by truncation: Delta) {
         guard let partition: Int = truncation.columns.firstIndex(where: { !$0.isNull(0) }) else { return }
-        var number: Int32 = 0
-        withUnsafePointer(to: Int32(0)) {
-            rows.insert(truncation.columns, rows: UnsafeBufferPointer(start: $0, count: 1), numbers: &number)
-        }
+        let number: Int32 = insert(one: truncation.columns)
         for slot in 0..<current.count
         where current[slot] >= 0 && rows.compare(column: partition, current[slot], number) == 0 {
             set(Int32(slot), to: -1)

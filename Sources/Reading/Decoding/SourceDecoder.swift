@@ -77,6 +77,7 @@ package final class SourceDecoder {
         let total = findMarks(records)
         var markCount: Int = 0
         var truncations: [Int] = []
+        var keeping: [(row: Int, weight: Int64)] = []
         var position = 0
         var hasTombstones = false
         var index: Int = 0
@@ -120,12 +121,18 @@ package final class SourceDecoder {
                 dead.add(index, .malformed, refused.message, refused.text)
                 continue
             }
+            let partial: KeptColumns? = readsMarks && !isTombstone ? KeptColumns(record) : nil
+            let row: UnsafeRawBufferPointer = partial?.row ?? record
             let problem =
                 valueLength < 0 && !isTombstone
-                ? noValue : parser.add(record, readable: total - start, isTombstone: isTombstone)
+                ? noValue
+                : parser.add(row, readable: total - start - (record.count - row.count), isTombstone: isTombstone)
             if let problem {
-                dead.add(index, .malformed, problem, record)
+                dead.add(index, .malformed, problem, row)
             } else {
+                if let partial, !schema.primaryKey.isEmpty {
+                    keeping.append((numbers.count, partial.weight(in: schema)))
+                }
                 numbers.append(Int32(index))
                 tombstones.append(isTombstone)
                 hasTombstones = hasTombstones || isTombstone
@@ -137,9 +144,10 @@ package final class SourceDecoder {
         let kept = judge(columns, records, dead)
         addMetadata(records, &columns)
         var rows = Delta(columns: columns, count: parsed)
-        if hasTombstones {
+        if hasTombstones || !keeping.isEmpty {
             rows.weights = Column(type: .bigint, count: parsed) { (out: UnsafeMutableBufferPointer<Int64>) in
                 for row in 0..<parsed { out[row] = tombstones[row] ? -1 : 1 }
+                for (row, weight) in keeping { out[row] = weight }
             }
         }
         if let kept { rows = kept.withUnsafeBufferPointer { rows.gather($0) } }

@@ -9,7 +9,10 @@ package struct DebeziumRecordFormat: RecordFormat {
         options: [
             ConnectorOption(
                 "decimal_handling", .oneOf(["precise", "string"]),
-                "Debezium's `decimal.handling.mode`, for records without a schema.")
+                "Debezium's `decimal.handling.mode`, for records without a schema."),
+            ConnectorOption(
+                "binary_handling", .oneOf(["bytes", "base64", "base64-url-safe", "hex"]),
+                "Debezium's `binary.handling.mode`.", standard: "bytes"),
         ],
         output: .init(mediaType: "application/x-ndjson", ending: ".ndjson"), rules: ReadingRules.origins)
 
@@ -90,7 +93,7 @@ private final class DebeziumReader: RecordReader {
         guard let operation = fields["op"] else {
             // A row without its change, as ExtractNewRecordState makes it.
             rows?.use(wrapped?.schema, isEnvelope: false)
-            return try add(row: wrapped?.payload ?? record, before: nil, to: &builder)
+            return try add(row: wrapped?.payload ?? record, before: nil, isUpdate: true, to: &builder)
         }
         rows?.use(wrapped?.schema, isEnvelope: true)
         let before = fields["before"].flatMap { $0.first == UInt8(ascii: "{") ? $0 : nil }
@@ -100,7 +103,7 @@ private final class DebeziumReader: RecordReader {
             guard let after = fields["after"], after.first == UInt8(ascii: "{") else {
                 throw DebeziumRefusal("it has no row in \"after\"")
             }
-            return try add(row: after, before: before, to: &builder)
+            return try add(row: after, before: before, isUpdate: operation[1] == UInt8(ascii: "u"), to: &builder)
         case "d" where hasKey:
             guard let before, !isKeyedByMessage else {
                 if let key { return try delete(key, in: &builder) }
@@ -127,11 +130,17 @@ private final class DebeziumReader: RecordReader {
     }
 
     private func add(
-        row: Bytes, before: Bytes?, to builder: inout RecordBuilder
+        row: Bytes, before: Bytes?, isUpdate: Bool, to builder: inout RecordBuilder
     ) throws(DebeziumRefusal) -> RecordBuilder.Outcome {
         guard let rows else { return builder.addObject(row) }
-        try rows.decode(row, before: before, onlyKey: false)
-        return rows.text.withUnsafeBytes { builder.addObject($0) }
+        try rows.decode(row, before: before, onlyKey: false, isUpdate: isUpdate)
+        let start: Int = builder.bytes.count
+        let outcome: RecordBuilder.Outcome = rows.text.withUnsafeBytes { builder.addObject($0) }
+        // A row may also have become a deletion or a refusal.
+        if !rows.kept.isEmpty, outcome == .value, builder.bytes[start] != 0 {
+            builder.bytes.insert(contentsOf: KeptColumns.prefix(rows.kept), at: start)
+        }
+        return outcome
     }
 
     private func delete(

@@ -6,8 +6,12 @@ internal import Reading
 final class DebeziumRows {
     /// The row that was decoded last.
     private(set) var text: [UInt8] = []
+    /// Its columns whose values Debezium has left out.
+    private(set) var kept: [String] = []
 
     private let columns: [ColumnSchema]
+    /// Those that can keep their stored values.
+    private let keepable: Set<String>
     private let key: Set<String>
     private var values: DebeziumValues
     private var fields = JSONFields()
@@ -29,6 +33,9 @@ final class DebeziumRows {
     init(_ input: FormatInput) {
         columns = input.columns
         key = Set(input.table.primaryKey.map { input.table.columns[$0].name })
+        let mayKeep: Bool = input.table.rules >= ReadingRules.origins && !key.isEmpty
+        keepable = Set(
+            input.table.columns.prefix(mayKeep ? UpsertWeight.keptColumnsMax : 0).filter(\.isNullable).map(\.name))
         values = DebeziumValues(input.table.options)
     }
 
@@ -43,9 +50,10 @@ final class DebeziumRows {
 
     /// Sets ``text``. `before` is the row as it was, for values that Debezium has left out.
     func decode(
-        _ row: UnsafeRawBufferPointer, before: UnsafeRawBufferPointer?, onlyKey: Bool
+        _ row: UnsafeRawBufferPointer, before: UnsafeRawBufferPointer?, onlyKey: Bool, isUpdate: Bool = false
     ) throws(DebeziumRefusal) {
         text.removeAll(keepingCapacity: true)
+        kept.removeAll(keepingCapacity: true)
         guard fields.read(row) else { return text.append(contentsOf: row) }
         // No real value grows so much, and what is longer than a record would be refused later.
         values.bytesMax = min(16 * (row.count + schema.count + (before?.count ?? 0)), SourceDecoder.recordBytesMax)
@@ -64,7 +72,11 @@ final class DebeziumRows {
             }
             do throws(DebeziumRefusal) {
                 let column = DebeziumValues.Target(type: columns[index].type, scale: columns[index].numeric?.scale)
-                try values.append(try available(field, before), slots[place].encoding, as: column, to: &text)
+                guard let value: UnsafeRawBufferPointer = available(field, before) else {
+                    try keep(columns[index].name, isUpdate: isUpdate)
+                    continue
+                }
+                try values.append(value, slots[place].encoding, as: column, to: &text)
             } catch {
                 throw DebeziumRefusal("column \"\(columns[index].name)\": \(error.message)")
             }
@@ -103,9 +115,8 @@ final class DebeziumRows {
         (30...200).contains(value.count) && marks.contains { value.lazy.filter { $0 > 0x20 }.elementsEqual($0) }
     }
 
-    private func available(
-        _ field: JSONFields.Field, _ before: UnsafeRawBufferPointer?
-    ) throws(DebeziumRefusal) -> UnsafeRawBufferPointer {
+    /// nil if the record does not have the value.
+    private func available(_ field: JSONFields.Field, _ before: UnsafeRawBufferPointer?) -> UnsafeRawBufferPointer? {
         guard Self.isMark(field.value) else { return field.value }
         // A row before that has only the key has NULL in the other columns, and a large value is not NULL.
         if let before, former.read(before), let old = former.fields.first(where: { $0.name.elementsEqual(field.name) }),
@@ -113,8 +124,19 @@ final class DebeziumRows {
         {
             return old.value
         }
-        throw DebeziumRefusal(
-            "Debezium has left out a large value that did not change, so the row stays as it was. "
-                + "Run ALTER TABLE … REPLICA IDENTITY FULL in the database, or leave the column out here")
+        return nil
+    }
+
+    private func keep(_ column: String, isUpdate: Bool) throws(DebeziumRefusal) {
+        guard isUpdate, keepable.contains(column) else {
+            throw DebeziumRefusal(
+                "Debezium has left out a large value that did not change, so the row stays as it was. Run ALTER TABLE … "
+                    + "REPLICA IDENTITY FULL in the database, or "
+                    + (isUpdate
+                        ? "declare the column without NOT NULL, among the first \(UpsertWeight.keptColumnsMax)"
+                        : "leave the column out here"))
+        }
+        kept.append(column)
+        text.append(contentsOf: "null".utf8)
     }
 }

@@ -16,6 +16,8 @@ struct DebeziumValues {
     private let timeUnit: TimeUnit?
     /// Whether strings for numbers are Base64. nil if the table does not say.
     private let isPrecise: Bool?
+    /// Debezium's `binary.handling.mode`. Except with `bytes`, the schema calls such a value a string.
+    private let binaryMode: String
     private var decoded: [UInt8] = []
     private var fields = JSONFields()
 
@@ -26,9 +28,16 @@ struct DebeziumValues {
     /// What stands for PostgreSQL's `infinity` and `-infinity`, in any unit.
     private static let (infinity, negativeInfinity): (Int64, Int64) =
         (9_223_372_036_825_200_000, -9_223_372_036_832_400_000)
+    /// The same for dates, in days.
+    private static let (infiniteDate, negativeInfiniteDate): (Int64, Int64) = (-2_147_472_692, -2_147_472_691)
+    /// Decimals that are no numbers, if decimals come as strings.
+    private static let specialNumbers: [(sent: String, read: String)] = [
+        (#""NAN""#, #""NaN""#), (#""POSITIVE_INFINITY""#, #""Infinity""#), (#""NEGATIVE_INFINITY""#, #""-Infinity""#),
+    ]
 
     init(_ options: [String: String]) {
         timeUnit = ReadingOptions(options).timeUnit
+        binaryMode = options["binary_handling"] ?? "bytes"
         isPrecise = options["decimal_handling"].map { $0 == "precise" }
     }
 
@@ -36,12 +45,41 @@ struct DebeziumValues {
         _ value: Bytes, _ encoding: DebeziumEncoding, as column: Target, to text: inout [UInt8]
     ) throws(DebeziumRefusal) {
         guard text.count <= bytesMax else { throw DebeziumRefusal("the row grows to more than \(bytesMax) bytes") }
-        guard encoding != .plain, value.first != UInt8(ascii: "n") else { return text.append(contentsOf: value) }
+        guard value.first != UInt8(ascii: "n") else { return text.append(contentsOf: value) }
+        if value.first == UInt8(ascii: "\""), encoding == .plain || encoding == .unknown {
+            if column.type == .bytea, try appendBytes(inString: value, hasSchema: encoding == .plain, to: &text) {
+                return
+            }
+            if column.type.isNumeric,
+                let number = Self.specialNumbers.first(where: { value.elementsEqual($0.sent.utf8) })
+            {
+                return text.append(contentsOf: number.read.utf8)
+            }
+        }
+        let isUntouched: Bool = encoding == .plain && column.type.element != .bytea && column.type.element != .numeric
+        if isUntouched { return text.append(contentsOf: value) }
         if value.first == UInt8(ascii: "["), let element = column.type.element {
             return try appendArray(value, encoding, as: Target(type: element, scale: column.scale), to: &text)
         }
         let encoding = encoding == .unknown ? try assumedEncoding(of: value, for: column) : encoding
         if try !appendDecoded(value, encoding, column.type, to: &text) { text.append(contentsOf: value) }
+    }
+
+    /// Returns false if the table does not say that bytes come as strings.
+    private mutating func appendBytes(inString value: Bytes, hasSchema: Bool, to text: inout [UInt8])
+        throws(DebeziumRefusal) -> Bool
+    {
+        switch binaryMode {
+        case "hex": text += "\"\\\\x".utf8 + value.dropFirst()
+        case "base64", "base64-url-safe":
+            guard decode(value, isURLSafe: true) else { throw DebeziumRefusal("\(Self.shown(value)) is not Base64") }
+            decoded.withUnsafeBytes { RecordBuilder.appendBytea($0, to: &text) }
+        default:
+            guard hasSchema else { return false }
+            throw DebeziumRefusal(
+                "\(Self.shown(value)) is a string, not bytes: set binary_handling to Debezium's binary.handling.mode")
+        }
+        return true
     }
 
     private mutating func appendArray(
@@ -167,6 +205,8 @@ struct DebeziumValues {
         switch encoding {
         case .instant where number == infinity: try append(.timestamp, Timestamp.infinity)
         case .instant where number == negativeInfinity: try append(.timestamp, Timestamp.negativeInfinity)
+        case .days where number == infiniteDate: text.append(contentsOf: #""infinity""#.utf8)
+        case .days where number == negativeInfiniteDate: text.append(contentsOf: #""-infinity""#.utf8)
         case .instant(let unit):
             try append(.timestamp, Int64(exactly: microseconds(unit)).flatMap { $0 >= Calendar.earliest ? $0 : nil })
         // MySQL's times may be negative, or longer than a day.
@@ -237,7 +277,7 @@ struct DebeziumValues {
     }
 
     /// Decodes a JSON string in Base64. Returns false if the value is none.
-    private mutating func decode(_ value: Bytes) -> Bool {
+    private mutating func decode(_ value: Bytes, isURLSafe: Bool = false) -> Bool {
         decoded.removeAll(keepingCapacity: true)
         guard value.count >= 2, value[0] == UInt8(ascii: "\"") else { return false }
         var (bits, count, signs, padding) = (0, 0, 0, 0)
@@ -253,6 +293,8 @@ struct DebeziumValues {
             case "0"..."9": digit = sign - UInt8(ascii: "0") + 52
             case "+": digit = 62
             case "/": digit = 63
+            case "-" where isURLSafe: digit = 62
+            case "_" where isURLSafe: digit = 63
             case "=":
                 padding += 1
                 continue

@@ -83,7 +83,8 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
             let bound: NIOLoopBound<(PushShortcut, ChannelHandlerContext)> = NIOLoopBound(
                 (self, context), eventLoop: context.eventLoop)
             let push: SmallPushes.Push = SmallPushes.Push(
-                body: request.body, mayDelete: request.mayDelete, origin: Self.split(request.head.uri).origin, loop: context.eventLoop
+                body: request.body, mayDelete: request.mayDelete, origin: Self.split(request.head.uri).origin,
+                loop: context.eventLoop
             ) {
                 bound.value.0.finish($0, bound.value.1)
             }
