@@ -10,12 +10,15 @@ import Testing
 @Suite struct DebeziumTests {
     private static func table(
         _ type: DataType, scale: Int? = nil, _ options: [String: String] = [:], key: DataType = .integer,
-        rules: Int = ReadingRules.newest
+        rules: Int = ReadingRules.newest, isNullable: Bool = true
     ) -> TableSchema {
         let modifier = scale.map { TypeModifier.numeric(NumericModifier(precision: 30, scale: $0)) }
         return TableSchema(
             name: "t", topic: "t",
-            columns: [ColumnSchema(name: "id", type: key), ColumnSchema(name: "v", type: type, modifier: modifier)],
+            columns: [
+                ColumnSchema(name: "id", type: key),
+                ColumnSchema(name: "v", type: type, modifier: modifier, isNullable: isNullable),
+            ],
             primaryKey: [0], format: .json, connector: "kafka", options: options, rules: rules)
     }
 
@@ -95,6 +98,30 @@ import Testing
             "{1970-01-01,NULL}"
         ),
         (.array(of: .numeric), #""type":"array","items":{\#(decimal(1))}"#, #"["Dw=="]"#, "{1.5}"),
+        (.date, named("debezium.time.Date"), "-2147472692", "infinity"),
+        (.date, named("debezium.time.Date"), "-2147472691", "-infinity"),
+        (.timestamptz, named("debezium.time.ZonedTimestamp", "string"), #""infinity""#, "infinity"),
+        (
+            .timestamp, named("debezium.time.IsoTimestamp", "string"), #""2026-03-04T05:06:07.8Z""#,
+            "2026-03-04 05:06:07.8"
+        ),
+        (.time, named("debezium.time.IsoTime", "string"), #""05:06:07.8Z""#, "05:06:07.8"),
+        (.interval, named("debezium.time.Interval", "string"), #""P0Y0M-1DT0H0M-1.5S""#, "-1 days -00:00:01.5"),
+        (.integer, named("debezium.time.Year", "int32"), "1990", "1990"),
+        (.text, named("debezium.data.EnumSet", "string"), #""a,b""#, "a,b"),
+        (.text, named("debezium.data.Ltree", "string"), #""a.b""#, "a.b"),
+        (
+            .uuid, named("debezium.data.Uuid", "string"), #""a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11""#,
+            "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
+        ),
+        (.jsonb, #""type":"map""#, #"{"k":null}"#, #"{"k": null}"#),
+        (
+            .array(of: .real), named("debezium.data.FloatVector", "array", #","items":{"type":"float"}"#), "[1.5,2]",
+            "{1.5,2}"
+        ),
+        (.double, #""type":"double""#, #""-Infinity""#, "-Infinity"),
+        (.double, #""type":"string""#, #""POSITIVE_INFINITY""#, "Infinity"),
+        (.double, #""type":"string""#, #""NAN""#, "NaN"),
         (.boolean, #""type":"int16""#, "1", "true"),
         (.date, named("debezium.time.Date"), "null", "NULL"),
     ]
@@ -124,6 +151,16 @@ import Testing
         #expect(read(#""1434""#, .numeric, scale: 2, ["decimal_handling": "precise"]) == "1|-26506.32")
     }
 
+    @Test func bytesInAStringAreReadAsTheTableSays() {
+        func read(_ sent: String, _ mode: String?) -> String {
+            let options = mode.map { ["binary_handling": $0] } ?? [:]
+            return Self.read(Self.table(.bytea, options), Self.change(sent, field: #""type":"string""#))
+        }
+        #expect(read(#""abcd""#, "hex") == #"1|\xabcd"# && read(#""abcd""#, "base64") == #"1|\x69b71d"#)
+        #expect(read(#""AQL_""#, "base64-url-safe") == #"1|\x0102ff"#)
+        #expect(read(#""abcd""#, nil).contains("set binary_handling"))
+    }
+
     @Test func aValueThatWasLeftOutNeverReplacesTheStoredOne() {
         let mark = #""__debezium_unavailable_value""#
         let marks: [(DataType, String)] = [
@@ -132,7 +169,10 @@ import Testing
         ]
         for (type, sent) in marks {
             for before in ["null", #"{"id":1,"v":null}"#] {
-                let found = Self.read(Self.table(type), Self.change(sent, field: nil, before: before))
+                let change = Self.change(sent, field: nil, before: before)
+                // The upsert operator fills it in.
+                #expect(Self.read(Self.table(type), change) == "1|NULL")
+                let found = Self.read(Self.table(type, isNullable: false), change)
                 #expect(found.hasPrefix("refused: column \"v\"") && found.contains("REPLICA IDENTITY FULL"))
             }
         }

@@ -70,7 +70,7 @@ struct DebeziumValues {
         throws(DebeziumRefusal) -> Bool
     {
         switch binaryMode {
-        case "hex": text += "\"\\\\x".utf8 + value.dropFirst()
+        case "hex": text += Array(#""\\x"#.utf8) + value.dropFirst()
         case "base64", "base64-url-safe":
             guard decode(value, isURLSafe: true) else { throw DebeziumRefusal("\(Self.shown(value)) is not Base64") }
             decoded.withUnsafeBytes { RecordBuilder.appendBytea($0, to: &text) }
