@@ -136,7 +136,6 @@ def test_a_view_reads_with_the_rights_of_its_owner(admin):
     admin.sql("GRANT SELECT ON sales TO ada; GRANT deployer TO ada, bob")
     assert ada.sql("TABLE sales") == [{"id": 1, "team": "sales"}]
     assert "salary" not in ada.refusal("SELECT salry FROM staff") + ada.refusal("INSERT INTO staff (salry) VALUES (1)")
-    assert ada.sql("SELECT id FROM sales WHERE 1 / (id - 2) = -1") == [{"id": 1}]
     ada.sql("CREATE MATERIALIZED VIEW copy AS SELECT id, count(*) AS n FROM sales GROUP BY id; GRANT SELECT ON copy TO bob")
     bob.sql("CREATE VIEW again AS TABLE copy")
     assert bob.sql("TABLE again") == [{"id": 1, "n": 1}]
@@ -157,6 +156,18 @@ def test_a_view_reads_with_the_rights_of_its_owner(admin):
     admin.sql("ALTER MATERIALIZED VIEW copy RENAME TO kept; CREATE VIEW copy AS TABLE staff")
     assert len(bob.sql("TABLE kept")) == 1
     bob.refusal("TABLE copy")
+
+
+def test_no_error_shows_a_row_that_a_view_hides(admin):
+    admin.sql("""CREATE VIEW paid AS SELECT id, salary FROM staff WHERE team IN (SELECT team FROM teams WHERE team < 't' AND team > 'r');
+        GRANT SELECT ON paid TO ada; GRANT deployer TO ada""")
+    ada = admin.token("FOR ada")
+    for query in ["SELECT id FROM paid WHERE salary::int = 10", "SELECT id FROM paid JOIN (VALUES (10)) AS v (n) ON n = salary::int",
+                  "SELECT n / 10 AS id FROM (VALUES (10)) AS v (n) WHERE EXISTS (SELECT FROM paid WHERE salary::int = n)"]:
+        assert ada.sql(query) == [{"id": 1}]
+        ada.sql(f"CREATE MATERIALIZED VIEW probe AS {query}")
+        assert admin.sql("TABLE probe.dead") == []
+        ada.sql("DROP MATERIALIZED VIEW probe")
 
 
 def test_lists_and_hints_name_only_what_one_may_see(admin):

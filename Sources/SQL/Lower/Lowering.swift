@@ -84,7 +84,7 @@ final class Lowering {
                 isConstant: (left.isConstant, right.isConstant),
                 isLeftSmaller: Cardinality.rows(left) < Cardinality.rows(right))
         case .repeated(let input): return repeated(try lower(input))
-        case .shared(let input): return try lower(input)
+        case .shared(let input, _): return try lower(input)
         case .aggregate(let input, let groupBy, let calls):
             if let sessions = try combinedSessions(input, groupBy, calls) { return sessions }
             return aggregate(try paned(input, groupBy, calls), groupBy, calls)

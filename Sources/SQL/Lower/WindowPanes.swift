@@ -17,7 +17,7 @@ enum WindowPanes {
     /// nil if the plan has another form.
     static func parts(of plan: Plan) -> Parts? {
         switch plan {
-        case .shared(let input): return parts(of: input)
+        case .shared(let input, _): return parts(of: input)
         case .project(let input, let expressions):
             guard var parts = parts(of: input) else { return nil }
             var columns: [Int] = []

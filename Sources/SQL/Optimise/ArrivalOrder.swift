@@ -91,9 +91,9 @@ struct ArrivalOrder {
             rows.plan = .filter(rows.plan, condition.mappingColumns { place[$0] })
             return rows
         case .project(let input, let expressions): return project(ordered(input), expressions)
-        case .shared(let input):
+        case .shared(let input, let isFence):
             var rows = ordered(input)
-            rows.plan = .shared(rows.plan)
+            rows.plan = .shared(rows.plan, isFence: isFence)
             return rows
         case .cross(let left, let right, let location):
             let (first, second) = (ordered(left), ordered(right))

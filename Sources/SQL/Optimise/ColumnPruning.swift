@@ -19,7 +19,7 @@ enum ColumnPruning {
     private static func prune(_ plan: Plan, _ needed: Set<Int>) -> (plan: Plan, place: [Int: Int]) {
         switch plan {
         case .leaf, .values, .cross: return (plan, identity(plan))
-        case .shared(let input):
+        case .shared(let input, _):
             // All its readers need the same columns, so that it stays one plan.
             return (.shared(narrowed(input, Array(input.types.indices))), identity(plan))
         case .filter(let input, let condition):

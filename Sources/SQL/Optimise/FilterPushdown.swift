@@ -18,7 +18,7 @@ enum FilterPushdown {
         case .cross: return try JoinKeys.join(plan, conditions)
         case .join(let left, let right, let join): return try JoinPushdown.push(conditions, left, right, join)
         case .repeated(let input): return .repeated(try push(conditions, into: input))
-        case .shared(let input): return .filtered(.shared(try push([], into: input)), conditions)
+        case .shared(let input, _): return .filtered(.shared(try push([], into: input)), conditions)
         case .aggregate(let input, let groupBy, let calls):
             let types = input.types
             let (below, above) = split(conditions) {

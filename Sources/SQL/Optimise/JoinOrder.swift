@@ -63,7 +63,7 @@ enum Cardinality {
         case .values(let rows, _): Double(max(rows.count, 1))
         case .filter(let input, let condition):
             max(1, rows(input) * condition.conjuncts.reduce(1) { $0 * selectivity($1) })
-        case .project(let input, _), .shared(let input), .repeated(let input), .rowNumber(let input, _, _, _):
+        case .project(let input, _), .shared(let input, _), .repeated(let input), .rowNumber(let input, _, _, _):
             rows(input)
         case .cross(let left, let right, _): rows(left) * rows(right)
         case .join(let left, let right, let join):
@@ -79,7 +79,7 @@ enum Cardinality {
     /// The number of rows before conditions.
     static func base(_ plan: Plan) -> Double {
         switch plan {
-        case .filter(let input, _), .project(let input, _), .shared(let input): base(input)
+        case .filter(let input, _), .project(let input, _), .shared(let input, _): base(input)
         default: rows(plan)
         }
     }

@@ -10,7 +10,7 @@ enum SharedPlans {
     }
 
     private static func count(_ plan: Plan, _ counts: inout [Plan: Int]) {
-        if case .shared(let input) = plan {
+        if case .shared(let input, _) = plan {
             counts[input, default: 0] += 1
             // Its contents count only once, however often it is used.
             if counts[input] ?? 0 > 1 { return }
@@ -20,7 +20,7 @@ enum SharedPlans {
 
     private static func unwrapped(_ plan: Plan, _ counts: [Plan: Int]) -> Plan {
         let rebuilt = plan.with(inputs: plan.inputs.map { unwrapped($0, counts) })
-        guard case .shared(let input) = rebuilt, case .shared(let original) = plan else { return rebuilt }
+        guard case .shared(let input, false) = rebuilt, case .shared(let original, _) = plan else { return rebuilt }
         return counts[original] ?? 0 > 1 && input.keepsState ? rebuilt : input
     }
 }

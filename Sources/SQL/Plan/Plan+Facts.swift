@@ -8,7 +8,7 @@ extension Plan {
         case .values(let rows, _): rows.count <= 1
         case .filter(let input, let condition):
             input.isAtMostOneRow || input.uniqueKeys.contains { $0.allSatisfy(Self.fixed(by: condition).contains) }
-        case .project(let input, _), .shared(let input), .rowNumber(let input, _, _, _): input.isAtMostOneRow
+        case .project(let input, _), .shared(let input, _), .rowNumber(let input, _, _, _): input.isAtMostOneRow
         case .aggregate(_, let groupBy, let calls): groupBy.isEmpty && !calls.isEmpty
         case .topN(let input, let partitionBy, _, let limit, _):
             partitionBy.isEmpty && limit == 1 || input.isAtMostOneRow
@@ -32,7 +32,7 @@ extension Plan {
     var isOneRow: Bool {
         switch self {
         case .values(let rows, _): rows.count == 1
-        case .project(let input, _), .shared(let input): input.isOneRow
+        case .project(let input, _), .shared(let input, _): input.isOneRow
         case .aggregate(_, let groupBy, let calls): groupBy.isEmpty && !calls.isEmpty
         case .cross(let left, let right, _): left.isOneRow && right.isOneRow
         default: false
@@ -43,7 +43,7 @@ extension Plan {
     var uniqueKeys: [[Int]] {
         switch self {
         case .leaf(let leaf): [leaf.key, leaf.arrival].filter { !$0.isEmpty }
-        case .filter(let input, _), .shared(let input): input.uniqueKeys
+        case .filter(let input, _), .shared(let input, _): input.uniqueKeys
         case .topN(let input, let partitionBy, _, let limit, _):
             input.uniqueKeys + (limit == 1 ? [partitionBy] : [])
         case .project(let input, let expressions):

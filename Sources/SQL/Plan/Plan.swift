@@ -17,8 +17,9 @@ indirect enum Plan: Hashable {
     case unionAll([Plan])
     /// Repeats each row as often as its last column, a bigint, says. That column is removed.
     case repeated(Plan)
-    /// A part of the query that is used several times. It stays separate, so that it is computed once.
-    case shared(Plan)
+    /// A part of the query that is used several times. It stays separate, so that it is computed once. A fence stays
+    /// separate in any case, so that no expression from above meets the rows that it hides.
+    case shared(Plan, isFence: Bool = false)
     case analytic(Plan, Analytic)
 
     /// The source of a plan's rows.
@@ -72,7 +73,7 @@ indirect enum Plan: Hashable {
         case .topN(let input, _, _, _, let emitsRowNumber): input.types + (emitsRowNumber ? [.bigint] : [])
         case .unionAll(let inputs): inputs[0].types
         case .repeated(let input): input.types.dropLast()
-        case .shared(let input): input.types
+        case .shared(let input, _): input.types
         case .analytic(let input, let analytic): analytic.types(input.types)
         }
     }

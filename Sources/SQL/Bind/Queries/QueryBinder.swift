@@ -352,8 +352,10 @@ final class QueryBinder {
                 throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
             }
             let query = try bind(view.query, isTop: true)
+            // An error would show a value of a row that the view hides from this client.
+            let hides: Bool = relation.dependencies.contains { catalog.refusal?(.read, $0) != nil }
             return (
-                .shared(query.visiblePlan),
+                .shared(query.visiblePlan, isFence: hides),
                 zip(relation.columns, query.columns).map {
                     Scope.Column(name: $0.name, type: $1.type, isNullable: $1.isNullable)
                 }

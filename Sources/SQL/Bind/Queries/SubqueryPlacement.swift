@@ -513,7 +513,7 @@ extension Plan {
             case .literal(let datum, _): datum.isNull
             default: true
             }
-        case .shared(let input), .topN(let input, _, _, _, _), .rowNumber(let input, _, _, _):
+        case .shared(let input, _), .topN(let input, _, _, _, _), .rowNumber(let input, _, _, _):
             column < input.types.count && input.isNullable(column)
         case .cross(let left, let right, _):
             column < left.types.count ? left.isNullable(column) : right.isNullable(column - left.types.count)

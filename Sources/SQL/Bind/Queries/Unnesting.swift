@@ -92,7 +92,7 @@ struct Unnesting {
                 carried: inner.carried.enumerated().map {
                     Unnested.Carried(outer: $1.outer, column: width - 1 + $0, isStrict: $1.isStrict)
                 })
-        case .shared(let input): return try unnest(input)
+        case .shared(let input, _): return try unnest(input)
         case .analytic(let input, let analytic): return try self.analytic(try whole(input), input.types.count, analytic)
         default: throw .unsupported("an outer column in this place of a sub-query", at: nil)
         }
@@ -124,7 +124,7 @@ struct Unnesting {
                 expand.functions[index].arguments = expand.functions[index].arguments.map(moved)
             }
             return beside(input).map { .analytic($0, .expand(expand)) }
-        case .shared(let input): return beside(input)
+        case .shared(let input, _): return beside(input)
         default: return nil
         }
     }
