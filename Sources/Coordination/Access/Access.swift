@@ -141,8 +141,8 @@ package struct Access: Hashable, Sendable, Codable {
     mutating func forget(_ relations: [Relation]) {
         let ids: Set<String> = Set(relations.map(\.id.rawValue))
         for name in roles.keys {
-            roles[name]?.grants =
-                roles[name]?.grants.filter { $0.right == .secrets || !ids.contains($0.object ?? "") } ?? []
+            let kept = roles[name]?.grants.filter { $0.right == .secrets || !ids.contains($0.object ?? "") }
+            roles[name]?.grants = kept ?? []
         }
         for relation in relations {
             if case .table(let schema) = relation.kind { formerOwners[schema.topic] = relation.owner }
