@@ -44,7 +44,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to ask for log-ins and rights.
     package static let access: Int = 7
 
-    /// What a node must speak to read tables by the third reading rules.
+    /// What a node must speak to read tables by the third and the fourth reading rules.
     package static let messageRules: Int = 7
 
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the

@@ -40,9 +40,14 @@ struct InputText {
             } catch {
                 if let reason = Self.reason(text) { throw reason }
                 if SpelledDate(text, takesHourForYear: true) != nil {
+                    if let moved: [UInt8] = Self.withYearBeforeTime(text) {
+                        return try moved.withUnsafeBufferPointer { text throws(RowFailure) in
+                            try date(text, type, modifier)
+                        }
+                    }
                     throw RowFailure(
                         .invalidDatetimeFormat,
-                        "\(String(decoding: text.prefix(200), as: UTF8.self)) has no year before its time: "
+                        "\(String(decoding: text.prefix(200), as: UTF8.self)) has no year: "
                             + "send the year, or read it as text and add the year in a view")
                 }
                 if type != .date, let time = Self.milliseconds(text) {
@@ -60,6 +65,16 @@ struct InputText {
         return try plain.withUnsafeBufferPointer { text throws(RowFailure) -> Datum in
             try JSONValueReader.parse(text, as: type, modifier)
         }
+    }
+
+    /// `Mar 17 10:20:31 UTC 2026`, as `date` and C write it, becomes `Mar 17 2026 10:20:31 UTC`.
+    private static func withYearBeforeTime(_ text: UnsafeBufferPointer<UInt8>) -> [UInt8]? {
+        let year = text.suffix(5)
+        guard year.first == 0x20, year.dropFirst().allSatisfy({ $0 &- 0x30 <= 9 }),
+            let colon: Int = text.firstIndex(of: 0x3A), let blank: Int = text[..<colon].lastIndex(of: 0x20)
+        else { return nil }
+        let moved: [UInt8] = Array(text[..<blank]) + year + text[blank..<year.startIndex]
+        return moved.withUnsafeBufferPointer { SpelledDate($0) != nil } ? moved : nil
     }
 
     /// Why a number is neither a date nor a time; nil if it may be one, or is no number.
