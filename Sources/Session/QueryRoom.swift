@@ -224,10 +224,13 @@ final class RunningQuery: Sendable {
     }
 
     private func hold(bytes: Int) -> QueryError? {
-        if let reason: String = share?.set(bytes) {
-            return QueryError(code: .outOfMemory, message: "\(reason), and this one needs \(bytes); read fewer rows")
+        exceedsLimit(bytes) ?? (memory.set(bytes) ? nil : room.memory.queryError(bytes))
+    }
+
+    private func exceedsLimit(_ bytes: Int) -> QueryError? {
+        share?.set(bytes).map {
+            QueryError(code: .outOfMemory, message: "\($0), and this one needs \(bytes); read fewer rows")
         }
-        return memory.set(bytes) ? nil : room.memory.queryError(bytes)
     }
 
     func end(_ reason: End) { state.withLock { $0.end = $0.end ?? reason } }
@@ -243,7 +246,10 @@ final class RunningQuery: Sendable {
                 hold: { self.hold(bytes: $0) },
                 isCancelled: { self.isOver(longFrom: longFrom) },
                 clock: { Int64((ContinuousClock.now - self.began) / .nanoseconds(1)) }, observe: { statistics = $0 })
-            state.withLock { $0.stateBytes = statistics.reduce(0) { $0 + $1.stateBytes } }
+            let stateBytes: Int = statistics.reduce(0) { $0 + $1.stateBytes }
+            // A quick query may end before anybody has looked at its state.
+            if let error: QueryError = exceedsLimit(stateBytes) { throw error }
+            state.withLock { $0.stateBytes = stateBytes }
             memory.become(.answers)
             return .success((Rows(result, memory), statistics))
         } catch {

@@ -201,7 +201,7 @@ package actor SQLSession {
                 StatementResult(.created(deployment.relation.kind), notice: notice ?? deployment.relation.sinkNotice))
         }
         add(first)
-        others: for statement in others {
+        others: for statement in others.prefix(while: { $0.command == nil }) {
             switch try await bind(statement, catalog) {
             case .create(let deployment, _): add(deployment)
             case .nothing(let notice): results.append(StatementResult(.skipped, notice: notice))

@@ -105,3 +105,7 @@ def test_table_is_replaced_with_its_readers(node):
     node.sql("""BEGIN; DROP TABLE t CASCADE; CREATE TABLE t (a int, b int);
         CREATE MATERIALIZED VIEW v AS SELECT sum(a + b) AS s FROM t; COMMIT""")
     assert node.sql("SELECT * FROM v", after=node.append("t", [{"a": 2, "b": 20}])["token"]) == [{"s": 33}]
+
+
+def test_statements_about_the_session_may_follow_a_create(bare):
+    assert bare.start().sql("CREATE TABLE t (a int); BEGIN; INSERT INTO t VALUES (1); COMMIT; TABLE t") == [{"a": 1}]

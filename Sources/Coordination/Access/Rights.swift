@@ -123,14 +123,20 @@ package struct Rights: Sendable {
             return inputs.allSatisfy { need(.select, on: $0) == nil }
                 ? nil : "SELECT on all that the dead letters of \(catalog.name(of: id)) come from"
         case .write(let topic, let deletes):
-            guard let tables: [ControlState.Topic.Table] = policy.topics[topic]?.tables else {
+            // A statement's catalog may have tables that are still to be created.
+            let tables: [TableSchema] =
+                policy.topics[topic]?.tables.map(\.schema)
+                ?? catalog.ordered.compactMap {
+                    if case .table(let own) = $0.kind, own.topic == topic { own } else { nil }
+                }
+            guard !tables.isEmpty else {
                 return holds(Grant(.insert), holder.roles) ? nil : "INSERT on a table of topic \"\(topic.prefix(249))\""
             }
             for table in tables {
                 // A record with a key replaces the row that has it.
-                let rights: [Right] = table.schema.primaryKey.isEmpty ? [.insert] : [.insert, .update]
+                let rights: [Right] = table.primaryKey.isEmpty ? [.insert] : [.insert, .update]
                 for right in rights + (deletes ? [.delete] : []) {
-                    if let lack: String = need(right, on: table.schema.id) { return lack }
+                    if let lack: String = need(right, on: table.id) { return lack }
                 }
             }
             return nil
