@@ -1,89 +1,144 @@
 #!/usr/bin/env python3
-"""A log in Kafka beside librdkafka alone, on the same broker in the same run.
+"""Kafka's topics as sources and as the log, beside kcat and librdkafka alone, on the same brokers in the same run.
 
-  bench/kafka.py BINARY [EVENTS]
+  KAFKA_BROKERS=host:port,… bench/kafka.py BINARY [EVENTS [PART…]]
 
-From topic to view: a node starts with EVENTS records in a table's topic (default 4 million, 2 partitions), and is done when a view has all
-of them. librdkafka alone reads the same records and drops them. Both count from the start of the process, and take turns three times.
-LogStress, which lies beside the binary, appends as many records in transactions, with 256 appends of 1 000 under way.
-All records have 100 bytes. Then the time from a push to an answer
-that covers it, at 5 000 events a second.
+Without KAFKA_BROKERS, it runs on the tests' broker. A topic has EVENTS records of 100 bytes (default 4 million) in 2 partitions. The parts:
 
-The broker runs with chaos/calm_broker.c, unless PLAIN_BROKER is set.
+  place    a node reads the topic in place, until a view has all records
+  log      the same, with the log in Kafka and the topic as a table's own
+  copy     a source copies the topic to a log in Kafka
+  append   LogStress, which lies beside the binary, appends as many records in transactions, with 256 appends of 1 000 under way
+  latency  the time from a push to an answer that covers it, at 5 000 events a second, on both kinds of log
+
+The first three count the processor's time from the start of the process. They take turns three times with kcat, which drops the records.
 """
 
-import json
 import os
+import resource
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, os.path.join(ROOT, "chaos"))
 import kafka
+from node import Node
 
 PIPELINE = """
-CREATE TABLE events (id bigint, k integer, name text, price double precision) WITH (connector = 'http', partitions = 2);
+CREATE TABLE events (id bigint, k integer, name text, price double precision) WITH ({options});
 CREATE MATERIALIZED VIEW totals AS SELECT k, count(*) AS events, sum(price) AS price FROM events GROUP BY k;
 """
-ROUNDS = 3
+READS = {"place": "read in place", "log": "read from a log in Kafka", "copy": "copied to a log in Kafka"}
+ROUNDS = int(os.environ.get("ROUNDS", "3"))
+PARTITIONS = "2"
 
 
-def timed(command):
-    started = time.monotonic()
-    subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=300)
-    return time.monotonic() - started
+def measured(work: Callable[[], object]) -> tuple[float, float]:
+    """The seconds that it takes, and those of the processor that its processes use."""
+    def used() -> float:
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+
+    started, before = time.monotonic(), used()
+    work()
+    return time.monotonic() - started, used() - before
 
 
-def main():
-    os.environ["DATAPRISM"] = sys.argv[1]
-    events = int(sys.argv[2]) if len(sys.argv) > 2 else 4_000_000
-    os.environ["LD_LIBRARY_PATH"] = kafka.install()
-    from node import Node
-    with tempfile.TemporaryDirectory(prefix="dataprism-kafka-bench-") as folder:
-        alone = os.path.join(folder, "alone")
-        subprocess.run(["cc", "-O2", "-o", alone, os.path.join(ROOT, "bench", "peers", "kafka.c"), "-lrdkafka"], check=True)
-        pipeline = os.path.join(folder, "pipeline.sql")
-        with open(pipeline, "w", encoding="utf-8") as handle:
-            handle.write(PIPELINE)
-        os.environ["NO_AUTOSAVE"] = "1"
-        broker = kafka.Broker(os.path.join(folder, "broker")).start()
+def run(*command: str) -> str:
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=600).stdout
+
+
+class Bench:
+    def __init__(self, folder: str, broker: kafka.Broker | kafka.Brokers, events: int) -> None:
+        self.folder, self.broker, self.events = folder, broker, events
+        self.alone = os.path.join(folder, "alone")
+        run("cc", "-O2", "-o", self.alone, os.path.join(ROOT, "bench", "peers", "kafka.c"), "-lrdkafka")
+
+    def log(self, name: str) -> str:
+        # The tests' broker answers a fetch with all that it has.
+        return self.broker.log(name) + ("?receive.message.max.bytes=1000000000" if self.broker.is_own else "")
+
+    def node(self, options: str, log: str | None) -> Node:
+        """In a new folder, which has no snapshot. So it reads all records."""
+        folder = tempfile.mkdtemp(dir=self.folder)
+        with open(pipeline := os.path.join(folder, "pipeline.sql"), "w", encoding="utf-8") as handle:
+            handle.write(PIPELINE.format(options=options))
+        return Node(os.path.join(folder, "data"), pipeline, environment={"DATAPRISM_LOG": self.log(log)} if log else {})
+
+    def table(self, log: str) -> Node:
+        return self.node(f"connector = 'http', partitions = {PARTITIONS}", log)
+
+    def fill(self, log: str) -> tuple[str, float]:
+        """Writes the topic of a log's table with librdkafka alone. Returns its name, and the seconds."""
+        self.table(log).start().stop()
+        topic = f"{self.broker.prefix}{log}.events"
+        return topic, measured(lambda: run(self.alone, "produce", self.broker.address, topic, PARTITIONS, str(self.events)))[0]
+
+    def count(self, node: Node) -> None:
+        node.start(wait=600)
         try:
-            # This broker answers a fetch with all that it has.
-            os.environ["DATAPRISM_LOG"] = f"kafka://{broker.address}/bench?receive.message.max.bytes=1000000000"
-            Node(os.path.join(folder, "data"), pipeline).start().stop()
-            arguments = [broker.address, "bench.events", "2", str(events)]
-            ratios = []
-            for number in range(ROUNDS):
-                # The first round fills the table.
-                topic = f"other-{number}" if number else "bench.events"
-                written = events / timed([alone, "produce", broker.address, topic, "1" if number else "2", str(events)])
-                words = subprocess.run(
-                    [os.path.join(os.path.dirname(sys.argv[1]), "LogStress"), "bench", "append", f"kafka://{broker.address}/append{number}",
-                     "--records", str(events), "--in-flight", "256"], check=True, capture_output=True, text=True).stdout.split()
-                ratios.append(int(words[words.index("records_per_second") + 1]) / written)
-                print(f"librdkafka alone wrote {written:,.0f} records/s, Dataprism appended {ratios[-1] * written:,.0f}: {ratios[-1]:.2f}", flush=True)
-            rates = {"alone": [], "to a view": []}
-            for number in range(ROUNDS):
-                rates["alone"].append(events / timed([alone, "consume", *arguments]))
-                started = time.monotonic()
-                # A new folder has no snapshot, so the node reads all records.
-                node = Node(os.path.join(folder, f"round-{number}"), pipeline).start(wait=300)
-                while node.sql("SELECT sum(events) AS n FROM totals")[0]["n"] not in (events, str(events)):
-                    time.sleep(0.01)
-                rates["to a view"].append(events / (time.monotonic() - started))
-                node.stop()
-            middle = {name: statistics.median(found) for name, found in rates.items()}
-            print(f"librdkafka alone read {middle['alone']:,.0f} records/s, Dataprism made a view of {middle['to a view']:,.0f} records/s: "
-                  f"{middle['to a view'] / middle['alone']:.2f}", flush=True)
-            print(json.dumps({name: [round(rate) for rate in found] for name, found in rates.items()}))
-            subprocess.run([os.path.join(ROOT, "bench", "latency.py"), sys.argv[1]], check=True, env=dict(
-                os.environ, DATAPRISM_LOG=f"kafka://{broker.address}/latency", LATENCY_RATE="5000"))
+            while int(node.sql("SELECT sum(events) AS n FROM totals", timeout=600)[0]["n"] or 0) != self.events:
+                time.sleep(0.1)
         finally:
-            broker.process.kill()
-            broker.process.wait()
+            node.kill()
+
+    def read(self, parts: list[str]) -> None:
+        topic, _ = self.fill("read")
+        source = f"connector = 'kafka', brokers = '{self.broker.address}', topic = '{topic}'"
+        ways: dict[str, Callable[[int], object]] = {
+            "kcat": lambda _: run("kcat", "-Cqe", "-b", self.broker.address, "-t", topic, "-f", "", "-X", "check.crcs=true",
+                                  "-X", "receive.message.max.bytes=1000000000", "-X", "fetch.queue.backoff.ms=10"),
+            "place": lambda _: self.count(self.node(source + ", storage = 'virtual'", None)),
+            "log": lambda _: self.count(self.table("read")),
+            "copy": lambda number: self.count(self.node(source.replace("topic =", "partitions = 2, topic ="), f"copy{number}")),
+        }
+        found: dict[str, list[tuple[float, float]]] = {name: [] for name in ["kcat", *parts]}
+        for number in range(ROUNDS):
+            for name, rounds in found.items():
+                rounds.append(measured(lambda name=name, number=number: ways[name](number)))
+        for name, rounds in found.items():
+            seconds, used = (statistics.median(part) for part in zip(*rounds, strict=True))
+            ratios = sorted(alone[1] / own[1] for alone, own in zip(found["kcat"], rounds, strict=True))
+            beside = f": {statistics.median(ratios):.2f} of kcat ({ratios[0]:.2f} to {ratios[-1]:.2f})" if name in READS else ""
+            print(f"{READS.get(name, name)}: {self.events / seconds:,.0f} records/s, {self.events / used:,.0f} for each core-second{beside}",
+                  flush=True)
+
+    def append(self) -> None:
+        for number in range(ROUNDS):
+            written = self.events / self.fill(f"plain{number}")[1]
+            words = run(os.path.join(os.path.dirname(sys.argv[1]), "LogStress"), "bench", "append", self.log(f"append{number}"),
+                        "--records", str(self.events), "--in-flight", "256").split()
+            appended = int(words[words.index("records_per_second") + 1])
+            print(f"librdkafka alone wrote {written:,.0f} records/s, Dataprism appended {appended:,}: {appended / written:.2f}", flush=True)
+
+    def latency(self) -> None:
+        for name, log in [("the embedded log", {}), ("a log in Kafka", {"DATAPRISM_LOG": self.log("latency")})]:
+            print(f"\nOn {name}:", end="", flush=True)
+            subprocess.run([os.path.join(ROOT, "bench", "latency.py"), sys.argv[1]], check=True,
+                           env=os.environ | log | {"LATENCY_RATE": "5000"})
+
+
+def main() -> None:
+    known = [*READS, "append", "latency"]
+    parts = sys.argv[3:] or known
+    if len(sys.argv) < 2 or set(parts) - set(known):
+        sys.exit(__doc__)
+    os.environ.update(kafka.environment(DATAPRISM=sys.argv[1], NO_AUTOSAVE="1"))
+    with tempfile.TemporaryDirectory(prefix="dataprism-kafka-bench-") as folder:
+        broker = kafka.brokers(os.path.join(folder, "broker"))
+        try:
+            bench = Bench(folder, broker, int(sys.argv[2]) if len(sys.argv) > 2 else 4_000_000)
+            if reads := [part for part in parts if part in READS]:
+                bench.read(reads)
+            if "append" in parts:
+                bench.append()
+            if "latency" in parts:
+                bench.latency()
+        finally:
+            broker.stop()
 
 
 if __name__ == "__main__":
