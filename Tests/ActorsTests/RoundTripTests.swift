@@ -46,9 +46,10 @@ import Testing
         let format = try #require(ConnectorRegistry.shared.formats[name])
         let sink = SinkDefinition(
             name: "s", id: 1, connector: "", options: [:], columns: columns, key: key, isAppendOnly: false)
-        let table = TableSchema(
+        var table = TableSchema(
             name: "t", topic: "t", columns: columns, primaryKey: key, format: format.description.logForm, connector: "",
             rules: ReadingRules.newest)
+        table.hasNullKeys = true
         let record = SinkRecord(writer: 0, from: nil, to: SinkPoint(epoch: 1, frontier: "f1", clock: nil))
         let text = SinkText(
             SinkBatch(record: record, changes: [changes]), of: sink, format, slices: 3, isMessages: isMessages)
@@ -67,16 +68,17 @@ import Testing
         var random = SeededRandom(seed: 8)
         for _ in 0..<60 {
             let chosen = (0..<3).map { _ in random.pick(Self.values) }
+            let first = random.pick(["c0", "_deleted", "__deleted"])
             let columns =
                 [ColumnSchema(name: "id", type: .integer), ColumnSchema(name: "k", type: .text)]
-                + chosen.enumerated().map { ColumnSchema(name: "c\($0)", type: $1.type) }
+                + chosen.enumerated().map { ColumnSchema(name: $0 == 0 ? first : "c\($0)", type: $1.type) }
             let key = random.pick([[0], [1], [1, 0]])
             var rows: [(values: [Datum], weight: Int64)] = []
-            for (id, text) in Self.texts.enumerated() {
+            for (id, text) in (Self.texts.map(Datum.text) + [.null]).enumerated() {
                 let others = try chosen.map { type, texts in
                     try random.pick(texts + [nil]).map { try TextFormat.parse($0, as: type) } ?? .null
                 }
-                rows.append(([.integer(Int32(id)), .text(text)] + others, random.pick([1, 1, -1])))
+                rows.append(([.integer(Int32(id)), text] + others, random.pick([1, 1, -1])))
             }
             let changes = Self.delta(rows, columns)
             let expected = rows.indices.map { row in

@@ -150,9 +150,9 @@ def test_row_that_is_too_large_for_kafka_waits_for_its_correction(node, broker):
     topic = f"connector = 'kafka', brokers = '{broker.address}', topic = 'sizes'"
     node.deploy(f"""CREATE TABLE t (id int PRIMARY KEY, size int);
         CREATE VIEW v AS SELECT id, repeat('x', size) AS text FROM t;
-        CREATE SINK out FROM v WITH ({topic});
+        CREATE SINK out FROM v WITH ({topic}, message_max_bytes = '10000');
         CREATE TABLE sizes (id int, text text) WITH ({topic});""")
-    push(node, "t", [{"id": number, "size": 3_000_000 if number == 2 else 1} for number in range(4)])
+    push(node, "t", [{"id": number, "size": 20_000 if number == 2 else 1} for number in range(4)])
     waits_at(node, '{"id":2,')
     push(node, "t", [{"id": 2, "size": 1}])
     until("the row", lambda: node.sql("SELECT * FROM sizes WHERE id = 2"))

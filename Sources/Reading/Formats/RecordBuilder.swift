@@ -52,7 +52,10 @@ package struct RecordBuilder {
     }
 
     /// Adds a JSON object as a row, or as a deletion if it has the mark for that.
-    package mutating func addObject(_ record: UnsafeRawBufferPointer) -> Outcome {
+    ///
+    /// - Parameter isRow: it is known to be no deletion, whatever its fields are called.
+    package mutating func addObject(_ record: UnsafeRawBufferPointer, isRow: Bool = false) -> Outcome {
+        let form: InputLayout.Form = isRow ? .object : form
         // What is no object is refused later, as it is.
         guard !given.isEmpty, fields.read(record) else { return Self.append(record, form, to: &bytes) }
         beginRow()
@@ -64,7 +67,7 @@ package struct RecordBuilder {
             object.append(contentsOf: field.value)
         }
         object.append(UInt8(ascii: "}"))
-        return object.withUnsafeBytes { [form] in Self.append($0, form, to: &bytes) }
+        return object.withUnsafeBytes { Self.append($0, form, to: &bytes) }
     }
 
     private static func append(

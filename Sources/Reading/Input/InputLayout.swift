@@ -53,6 +53,8 @@ package struct InputLayout: Hashable, Sendable, Codable {
     package var quote: UInt8 = 0x22
     /// In a quoted field, it stands before a quote or before itself. nil for none.
     var escape: UInt8?
+    /// Whether a line whose fields are all blank is a record. nil for no.
+    var readsBlankLines: Bool?
     /// Fields do not include the blank behind each delimiter.
     package var isSpaced = false
     /// Records at the start that are not data: a title, or the names of the columns.

@@ -34,6 +34,8 @@ private final class DebeziumReader: RecordReader {
     private let hasKey: Bool
     private let isKeyedByMessage: Bool
     private let truncates: Bool
+    /// Whether a column is named like the mark of a deletion. In a change with an operation, it is only a column.
+    private let hasMarkColumn: Bool
     /// They decode the values of rows and of keys. nil if the table's rules take values as they are.
     private let rows: DebeziumRows?
     private let keys: DebeziumRows?
@@ -44,6 +46,8 @@ private final class DebeziumReader: RecordReader {
         hasKey = !input.table.primaryKey.isEmpty
         isKeyedByMessage = input.isKeyedByMessage
         truncates = input.table.rules >= ReadingRules.origins
+        hasMarkColumn =
+            input.table.rules >= ReadingRules.origins && input.table.columns.contains { $0.name == TombstoneMark.name }
         let decodes = input.table.rules >= ReadingRules.messages
         (rows, keys) = decodes ? (DebeziumRows(input), DebeziumRows(input)) : (nil, nil)
     }
@@ -93,7 +97,7 @@ private final class DebeziumReader: RecordReader {
         guard let operation = fields["op"] else {
             // A row without its change, as ExtractNewRecordState makes it.
             rows?.use(wrapped?.schema, isEnvelope: false)
-            return try add(row: wrapped?.payload ?? record, before: nil, isUpdate: true, to: &builder)
+            return try add(row: wrapped?.payload ?? record, before: nil, isUpdate: true, isRow: false, to: &builder)
         }
         rows?.use(wrapped?.schema, isEnvelope: true)
         let before = fields["before"].flatMap { $0.first == UInt8(ascii: "{") ? $0 : nil }
@@ -103,7 +107,9 @@ private final class DebeziumReader: RecordReader {
             guard let after = fields["after"], after.first == UInt8(ascii: "{") else {
                 throw DebeziumRefusal("it has no row in \"after\"")
             }
-            return try add(row: after, before: before, isUpdate: operation[1] == UInt8(ascii: "u"), to: &builder)
+            return try add(
+                row: after, before: before, isUpdate: operation[1] == UInt8(ascii: "u"), isRow: hasMarkColumn,
+                to: &builder)
         case "d" where hasKey:
             guard let before, !isKeyedByMessage else {
                 if let key { return try delete(key, in: &builder) }
@@ -130,12 +136,12 @@ private final class DebeziumReader: RecordReader {
     }
 
     private func add(
-        row: Bytes, before: Bytes?, isUpdate: Bool, to builder: inout RecordBuilder
+        row: Bytes, before: Bytes?, isUpdate: Bool, isRow: Bool, to builder: inout RecordBuilder
     ) throws(DebeziumRefusal) -> RecordBuilder.Outcome {
         guard let rows else { return builder.addObject(row) }
         try rows.decode(row, before: before, onlyKey: false, isUpdate: isUpdate)
         let start: Int = builder.bytes.count
-        let outcome: RecordBuilder.Outcome = rows.text.withUnsafeBytes { builder.addObject($0) }
+        let outcome: RecordBuilder.Outcome = rows.text.withUnsafeBytes { builder.addObject($0, isRow: isRow) }
         // A row may also have become a deletion or a refusal.
         if !rows.kept.isEmpty, outcome == .value, builder.bytes[start] != 0 {
             builder.bytes.insert(contentsOf: KeptColumns.prefix(rows.kept), at: start)

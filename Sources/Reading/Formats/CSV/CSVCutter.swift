@@ -8,18 +8,34 @@ struct CSVCutter {
     private let escape: UInt8?
     private let isSpaced: Bool
     private let hasSeveralColumns: Bool
+    private let readsBlankLines: Bool
+
+    /// Each byte at its own place.
+    // SAFETY: it never changes.
+    nonisolated(unsafe) private static let allBytes: UnsafeRawBufferPointer = {
+        let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: 256, alignment: 1)
+        bytes.copyBytes(from: UInt8.min...UInt8.max)
+        return UnsafeRawBufferPointer(bytes)
+    }()
 
     init(_ layout: InputLayout) {
         cutter = RecordCutter(lineEnd: layout.lineEnd)
         (delimiter, quote, isSpaced) = (layout.delimiter, layout.quote, layout.isSpaced)
         escape = layout.escape
         hasSeveralColumns = layout.columns.count > 1
+        readsBlankLines = layout.readsBlankLines == true
     }
 
-    /// See ``RecordReader/next(in:from:isLast:)``. Separators with nothing between them are no record.
+    /// See ``RecordReader/next(in:from:isLast:)``. By default, separators with nothing between them are no record.
     @inline(__always)
     func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> Piece? {
         guard let piece = record(text, start, isLast) else { return nil }
+        if readsBlankLines {
+            guard piece.record.isEmpty, !hasSeveralColumns else { return piece }
+            // A record has bytes, and a delimiter at its end adds no field.
+            return Piece(
+                record: UnsafeRawBufferPointer(rebasing: Self.allBytes[Int(delimiter)...].prefix(1)), end: piece.end)
+        }
         let isBlank = hasSeveralColumns && piece.record.allSatisfy { $0 == delimiter || $0 == quote || $0 == 0x20 }
         return isBlank ? piece.withoutRecord : piece
     }

@@ -15,6 +15,9 @@ package struct CSVRecordFormat: LogForm {
                 "escape", .oneOf(["\\"]),
                 "What stands before a quote inside a quoted field. By default, the quote is doubled."),
             ConnectorOption("null", .text, "The text that stands for NULL."),
+            ConnectorOption(
+                "blank_lines", .oneOf(["skip", "read"]), "Whether a line whose fields are all blank is a row.",
+                standard: "skip"),
         ],
         endings: [".csv", ".tsv"],
         output: .init(
@@ -38,6 +41,7 @@ package struct CSVRecordFormat: LogForm {
     static func layout(_ columns: [ColumnSchema], _ options: [String: String]) -> InputLayout {
         var layout = InputLayout(.fields, .fields)
         layout.escape = options["escape"]?.utf8.first
+        if options["blank_lines"] == "read" { layout.readsBlankLines = true }
         let options = ReadingOptions(options)
         layout.delimiter = options.delimiter ?? layout.delimiter
         layout.quote = options.quote ?? layout.quote
