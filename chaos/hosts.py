@@ -5,7 +5,9 @@ happens to one of the nodes.
   chaos/hosts.py [--seconds 12] [--seed N] [--keep DIR]
 
 The cluster is closed as docs/security.md describes: the nodes have what `dataprism init` has made, and clients use TLS and the token of
-a user. The hosts are network namespaces of this test's own, joined by a bridge that nothing else reaches.
+a user.
+
+The hosts are network namespaces of this test's own, joined by a bridge that nothing else reaches.
 Each node in turn is killed, cut off from all others, and frozen, and comes back. Meanwhile clients push batches with idempotency keys to
 any node, and readers look at views on any node. In the end the views of all nodes must equal what SQLite makes of the acknowledged
 events. A node that is cut off must answer 503, and come back by itself.

@@ -51,9 +51,11 @@ struct NodeAssembly {
         } else {
             link = nil
         }
-        var seat = link?.seat(
-            directory: directory.id, http: Endpoint(host: settings.host, port: settings.port),
-            workers: settings.workers)
+        var http: Endpoint = Endpoint(host: settings.host, port: settings.port)
+        if http.isEveryAddress, let own: Endpoint = settings.cluster?.address {
+            http = Endpoint(host: own.host, port: settings.port)
+        }
+        var seat = link?.seat(directory: directory.id, http: http, workers: settings.workers)
         if settings.isSafe { seat?.description.isSafe = true }
         var configuration = CoordinatorConfiguration(
             workers: settings.workers,

@@ -31,7 +31,7 @@ def write_private(path: Path, content: bytes) -> Path:
 class Certificate:
     """A key and its certificate, valid from and to so many days from now. Without an issuer, it is an authority."""
 
-    def __init__(self, name: str, issuer: "Certificate | None" = None, days: tuple[float, float] = (-1, 365)) -> None:
+    def __init__(self, name: str, issuer: "Certificate | None" = None, days: tuple[float, float] = (-1, 365), address: str = "127.0.0.1") -> None:
         self.key = ec.generate_private_key(ec.SECP256R1())
         self.name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
         start, end = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=day) for day in days)
@@ -39,7 +39,7 @@ class Certificate:
         builder = x509.CertificateBuilder(signer.name, self.name, self.key.public_key(), x509.random_serial_number(), start, end)
         builder = builder.add_extension(x509.BasicConstraints(issuer is None, None), critical=True)
         if issuer:
-            builder = builder.add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]), critical=False)
+            builder = builder.add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(address))]), critical=False)
         self.signed = builder.sign(signer.key, hashes.SHA256())
         self.pem, self.der = (self.signed.public_bytes(form) for form in (serialization.Encoding.PEM, serialization.Encoding.DER))
         self.key_pem = self.key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())

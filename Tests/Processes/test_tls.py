@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from node import Node, binary, free_port
-from secure import Certificate, Person, access, write_private
+from secure import Certificate, Person, Site, access, write_private
 from support import PATIENCE_SECONDS, until
 
 pytestmark = pytest.mark.seconds(10)
@@ -57,7 +57,8 @@ def test_node_serves_https_and_tells_plain_clients_so(served, folder, authority)
     assert "write https://" in ada.fails("status", "--url", f"http://127.0.0.1:{served.port}")
     assert "--ca-file" in ada.fails("status", "--url", served.url)
     trusted = ["--ca-file", authority.write(folder / "ca")[0]]
-    assert "is for other hosts" in ada.fails("status", "--url", f"https://localhost:{served.port}", *trusted)
+    with Site(Certificate("another node", authority, address="127.0.0.2").write(folder / "other")) as other:
+        assert "is for other hosts" in ada.fails("status", "--url", other.url, *trusted)
     for command in (["status"], ["sql", "-c", "SELECT 1"], ["admin", "workers"], ["snapshot", "create"], ["snapshot", "export", "-o", "one.tar"],
                     ["snapshot", "import", "one.tar"]):
         ada.does(*command, "--url", served.url, *trusted)
@@ -91,11 +92,13 @@ def test_certificates_are_replaced_under_load_without_a_failed_request(served, f
         connection = http.client.HTTPSConnection(served.host, served.port, timeout=PATIENCE_SECONDS, context=served.tls)
         try:
             while not stop.wait(0.005):
-                connection.request("POST", "/topics/t/records", b'{"a":1}\n', {"Connection": "close"} if number else {})
+                connection.request("POST", "/topics/t/records", b'{"a":1}\n')
                 answer = connection.getresponse()
                 body = answer.read()
                 assert answer.status == 200, body
                 counts[number] += 1
+                if number:
+                    connection.close()
         except Exception as error:  # noqa: BLE001 - the test reports it
             failures.append(error)
 

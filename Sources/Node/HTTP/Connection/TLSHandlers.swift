@@ -32,6 +32,7 @@ final class PlainRequestGuard: ChannelInboundHandler {
                 + "content-length: \(body.readableBytes)\r\n\r\n")
         answer.writeImmutableBuffer(body)
         context.writeAndFlush(Self.wrapOutboundOut(answer), promise: nil)
+        context.close(mode: .output, promise: nil)
     }
 }
 
