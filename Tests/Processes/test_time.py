@@ -1,9 +1,10 @@
 """Event time at the edges: origins, floors, what a push is told, the newest row of a key, and times that lack a part."""
 
+import itertools
 import json
 import os
 import subprocess
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import kafka
 import pytest
@@ -11,7 +12,7 @@ from node import Refused
 from support import until
 
 pytestmark = pytest.mark.seconds(5)
-START = datetime(2026, 3, 1, tzinfo=timezone.utc)
+START = datetime(2026, 3, 1, tzinfo=UTC)
 TABLE = "CREATE TABLE t (id int, at timestamp) WITH (event_time = 'at', skew = 'none'{});"
 VIEW = "CREATE MATERIALIZED VIEW minutes AS SELECT date_trunc('minute', at) AS minute, count(*) AS n FROM t GROUP BY 1;"
 # Each line of its input is the topic, its number of partitions, a partition and a value.
@@ -118,6 +119,13 @@ def test_kafka_partitions_are_origins_and_the_watermark_waits_for_all(node, brok
     assert (late(node), watermark(node)) == ([1], 0)
 
 
+def test_the_watermark_goes_on_without_a_silent_kafka_partition(node, broker):
+    options = produce(node, broker, [("t", 2, 0, event(0))])
+    node.deploy(TABLE.format(options + ", idle_timeout = '1 millisecond'") + VIEW)
+    minutes = itertools.count(1)
+    until("a watermark", lambda: produce(node, broker, [("t", 2, 0, event(next(minutes)))]) and watermark(node) >= 0)
+
+
 def test_a_sender_is_made_late_only_by_itself_also_after_a_trim(node):
     node.deploy(TABLE.format(", partitions = 1, idle_timeout = '1 day'") + VIEW)
     push(node, [50], "?origin=a")
@@ -142,7 +150,7 @@ def test_a_sender_is_made_late_only_by_itself_also_after_a_trim(node):
 def test_the_watermark_goes_on_without_an_idle_sender(node):
     node.deploy(TABLE.format(", idle_timeout = '1 millisecond'") + VIEW)
     push(node, [1], "?origin=idle")
-    minutes = iter(range(100, 10**6))
+    minutes = itertools.count(100)
     until("a watermark beyond the idle sender", lambda: push(node, [next(minutes)], "?origin=busy") and watermark(node) >= 100)
     push(node, [2], "?origin=idle")
     token = push(node, [10**6], "?origin=idle")["token"]

@@ -86,7 +86,8 @@ enum DefinitionCases {
             "option \"lateness\" is \"soon\", but must be an interval such as '5 seconds'"),
         Case(
             "CREATE TABLE t (a timestamp) WITH (event_time = 'a', «skew = '1 month')", "22023",
-            "option \"skew\" is \"1 month\", but must be an interval such as '1 hour', or 'none'"),
+            "option \"skew\" is \"1 month\", but must be in days or shorter units, because months and years differ in length: write '31 days'"
+        ),
         Case(
             "CREATE TABLE t (ts timestamp) WITH («event_time = 'st')", "42703",
             "the event-time column \"st\" does not exist", hint: "Perhaps you meant \"ts\"."),
