@@ -382,7 +382,7 @@ package actor SQLSession {
         _ plan: QueryPlan, _ relations: [RelationID], isExplained: Bool, isLookUp: Bool = false
     ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
         let deadline = deadline
-        let place: RoleUse.Share? = use.share(.queries, rights)
+        let place: RoleUse.Share? = isLookUp ? nil : use.share(.queries, rights)
         defer { place?.release() }
         if let rights, let reason: String = place?.set(1) {
             let error: SessionError = SessionError(.overload, .tooManyConnections, reason + "; try again soon")
@@ -408,6 +408,7 @@ package actor SQLSession {
         result.epoch = read.epoch
         result.frontier = read.frontier
         result.stoppedTables = read.stoppedTables
+        result.limit(to: rights, reading: relations)
         return (result, answer.statistics)
     }
 

@@ -9,6 +9,7 @@ extension Sessions {
         guard let found = await coordinator.find(lookUp, after: after, rights: rights) else { return nil }
         var result = StatementResult(.rows(Rows(found.result), of: .select))
         (result.epoch, result.frontier) = (found.epoch, found.frontier)
+        result.limit(to: rights, reading: [found.view])
         queries.measured(QueryMeasure(time: .now - began, stateBytes: 0))
         return result
     }

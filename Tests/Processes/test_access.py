@@ -178,7 +178,10 @@ def test_lists_and_hints_name_only_what_one_may_see(admin):
                                                  "ALTER TABLE staf RENAME TO x")]
     told += [ada.refusal("SHOW staf", 400), ada.refusal("DROP TABLE own", 409), ada.request("GET", "/views")[2],
              ada.request("GET", "/admin/v1/pipeline")[2]]
-    told += [ada.sql(text) for text in ("SHOW TABLES", "SHOW VIEWS", "SHOW GRANTS", "SHOW ROLES", "EXPLAIN ANALYZE TABLE sales",
+    told += [ada.refusal("EXPLAIN ANALYZE TABLE sales"), ada.refusal("EXPLAIN CREATE VIEW x AS TABLE sales"),
+             ada.request("POST", "/sql", b"TABLE own")]
+    assert "partitions" not in ada.refusal("EXPLAIN CREATE TABLE x (a int) WITH (topic = 'clicks', partitions = 9)")
+    told += [ada.sql(text) for text in ("SHOW TABLES", "SHOW VIEWS", "SHOW GRANTS", "SHOW ROLES",
                                         "EXPLAIN CREATE MATERIALIZED VIEW x AS SELECT a, count(*) FROM own GROUP BY a",
                                         "DROP TABLE own CASCADE")]
     assert [text for text in map(str, told) if re.search("staff|teams|clicks|bob", text)] == []
@@ -191,7 +194,10 @@ def test_a_table_cannot_reach_the_records_of_others(admin):
     ada.sql("CREATE TABLE notes (a int); INSERT INTO notes VALUES (1)")
     bob.refusal("CREATE TABLE peek (a int) WITH (topic = 'notes')")
     assert bob.status("CREATE TABLE peek (a int) WITH (topic = '_dataprism.control')") in (400, 403)
-    ada.sql("DROP TABLE notes")
+    bob.sql("CREATE TABLE early (a int) WITH (topic = 'payments')")
+    assert "would show these records" in admin.refusal("CREATE TABLE payments (a int)", 400)
+    bob.refusal("CREATE SOURCE x WITH (connector = 'generator', kind = 'bid', topic = 'teams#3')")
+    ada.sql("BEGIN; DROP TABLE notes; CREATE TABLE notes (a int, b int); COMMIT; DROP TABLE notes")
     assert "somebody else" in bob.refusal("CREATE TABLE notes (a int)")
     assert ada.sql("CREATE TABLE notes (a int); TABLE notes")[-1] == {"a": 1}
 
@@ -248,6 +254,9 @@ def test_a_token_may_do_only_what_its_user_and_its_scope_may(admin):
     assert {row["user"] for row in ada.sql("SHOW TOKENS")} == {"ada"}
     other = next(row["id"] for row in admin.sql("SHOW TOKENS") if row["user"] == "admin")
     ada.refusal(f"DROP TOKEN '{other}'", 400)
+    hour = ada.sql("CREATE TOKEN WITH (expires = '1 hour')")[0]
+    assert User.bearing(admin.node, hour["token"]).sql("CREATE TOKEN")[0]["expires"] == hour["expires"]
+    admin.token("FOR bob").refusal("ALTER USER bob PASSWORD 'mine'")
     brief = ada.token("WITH (expires = '1 second')", keeps=True)
     until("the token's end", lambda: brief.status("SELECT 1") == 401)
 

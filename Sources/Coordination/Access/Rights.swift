@@ -1,4 +1,5 @@
 package import Dataflow
+package import Log
 
 /// What a route or a statement needs.
 package enum Demand: Hashable, Sendable {
@@ -74,6 +75,26 @@ package struct Rights: Sendable {
     package var owner: String? {
         let name: String? = given.first { $0 == user || holds(Grant(.create), policy.access.closure(of: [$0])) }
         return name == Access.admin ? nil : name ?? Access.everybody
+    }
+
+    /// A frontier names topics and counts their records. This is the part of it that these relations are made of.
+    package func part(of frontier: Frontier, below relations: [RelationID]) -> Frontier {
+        var (open, seen, topics): ([RelationID], [RelationID], [String]) = (relations, [], [PlatformTopic.clock.topic])
+        while let id: RelationID = open.popLast() {
+            guard !seen.contains(id) else { continue }
+            seen.append(id)
+            if let owner: String = id.ownerOfDeadLetters {
+                if let topic: ControlState.Topic = policy.topics[owner] { topics.append(topic.frontierName) }
+                open.append(RelationID(owner))
+            } else if let relation: Relation = policy.catalog[id] {
+                if case .table(let schema) = relation.kind {
+                    topics.append(policy.topics[schema.topic]?.frontierName ?? "")
+                }
+                open += relation.dependencies
+            }
+        }
+        let isWhole: Bool = frontier.offsets.keys.allSatisfy { topics.contains($0.topic) }
+        return isWhole ? frontier : Frontier(frontier.offsets.filter { topics.contains($0.key.topic) })
     }
 
     /// The limits that hold for it, with the role that each belongs to.

@@ -4,6 +4,7 @@ package import Log
 
 /// The answer to a ``LookUp``: one row or none.
 package struct FoundRow: Sendable {
+    package var view: RelationID
     package var result: QueryResult
     package var epoch: Epoch
     package var frontier: Frontier
@@ -55,7 +56,8 @@ extension Reads {
         guard rows.count <= 1, rows.allSatisfy({ $0.count == 1 && $0.weight(at: 0) == 1 }) else { return nil }
         let batches = rows.map { row in Delta(columns: shown.map { row.columns[$0] }, count: 1) }
         return FoundRow(
-            result: QueryResult(columns: shown.map { relation.columns[$0] }, batches: batches), epoch: serving.epoch,
+            view: name, result: QueryResult(columns: shown.map { relation.columns[$0] }, batches: batches),
+            epoch: serving.epoch,
             frontier: serving.frontier)
     }
 }

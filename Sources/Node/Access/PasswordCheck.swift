@@ -35,19 +35,23 @@ actor PasswordCheck {
             }
             try await sleep(until: end)
         }
+        // The delay includes the check, whose time would tell of the verifier.
+        let began: ContinuousClock.Instant = .now
         if PasswordVerifier.accepts(password, verifier) {
             failures[ofUser] = nil
             return true
         }
         if failures.count >= Self.entriesMax { forgetOldest() }
-        _ = fail(ofAddress) { $0 > Self.freeFailures ? .milliseconds(250) : .zero }
-        try await sleep(until: fail(ofUser) { min(.milliseconds(100 << min($0, 10)), Self.delayMax) })
+        _ = fail(ofAddress, at: began) { $0 > Self.freeFailures ? .milliseconds(250) : .zero }
+        try await sleep(until: fail(ofUser, at: began) { min(.milliseconds(100 << min($0, 10)), Self.delayMax) })
         return false
     }
 
-    private func fail(_ key: [String], delay: (Int) -> Duration) -> ContinuousClock.Instant {
+    private func fail(_ key: [String], at time: ContinuousClock.Instant, delay: (Int) -> Duration)
+        -> ContinuousClock.Instant
+    {
         let count: Int = failures[key].map { .now - $0.end < Self.memory ? $0.count + 1 : 1 } ?? 1
-        let end: ContinuousClock.Instant = .now + delay(count)
+        let end: ContinuousClock.Instant = time + delay(count)
         failures[key] = Failures(count: count, end: end)
         return end
     }

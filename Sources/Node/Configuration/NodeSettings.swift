@@ -165,7 +165,8 @@ struct NodeSettings: Sendable {
         settings.httpsPaths = https
         settings.clusterFlags = try await flags.cluster.completed(from: places)
         settings.needsLogIn =
-            settings.adminTokenFile != nil || https?.clientAuthority != nil || (servesOthers && !insecure)
+            settings.adminTokenFile != nil || https?.clientAuthority != nil
+            || (servesOthers && (!insecure || https != nil || !proxies.isEmpty))
         settings.snapshots = try await places.text("snapshots", flags.snapshots)
         settings.isSafe =
             try await places.asking("safe", "true or false") { try await reader.fetchBool(forKey: "safe") } ?? false

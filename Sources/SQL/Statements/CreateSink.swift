@@ -29,7 +29,7 @@ struct CreateSink: OwnStatement {
             {
                 throw Failure(
                     .duplicateTable,
-                    "sink \"\(other.name)\" has kept its former name \"\(sinkName.text)\" for what it writes",
+                    "sink \"\(binder.catalog.name(of: other.id))\" has kept its former name \"\(sinkName.text)\" for what it writes",
                     at: sinkName.location, hint: "Create this one with another name. You can rename it afterwards.")
             }
             let made: (Deployment, Lowering) = try Self.deployment(

@@ -98,3 +98,14 @@ extension Relation {
     /// nil if it is no table.
     var schema: TableSchema? { if case .table(let schema) = kind { schema } else { nil } }
 }
+
+extension StatementResult {
+    /// Takes out what it tells of relations that the query has not read, or that the client may not see.
+    mutating func limit(to rights: Rights?, reading relations: [RelationID]) {
+        guard let rights, !rights.mayDoAll else { return }
+        frontier = frontier.map { rights.part(of: $0, below: relations) }
+        guard !stoppedTables.isEmpty else { return }
+        let catalog: Catalog = rights.policy.catalog.limited(to: rights)
+        stoppedTables = stoppedTables.map { name in catalog[named: name].map { catalog.name(of: $0.id) } ?? name }
+    }
+}

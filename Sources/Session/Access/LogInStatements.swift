@@ -45,8 +45,11 @@ struct CreateToken: OwnStatement {
                     "permission denied: your tokens come from your identity provider")
             }
             let (secret, now): (String, Int64) = (Token.make(), WallClock.microseconds)
+            // Otherwise a token could prolong itself for ever.
+            let expires: Int64 = min(
+                now + life, context.allows(.right(.admin)) ? .max : context.rights?.expires ?? .max)
             let token: Token = Token(
-                secret, name: name, user: user ?? context.user, scope: scope, created: now, expires: now + life)
+                secret, name: name, user: user ?? context.user, scope: scope, created: now, expires: expires)
             var result: StatementResult = try await context.change(
                 [.createToken(token)], needs: [.be(token.user)], tag: "CREATE TOKEN")
             result.effect = .shown(

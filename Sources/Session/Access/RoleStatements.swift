@@ -122,8 +122,12 @@ struct AlterRole: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let operations: [AccessOperation] = try options?.bound() ?? limits
-        let need: Demand = options?.onlySetsPassword == true ? .be(name) : .right(.admin)
-        return .access("ALTER ROLE") { try await $0.change(operations, needs: [need], tag: "ALTER ROLE") }
+        return .access("ALTER ROLE") { context in
+            // A program's token must not give its user a password, which would outlive it.
+            let isOwn: Bool =
+                try options?.onlySetsPassword == true && context.policy.access[role: name]?.verifier != nil
+            return try await context.change(operations, needs: [isOwn ? .be(name) : .right(.admin)], tag: "ALTER ROLE")
+        }
     }
 }
 

@@ -60,7 +60,18 @@ extension Caller {
     ) async throws(SessionError) -> [Demand] {
         deployment.relation.owner = rights.owner
         var demands: [Demand] = [.right(.create)] + reach(of: deployment)
+        if rights.owner == Access.everybody, rights.allows(.right(.create)) {
+            let error: SessionError = SessionError(
+                .statement, .insufficientPrivilege,
+                "permission denied: none of the roles of \"\(rights.user)\" could own the relation",
+                hint: "Grant CREATE to a role that the identity provider names.")
+            throw await refused(error, rights, "create \(deployment.relation.name)")
+        }
         guard !rights.mayDoAll, let topic: String = deployment.relation.schema?.topic else { return demands }
+        // The dead letters of a topic and of a relation are told apart by their names alone.
+        if topic.contains("#") || catalog[RelationID(topic)].map({ $0.schema == nil }) == true {
+            demands.append(.right(.admin))
+        }
         // A table shows all records of its topic, whoever has written them.
         let others: [Demand] = catalog.ordered.filter { $0.schema?.topic == topic }.map { .own($0.id) }
         demands += others
@@ -71,7 +82,9 @@ extension Caller {
         } catch {
             throw SessionError(error)
         }
-        let owner: String = rights.policy.access.formerOwners[topic] ?? Access.admin
+        // The same transaction may drop its tables.
+        let last: Relation? = rights.policy.catalog.ordered.last { $0.schema?.topic == topic }
+        let owner: String = (last == nil ? rights.policy.access.formerOwners[topic] : last?.owner) ?? Access.admin
         guard !rights.roles.contains(owner) || owner == Access.admin else { return demands }
         throw await refused(
             SessionError(
@@ -102,7 +115,10 @@ extension Caller {
             case "generator", "blackhole": return secrets
             case "file": return [.right(.files)] + secrets
             // So a new connector is never open by accident.
-            default: return [.right(.addresses)] + secrets
+            default:
+                // The address may be that of the Kafka which has the log.
+                let isOwn: Bool = given.values.contains { $0.contains(Coordinator.reservedPrefix) }
+                return [.right(isOwn ? .admin : .addresses)] + secrets
             }
         }
     }

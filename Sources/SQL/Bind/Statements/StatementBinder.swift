@@ -6,11 +6,28 @@ extension Catalog {
         guard let reason: String = refusal?(use, id) else { return }
         throw Failure(.insufficientPrivilege, "permission denied: \(reason)", at: location)
     }
+
+    /// A plan shows the conditions of inlined views, so the client must also be allowed to read what these read.
+    fileprivate var forPlans: Catalog {
+        guard let refusal else { return self }
+        var catalog: Catalog = self
+        catalog.refusal = { use, id in
+            if let reason: String = refusal(use, id) { return reason }
+            var (open, seen): ([RelationID], Set<RelationID>) = (use == .read ? [id] : [], [])
+            while let next: RelationID = open.popLast() {
+                guard seen.insert(next).inserted else { continue }
+                guard refusal(.read, next) == nil else { return "the plan would show what \(name(of: id)) hides" }
+                if self[next]?.kind == .view { open += self[next]?.dependencies ?? [] }
+            }
+            return nil
+        }
+        return catalog
+    }
 }
 
 /// Gives one statement its meaning for a catalog.
 package struct StatementBinder {
-    package let catalog: Catalog
+    package private(set) var catalog: Catalog
     package let connectors: [ConnectorDescription]
     /// The statement as typed.
     package let text: String
@@ -31,7 +48,7 @@ package struct StatementBinder {
         case .show(let name, let location): return .show(try ShowBinder.bind(name, location, catalog: catalog))
         case .explain(let inner, isAnalyze: false): return try explain(inner)
         case .explain(.query(let query), isAnalyze: true):
-            let (plan, relations, lowering) = try ViewBinder.bind(query, catalog: catalog)
+            let (plan, relations, lowering) = try ViewBinder.bind(query, catalog: catalog.forPlans)
             return .analyze(plan, relations: relations, Self.lines(plan, lowering))
         case .explain:
             throw .unsupported(
@@ -128,7 +145,7 @@ package struct StatementBinder {
         switch syntax {
         case .query, .createTable, .createView, .own:
             var explaining = self
-            explaining.isExplained = true
+            (explaining.isExplained, explaining.catalog) = (true, catalog.forPlans)
             if case .explain(let lines) = try explaining.bind(syntax) { return .explain(lines) }
         case .drop, .insert, .explain, .show, .session: break
         }

@@ -219,6 +219,13 @@ enum TableBinder {
         let location = create.options.first { $0.name == "topic" }?.location ?? create.name.location
         for relation in catalog.ordered {
             guard case .table(let other) = relation.kind, other.topic == schema.topic else { continue }
+            try catalog.check(.read, relation.id, at: location)
+            if let owner: String = relation.owner, !create.options.contains(where: { $0.name == "topic" }) {
+                throw Failure(
+                    .invalidTableDefinition,
+                    "table \"\(relation.name)\" of \"\(owner)\" reads topic \"\(schema.topic)\", and would show these records",
+                    at: location, hint: "Drop that table, or name this one's topic with topic = '…'.")
+            }
             // The two would share their records, and nobody has asked for that.
             if relation.name != other.name, other.name == other.topic,
                 !create.options.contains(where: { $0.name == "topic" })
