@@ -82,13 +82,13 @@ def change(node, luck):
 
 def deploy(node, folder, form):
     statements = [f"CREATE TABLE added ({declared(ALL)})", f"CREATE TABLE kept (id int PRIMARY KEY, {declared(ALL)})"]
-    blanks = ", blank_lines = 'read'" if form == "csv" else ""
+    reading = ", header = 'true', blank_lines = 'read'" if form == "csv" else ""
     for name, (columns, key, query) in VIEWS.items():
         unique = f", UNIQUE NULLS NOT DISTINCT ({', '.join(key)})" if key else ""
         statements += [
             f"CREATE MATERIALIZED VIEW {name} AS {query}",
             f"CREATE SINK {name}_out FROM {name} WITH (connector = 'file', path = '{folder}', format = '{form}', interval = '0 s')",
-            f"CREATE TABLE {name}_copy ({declared(columns)}{unique}) WITH (format = '{form}'{blanks})"]
+            f"CREATE TABLE {name}_copy ({declared(columns)}{unique}) WITH (format = '{form}'{reading})"]
     node.deploy(";\n".join(statements))
 
 
