@@ -198,9 +198,14 @@ def test_named_proxy_says_who_its_client_is(bare):
     assert access(bare, Authorization="Bearer dp_wrong", X_Forwarded_For="127.0.0.66, 127.0.0.77:4711, 127.0.0.1")["status"] == 401
     # These headers mean nothing from another address.
     connection = http.client.HTTPConnection(bare.host, bare.port, timeout=PATIENCE_SECONDS, source_address=("127.0.0.2", 0))
-    connection.request("POST", "/sql", b"SHOW ALL ACCESS", admin | {"X-Forwarded-Proto": "http"})
+    connection.request("POST", "/sql", b"SHOW ALL ACCESS", admin | {"X-Forwarded-Proto": "http", "X-Forwarded-For": "127.0.0.88"})
     assert connection.getresponse().status == 200
     connection.close()
+
+    def addresses():
+        return {json.loads(line).get("address") for line in bare.request("POST", "/sql", b"SHOW ALL AUDIT", admin)[2].splitlines()}
+
+    until("both clients in the audit log", lambda: addresses() - {"127.0.0.1"} == {"127.0.0.77", "127.0.0.2"})
 
 
 def test_init_makes_a_closed_cluster_and_renews_its_certificates(folder):
