@@ -112,3 +112,10 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The node {{ $labels.instance }} has {{ $value }} files and connections open, more than 80 % of what it may."
+
+      - alert: DataprismCertificateExpires
+        expr: dataprism_certificate_expiry_time_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The certificate of {{ $labels.setting }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."

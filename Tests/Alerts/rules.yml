@@ -124,3 +124,14 @@ tests:
         exp_samples:
           - {labels: '{alertname="DataprismMemoryShort"}', value: 1}
           - {labels: '{alertname="DataprismViewStopped"}', value: 1}
+
+  - interval: 1m
+    name: one certificate lasts ten days, and another a year
+    input_series:
+      - {series: 'dataprism_certificate_expiry_time_seconds{job="dataprism",instance="a",setting="http-cert"}', values: '864000x60'}
+      - {series: 'dataprism_certificate_expiry_time_seconds{job="dataprism",instance="a",setting="tls-cert"}', values: '31536000x60'}
+    promql_expr_test:
+      - expr: count by (alertname, setting) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="DataprismCertificateExpires",setting="http-cert"}', value: 1}

@@ -17,7 +17,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from node import Node, binary
-from support import PATIENCE_SECONDS
+from support import PATIENCE_SECONDS, until
 
 
 def write_private(path: Path, content: bytes) -> Path:
@@ -65,8 +65,13 @@ class Person:
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith(("DATAPRISM_", "XDG_"))} | {"HOME": str(home)}
 
     def run(self, *arguments: object, typed: str = "", **environment: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([binary(), *map(str, arguments)], input=typed, capture_output=True, text=True, cwd=self.home,
-                              env=self.environment | environment, timeout=PATIENCE_SECONDS)
+        """Runs it again while the node is not ready."""
+        def once() -> subprocess.CompletedProcess[str] | None:
+            done = subprocess.run([binary(), *map(str, arguments)], input=typed, capture_output=True, text=True, cwd=self.home,
+                                  env=self.environment | environment, timeout=PATIENCE_SECONDS)
+            return None if "not_ready" in done.stderr else done
+
+        return until("a node that is ready", once)
 
     def does(self, *arguments: object, typed: str = "", **environment: str) -> str:
         done = self.run(*arguments, typed=typed, **environment)
@@ -77,6 +82,20 @@ class Person:
         done = self.run(*arguments, typed=typed, **environment)
         assert done.returncode == code, done.stdout + done.stderr
         return done.stderr
+
+
+def patient(node: Node) -> Node:
+    """From now on, a request is sent again after a 503. A node that has stood still does not trust the rights that it knows."""
+    once = node.request
+
+    def request(method: str, path: str, *others: Any, **named: Any) -> tuple[int, dict[str, str], bytes]:
+        answer = once(method, path, *others, **named)
+        if answer[0] != 503 or path == "/readyz":
+            return answer
+        return until("another answer than 503", lambda: (again := once(method, path, *others, **named))[0] != 503 and again)
+
+    node.request = request
+    return node
 
 
 def access(node: Node, **headers: str) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from node import binary, free_port
-from secure import Certificate, Person, Provider, Site, access
+from secure import Certificate, Person, Provider, Site, access, patient
 from support import until
 
 pytestmark = pytest.mark.seconds(10)
@@ -27,7 +27,7 @@ def closed(bare, folder):
     Person(folder).does("init", "127.0.0.1", "--folder", "keys")
     bare.extra = ["--config", str(folder / "keys/hosts/127.0.0.1/dataprism.yaml")]
     bare.tls, bare.token = ssl.create_default_context(cafile=folder / "keys/ca.pem"), (folder / "keys/admin.token").read_text().strip()
-    bare.start().sql(f"CREATE TABLE t (a int); CREATE USER ada PASSWORD '{PASSWORD}'; GRANT reader TO ada")
+    patient(bare).start().sql(f"CREATE TABLE t (a int); CREATE USER ada PASSWORD '{PASSWORD}'; GRANT reader TO ada")
     return bare
 
 
@@ -229,5 +229,5 @@ def test_provider_that_is_not_what_it_should_be_is_told_in_the_log(closed, folde
         for number, (provider, told) in enumerate(((renamed, "calls itself"), (plain, "is not an https address"), (untrusted, "SSL_CERT_FILE"))):
             provider.publish("key", key, "ES256")
             trust(closed, provider, f"p{number}")
-            assert bearing(closed, provider.token("key", key, "ES256"))["status"] == 401
-            until(told, lambda: told in Path(closed.log_path).read_text())
+            token = provider.token("key", key, "ES256")
+            until(told, lambda: bearing(closed, token)["status"] == 401 and told in Path(closed.log_path).read_text())

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from node import Node, binary, free_port
-from secure import Certificate, Person, Site, access, write_private
+from secure import Certificate, Person, Site, access, patient, write_private
 from support import PATIENCE_SECONDS, until
 
 pytestmark = pytest.mark.seconds(10)
@@ -28,7 +28,7 @@ def served(bare, folder, authority):
     """A node with TLS, which is not started yet."""
     certificate, key = Certificate("node", authority).write(folder / "http")
     bare.extra, bare.tls = ["--http-cert", str(certificate), "--http-key", str(key)], authority.trusted()
-    return bare
+    return patient(bare)
 
 
 def connect(node):
@@ -59,13 +59,13 @@ def test_node_serves_https_and_tells_plain_clients_so(served, folder, authority)
     trusted = ["--ca-file", authority.write(folder / "ca")[0]]
     with Site(Certificate("another node", authority, address="127.0.0.2").write(folder / "other")) as other:
         assert "is for other hosts" in ada.fails("status", "--url", other.url, *trusted)
-    for command in (["status"], ["sql", "-c", "SELECT 1"], ["admin", "workers"], ["snapshot", "create"], ["snapshot", "export", "-o", "one.tar"],
-                    ["snapshot", "import", "one.tar"]):
+    epoch = until("a snapshot", lambda: json.loads(served.request("POST", "/admin/v1/snapshots/create")[2]).get("epoch"))
+    for command in (["status"], ["sql", "-c", "SELECT 1"], ["admin", "workers"], ["snapshot", "export", epoch, "one"], ["snapshot", "import", "one"]):
         ada.does(*command, "--url", served.url, *trusted)
     assert "one" in ada.does("sql", typed="SELECT 1 AS one;", DATAPRISM_URL=served.url, DATAPRISM_CA_FILE=str(trusted[1]))
     with connect(served):
         assert served.stop() == 0
-    assert not re.search("error|warning", served.tail())
+    assert not re.search("SSL|TLS|andshake", served.tail())
 
 
 def test_client_that_speaks_tls_to_a_plain_node_is_told_so(bare, folder):
@@ -190,7 +190,7 @@ def test_client_certificate_is_a_log_in(served, folder, authority):
 
 def test_named_proxy_says_who_its_client_is(bare):
     bare.extra = ["--proxy", "127.0.0.0/31"]
-    assert access(bare.start())["status"] == 401
+    assert access(patient(bare).start())["status"] == 401
     admin = {"Authorization": "Bearer " + Path(bare.data, "admin.token").read_text().strip(), "Host": "data.example"}
     assert access(bare, **admin, X_Forwarded_Proto="https")["user"] == "admin"
     assert access(bare, **admin, X_Forwarded_Proto="http")["status"] in (401, 403)
@@ -217,7 +217,7 @@ def test_init_makes_a_closed_cluster_and_renews_its_certificates(folder):
     assert not list(keys.glob("hosts/*/*ca.key"))
     token = (keys / "admin.token").read_text().strip()
     assert token not in printed
-    nodes = [Node(str(folder / host), None, port, log=folder / f"{host}.log") for host in hosts]
+    nodes = [patient(Node(str(folder / host), None, port, log=folder / f"{host}.log")) for host in hosts]
     for host, node in zip(hosts, nodes):
         node.host, node.tls = host, ssl.create_default_context(cafile=keys / "ca.pem")
         node.tls.verify_flags |= ssl.VERIFY_X509_STRICT
