@@ -83,7 +83,10 @@ private final class PickyServer: Poster {
                 ?? "{" + mark + String(decoding: (key ?? []).dropFirst().dropLast(), as: UTF8.self) + ","
         }
         let dead = try await SinkLog.deadLetters(of: sink, log) { _ in true }
-        return (server.lines + messages, dead.map { TextFormat.string($0.columns[2].datum(at: 0)) })
+        return (
+            server.lines + messages,
+            dead.flatMap { rows in (0..<rows.count).map { TextFormat.string(rows.columns[2].datum(at: $0)) } }
+        )
     }
 
     private static func lastLines(of input: ModelInput) throws -> [String] {
@@ -112,7 +115,8 @@ private final class PickyServer: Poster {
 
     @Test(arguments: ["http", "kafka"], 0..<12 as Range<UInt64>)
     func eachChangeArrivesOrIsADeadLetter(connector: String, seed: UInt64) async throws {
-        let input = ModelInput(seed: seed, epochs: Self.epochs)
+        // Only with Kafka's marks does a whole slice not depend on the workers.
+        let input = ModelInput(seed: seed, epochs: Self.epochs, movesRows: connector == "kafka")
         let (lines, dead) = try await Self.run(connector, key: [], skips: true, input, seed: seed)
         #expect(!dead.isEmpty && dead.allSatisfy { Self.isBad(Array($0.utf8)) })
         var counts: [String: Int] = [:]

@@ -33,7 +33,11 @@ final class ModelInput: SinkFeed {
     /// Rung when it is over.
     let end = Doorbell()
 
-    init(seed: UInt64, epochs: Int) {
+    /// Whether a batch may have a row that goes from one worker to another, which it lacks with other workers.
+    private let movesRows: Bool
+
+    init(seed: UInt64, epochs: Int, movesRows: Bool = false) {
+        self.movesRows = movesRows
         state = Mutex(State(rng: SinkRandom(seed: seed)))
         epochsMax = epochs
     }
@@ -74,7 +78,12 @@ final class ModelInput: SinkFeed {
         after epoch: Epoch, upTo point: SinkPoint?
     ) throws(ConnectorError) -> (upTo: SinkPoint, changes: [Delta]) {
         let end = if let point { point } else { try newest() }
-        return (end, changes(after: epoch, upTo: end.epoch))
+        let net = changes(after: epoch, upTo: end.epoch)
+        guard movesRows, state.withLock({ Bool.random(using: &$0.rng) }), !net.isEmpty else { return (end, net) }
+        let row = [
+            Column.repeating(.bigint(-1), type: .bigint, count: 1), .repeating(.text("moved"), type: .text, count: 1),
+        ]
+        return (end, net + [Delta(columns: row, count: 1), Delta(columns: row, count: 1).negated()])
     }
 
     func laterChanges(after epoch: Epoch) throws(ConnectorError) -> [Delta] {

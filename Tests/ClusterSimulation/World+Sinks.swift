@@ -171,7 +171,9 @@ extension World {
         case .publish(let record):
             // A batch is one row here, so nothing is behind that.
             if record.part?.slice == 1 { break }
-            if !isLiveness, sinks.targets[.init(sink)]?.batches[record.to.epoch] == nil, sinks.refusals.chance(50) {
+            if !isLiveness, sinks.targets[.init(sink)]?.batches[record.to.epoch] == nil,
+                sinks.refusals.chance(record.part == nil ? 60 : 700)
+            {
                 var error = ConnectorError("it is not wanted")
                 error.refusal = SinkRefusal(
                     part: SinkPart(slices: 1, slice: 0, rows: 0..<1, size: 1), row: Delta(columns: [], count: 1),

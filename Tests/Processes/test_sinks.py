@@ -97,6 +97,22 @@ def test_sink_goes_on_when_its_row_is_corrected_deleted_or_accepted(node):
     assert node.sql('SELECT * FROM "out.dead"') == []
 
 
+def test_sink_waits_at_the_same_row_with_other_workers(node):
+    target = Picky()
+    node.workers = 3
+    node.deploy(f"""CREATE TABLE t (id int PRIMARY KEY, v text); CREATE VIEW p AS SELECT v FROM t;
+        CREATE SINK out FROM p WITH ({target.options});""")
+    push(node, "t", [{"id": number, "v": f"a{number}"} for number in range(12)])
+    target.has(rows := [{"v": f"a{number}"} for number in range(12)])
+    # The values change places. With one worker, that is no change.
+    push(node, "t", [*({"id": 11 - number, **row} for number, row in enumerate(rows)), {"id": 20, "v": "bad"}, {"id": 21, "v": "z"}])
+    waits_at(node, "bad")
+    node.kill()
+    node.workers, target.status = 1, None
+    node.start()
+    target.has([*rows, {"v": "bad"}, {"v": "z"}])
+
+
 @pytest.mark.parametrize(("answer", "code"), [(400, "22000"), (413, "54000")])
 def test_refused_rows_become_dead_letters_once(answer, code, node):
     target = Picky(answer)

@@ -61,28 +61,28 @@ actor HTTPSink: SinkTarget {
             part?.slices ?? note.first.flatMap { Int($0) } ?? SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax)
         let isOld: Bool = note.count == 1 && note[0].first != "+"
         let kept: KeptText =
-            kept ?? KeptText(SinkText(batch, of: sink, format, slices: max(count, 1), repeatsOldBatch: isOld))
+            kept?.ifValid(for: batch)
+            ?? KeptText(SinkText(batch, of: sink, format, slices: max(count, 1), repeatsOldBatch: isOld), of: batch)
         self.kept = kept
         let name: String = "\(sink.plainName)-\(note.count > 1 ? String(note[1]) : "\(sink.id)")-\(epoch)"
         begun.slices = max(begun.slices, part?.slice ?? 0)
-        if let rows: Range<Int> = part?.rows { return try await post(rows, ofSlice: begun.slices, kept, name: name) }
+        if part?.rows != nil { return try await post(begun.slices, part, kept, name: name) }
         while begun.slices < kept.text.sliceCount {
-            try await post(nil, ofSlice: begun.slices, kept, name: name)
+            try await post(begun.slices, part, kept, name: name)
             begun.slices += 1
         }
         self.kept = nil
     }
 
-    /// Posts some rows of a slice, or all.
-    private func post(_ range: Range<Int>?, ofSlice slice: Int, _ kept: KeptText, name: String)
-        async throws(ConnectorError)
-    {
+    /// Posts a slice, or the part's rows of it.
+    private func post(_ slice: Int, _ part: SinkPart?, _ kept: KeptText, name: String) async throws(ConnectorError) {
+        let range: Range<Int>? = part?.rows
         let rows: SinkRows = kept.rows(ofSlice: slice)
         var body: [UInt8] = kept.text.header
         let count: Int = rows.append(range, to: &body)
         guard count > 0 else { return }
         var key: String = "\(name)-\(slice)"
-        if let range, count < rows.count { key += "-\(range.lowerBound)-\(count)" }
+        if part?.slice == slice { key += "-\(range?.lowerBound ?? 0)-\(count)" }
         let answer: PostAnswer = try await post(body, key: key)
         guard !(200...299).contains(answer.status) else { return }
         notBefore = answer.retryAfter.map { .now + $0 }

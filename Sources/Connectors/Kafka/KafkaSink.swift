@@ -133,7 +133,8 @@ package actor KafkaSink: SinkTarget {
     package func publish(_ batch: SinkBatch) async throws(ConnectorError) {
         guard let producer else { throw ConnectorError("Kafka: a batch was not prepared") }
         let kept: KeptText =
-            kept ?? KeptText(SinkText(batch, of: sink, format, slices: progress.slices, isMessages: true))
+            kept?.ifValid(for: batch)
+            ?? KeptText(SinkText(batch, of: sink, format, slices: progress.slices, isMessages: true), of: batch)
         self.kept = kept
         let (hasKey, part): (Bool, Range<Int>?) = (!sink.key.isEmpty, batch.record.part?.rows)
         while progress.arrived < progress.slices {

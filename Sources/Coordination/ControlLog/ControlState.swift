@@ -405,12 +405,9 @@ package struct ControlState: Sendable {
         let name = deployment.relation.name
         var own: Set<OperatorID> = []
         let known = catalog.known
-        let takesDeadLetters: Bool = deployment.graph.nodes.contains {
-            if case .sink(let sink) = $0.kind { sink.deadLetters == .ofTable } else { false }
-        }
         func isOffered(_ id: OperatorID) -> Bool {
             known.isShareable(id) || catalog.relations.values.contains { $0.node == id }
-                || takesDeadLetters && topics.values.contains { $0.tables.contains { $0.node == id } }
+                || deployment.takesDeadLetters && topics.values.contains { $0.tables.contains { $0.node == id } }
         }
         for node in deployment.graph.nodes {
             guard node.id.rawValue >= catalog.nextOperator, own.insert(node.id).inserted else {

@@ -50,5 +50,17 @@ extension [CatalogOperation] {
     var onlyDrop: Bool { allSatisfy { if case .drop = $0 { true } else { false } } }
 
     /// Whether an ``EarlierChange`` can say the same.
-    var fitEarlierRecords: Bool { onlyDrop || onlyCreate && !deployments.contains(where: \.relation.hasNumber) }
+    var fitEarlierRecords: Bool { onlyDrop || onlyCreate && deployments.allSatisfy(\.fitsEarlierRecords) }
+}
+
+extension Deployment {
+    /// Earlier builds pass over fields that they do not know, and would run something else.
+    fileprivate var fitsEarlierRecords: Bool {
+        if case .table(let schema) = relation.kind, schema.hasNullKeys == true { return false }
+        return !relation.hasNumber && !takesDeadLetters
+    }
+
+    var takesDeadLetters: Bool {
+        graph.nodes.contains { if case .sink(let sink) = $0.kind { sink.deadLetters != nil } else { false } }
+    }
 }

@@ -50,6 +50,9 @@ final class Lowering {
         return id
     }
 
+    /// Names a deployed operator of a table or view for EXPLAIN.
+    func read(_ node: GraphNode) { titles[node.id] = "Read \(catalog.name(of: node.owner))" }
+
     /// Removes operators that nothing on the way to `root` reads, because their readers existed already.
     func finish(_ root: OperatorID) {
         self.root = root

@@ -45,6 +45,7 @@ struct DeadLetterInput {
             let sources: [GraphNode] = catalog.nodes.filter {
                 if case .source(let table) = $0.kind { ids.contains(table) } else { false }
             }
+            sources.forEach(lowering.read)
             return SinkSource(
                 inputs: sources.map(\.id), columns: TableSchema.deadLetterColumns, isAppendOnly: true,
                 dependencies: ids.sorted(), deadLetters: kind)
@@ -53,6 +54,7 @@ struct DeadLetterInput {
         // The errors behind a view or a table are its own.
         var (needed, own): (Set<OperatorID>, [GraphNode]) = (Set(last), [])
         for node in catalog.nodes.reversed() where needed.contains(node.id) {
+            lowering.read(node)
             if case .view = node.kind { continue }
             if case .table = catalog[node.owner]?.kind { continue }
             needed.formUnion(node.inputs)

@@ -8,7 +8,9 @@ struct SinkCorrections {
     private let batch: [Delta]
     /// Of the batch's rows, if they have a key.
     private var keys: [EncodedKeys] = []
-    /// The hashes of the later changes. A false hit does no harm: the row only comes with the next batch.
+    /// Where they are, in the order of their hashes.
+    private var places: [(hash: UInt64, delta: Int32, row: Int32)] = []
+    /// The sorted hashes of the later changes. A false hit does no harm: the row only comes with the next batch.
     private var later: [UInt64] = []
 
     init(_ batch: [Delta], of sink: SinkDefinition) {
@@ -34,22 +36,41 @@ struct SinkCorrections {
             let keys: EncodedKeys = encode(delta)
             for row in 0..<delta.count { later.append(hash(keys, row, isRemoved: delta.weight(at: row) < 0)) }
         }
+        later.sort()
     }
 
-    func hasChanged(_ row: Delta) -> Bool { later.contains(hash(encode(row), 0, isRemoved: row.weight(at: 0) > 0)) }
+    func hasChanged(_ row: Delta) -> Bool {
+        let wanted: UInt64 = hash(encode(row), 0, isRemoved: row.weight(at: 0) > 0)
+        return later[Self.first(of: later.count) { later[$0] >= wanted }...].first == wanted
+    }
 
     /// The changes that a written row stands for. With a key, that is also the removal of the row that it replaces.
     mutating func changes(behind row: Delta) -> [Delta] {
         guard hasKey else { return [row] }
-        if keys.isEmpty { keys = batch.map(encode) }
+        if keys.isEmpty {
+            keys = batch.map(encode)
+            for (delta, keys) in keys.enumerated() {
+                for row in 0..<keys.count { places.append((keys.hash(at: row), Int32(delta), Int32(row))) }
+            }
+            places.sort { $0.hash < $1.hash }
+        }
         let wanted: EncodedKeys = encode(row)
+        let hash: UInt64 = wanted.hash(at: 0)
+        let alike = places[Self.first(of: places.count) { places[$0].hash >= hash }...].prefix { $0.hash == hash }
         return withExtendedLifetime(wanted) {
-            zip(batch, keys).compactMap { delta, keys in
-                let same: [Int32] = (0..<Int32(delta.count)).filter {
-                    keys.hashes[Int($0)] == wanted.hashes[0] && SinkText.Key(keys, Int($0)) == SinkText.Key(wanted, 0)
-                }
-                return same.isEmpty ? nil : same.withUnsafeBufferPointer { delta.gather($0) }
+            alike.filter { SinkText.Key(keys[Int($0.delta)], Int($0.row)) == SinkText.Key(wanted, 0) }.map { place in
+                [place.row].withUnsafeBufferPointer { batch[Int(place.delta)].gather($0) }
             }
         }
+    }
+
+    /// The first index from which on the test holds, or `count`.
+    private static func first(of count: Int, _ holds: (Int) -> Bool) -> Int {
+        var (low, high): (Int, Int) = (0, count)
+        while low < high {
+            let middle: Int = (low + high) / 2
+            if holds(middle) { high = middle } else { low = middle + 1 }
+        }
+        return low
     }
 }

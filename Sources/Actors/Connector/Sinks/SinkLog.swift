@@ -11,7 +11,8 @@ package actor SinkLog {
     private let writer: any LogWriter
     private let partition: TopicPartition
     private let deadLetters: TopicPartition
-    private var hasDeadLetters: Bool = false
+    /// The offset of the last dead letter. nil until this has appended one.
+    private var lastLetter: Int64?
     /// By the last epoch of the batch that has left them.
     private var left: [Epoch: LeftRows] = [:]
     /// The last batch when this was opened.
@@ -26,6 +27,8 @@ package actor SinkLog {
 
     /// The most bytes of rows that one batch may leave to the next.
     static let leftBytesMax: Int = 64 << 20
+    /// The dead letters within so many offsets of the newest count. Older ones go a little later, because of readers.
+    private static let (lettersMax, lettersSlack): (Int64, Int64) = (100_000, 10_000)
     /// Any log takes a record of this size.
     private static let pieceBytes: Int = 256 << 10
 
@@ -58,13 +61,16 @@ package actor SinkLog {
         deadLetters = TopicPartition(dead, 0)
     }
 
-    /// Passes on all records that have a key.
+    /// Passes on the records that have a key, as far as they are within `count` offsets of the end. Returns whether there
+    /// were offsets before those.
+    @discardableResult
     private static func read(
-        _ partition: TopicPartition, _ log: any EventLog, isolation: isolated (any Actor)? = #isolation,
+        _ partition: TopicPartition, _ log: any EventLog, last count: Int64 = .max,
+        isolation: isolated (any Actor)? = #isolation,
         _ body: (_ key: String, _ value: [UInt8], _ offset: Int64) throws(LogError) -> Void
-    ) async throws(LogError) {
-        guard let bounds: PartitionBounds = try await log.bounds([partition])[partition] else { return }
-        var offset: Int64 = bounds.earliest
+    ) async throws(LogError) -> Bool {
+        guard let bounds: PartitionBounds = try await log.bounds([partition])[partition] else { return false }
+        var offset: Int64 = max(bounds.earliest, bounds.end - count)
         while offset < bounds.end {
             let batches: [RecordBatch] = try await log.read(partition, from: offset, bytesMax: 1 << 20)
             for batch in batches.compactMap({ $0.slice(offset..<bounds.end) }) {
@@ -74,6 +80,7 @@ package actor SinkLog {
             }
             offset = batches.last?.end ?? bounds.end
         }
+        return bounds.end > count
     }
 
     private static func add(_ key: String, _ piece: [UInt8], at offset: Int64, to left: inout [Epoch: LeftRows]) {
@@ -113,27 +120,31 @@ package actor SinkLog {
 
     /// Also adds a row of ``TableSchema/rowErrorColumns`` to the dead letters.
     func append(_ record: SinkRecord, deadLetter: Delta, at place: String) async throws(LogError) {
-        if !hasDeadLetters { try await log.createTopic(deadLetters.topic, TopicConfiguration(partitions: 1)) }
-        hasDeadLetters = true
+        if lastLetter == nil { try await log.createTopic(deadLetters.topic, TopicConfiguration(partitions: 1)) }
         var (bytes, letter): ([UInt8], RecordSet) = ([], RecordSet())
         DeltaCodec.encode(deadLetter, to: &bytes)
         letter.append(key: Array(place.utf8), value: bytes)
-        try await append(record, after: RecordSet(), with: [PartitionAppend(partition: deadLetters, records: letter)])
+        let needed: Int64 = max(0, (lastLetter ?? 0) - Self.lettersMax - Self.lettersSlack)
+        let other = PartitionAppend(partition: deadLetters, records: letter, neededFrom: needed)
+        lastLetter = try await append(record, after: RecordSet(), with: [other]).last
     }
 
+    /// Returns the first offset in each partition.
+    @discardableResult
     private func append(_ record: SinkRecord, after pieces: RecordSet, with others: [PartitionAppend])
-        async throws(LogError)
+        async throws(LogError) -> [Int64]
     {
         var records: RecordSet = pieces
         records.append(value: record.encoded)
         let epochs: [Epoch] = record.epochsWithRows
         let needed: Int64 = epochs.compactMap { left[$0]?.firstOffset }.min() ?? .max
         let own = PartitionAppend(partition: partition, records: records, neededFrom: needed)
-        let offset: Int64 = try await writer.append([own] + others, idempotency: nil).firstOffsets[0]
+        let offsets: [Int64] = try await writer.append([own] + others, idempotency: nil).firstOffsets
         left = left.filter { epochs.contains($0.key) }
         for case (let key?, let piece?) in pieces.records {
-            Self.add(String(decoding: key, as: UTF8.self), piece, at: offset, to: &left)
+            Self.add(String(decoding: key, as: UTF8.self), piece, at: offsets[0], to: &left)
         }
+        return offsets
     }
 
     // MARK: Reads
@@ -154,19 +165,29 @@ package actor SinkLog {
         of sink: SinkDefinition, _ log: any EventLog, fits: @Sendable (_ bytes: Int) -> Bool
     ) async throws(LogError) -> [Delta] {
         let topic: String = topics(of: sink, in: log).deadLetters
-        var (rows, places, bytes): ([Delta], Set<String>, Int) = ([], [], 0)
+        let columns: [ColumnBuilder] = TableSchema.rowErrorColumns.map { ColumnBuilder(type: $0.type) }
+        var (places, bytes, hasOlder): (Set<String>, Int, Bool) = ([], 0, false)
         do throws(LogError) {
-            try await read(TopicPartition(topic, 0), log) { (place, value, _) throws(LogError) in
-                guard places.insert(place).inserted else { return }
-                let letter: [Delta] = try decode(value)
-                bytes += letter.reduce(0) { $0 + $1.byteCount }
+            hasOlder = try await read(TopicPartition(topic, 0), log, last: lettersMax) {
+                (place, value, _) throws(LogError) in
+                guard let letter: Delta = try decode(value).first, places.insert(place).inserted else { return }
+                bytes += value.count
                 guard fits(bytes) else { throw LogError(.recordTooLarge, "the dead letters do not fit in memory") }
-                rows += letter
+                for (column, value) in zip(columns, letter.columns) { column.append(value.datum(at: 0)) }
             }
         } catch  where error.code == .topicUnknown {
             return []
         }
-        return rows
+        if hasOlder {
+            let note: [String] = [
+                SQLState.programLimitExceeded.text, "older dead letters of this sink were deleted", "",
+            ]
+            for (column, text) in zip(columns, note) { column.append(text) }
+        }
+        let all = Delta(columns: columns.map { $0.finish() }, count: places.count + (hasOlder ? 1 : 0))
+        return stride(from: 0, to: all.count, by: Delta.rowsMax).map { first in
+            (first..<all.count).prefix(Delta.rowsMax).map { Int32($0) }.withUnsafeBufferPointer { all.gather($0) }
+        }
     }
 }
 

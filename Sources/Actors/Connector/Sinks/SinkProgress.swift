@@ -245,6 +245,11 @@ package struct SinkProgress: Sendable {
 
     private mutating func narrow(_ batch: SinkRecord, _ error: ConnectorError) {
         var batch = batch
+        if batch.part == nil, !sink.isAppendOnly, let part: SinkPart = error.refusal?.part {
+            // The numbers of its rows count only once it is netted.
+            batch.part = SinkPart(slices: part.slices, slice: part.slice)
+            return step = .open(batch)
+        }
         batch.part = error.refusal?.part
         guard batch.part?.rows?.count == 1 else {
             batch.part = batch.part?.firstHalf

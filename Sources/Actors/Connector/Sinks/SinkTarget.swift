@@ -59,7 +59,8 @@ package struct SinkRecord: Sendable, Hashable {
     package var note: String?
     /// Whether rows of different workers cancel each other in it.
     package var isNetted = false
-    /// nil unless the target has refused rows of it.
+    /// nil unless the target has refused rows of it. From then on its rows are netted, so that their numbers do not depend
+    /// on the workers. Rows that cancel each other are in the same slice.
     package var part: SinkPart?
     /// Whether it has left rows to the next batch, and whether it has such rows of the batch before. ``SinkLog`` keeps them.
     package var leavesRows: Bool = false

@@ -33,6 +33,7 @@ package actor SinkTask {
     private var progress: SinkProgress
     /// Of the batch that is on its way.
     private var changes: [Delta] = []
+    private var isNetted: Bool = false
     /// nil until a row of that batch is refused.
     private var corrections: SinkCorrections?
     /// The newest epoch that `corrections` knows, and when they may be read again, in nanoseconds.
@@ -91,10 +92,11 @@ package actor SinkTask {
             let left: [Delta] = try await logging { () async throws(LogError) in try await log.rows(leftAt: epoch) }
             let (point, new) = try await feed.changes(after: epoch, upTo: end)
             let (gross, nets): ([Delta], Bool) = (left + new, nets || !left.isEmpty)
-            changes = nets ? netted(gross) : gross
+            (changes, isNetted) = (nets ? netted(gross) : gross, nets)
             let count: Int64 = SinkBatch.count(changes)
             return .taken(upTo: point, count: count, gross: nets ? SinkBatch.count(gross) : count)
         case .prepare(let record):
+            if record.part != nil, !isNetted { (changes, isNetted) = (netted(changes), true) }
             return .prepared(note: try await target.prepare(SinkBatch(record: record, changes: changes)))
         case .record(let record): try await logging { () async throws(LogError) in try await log.append(record) }
         case .publish(let record): try await target.publish(SinkBatch(record: record, changes: changes))
@@ -125,7 +127,7 @@ package actor SinkTask {
     // MARK: Refused rows
 
     /// How much of a row its dead letter has.
-    private static let letterBytesMax: Int = 64 << 10
+    private static let letterBytesMax: Int = 4 << 10
     /// Between two looks at the later changes lies so many times what the last one took.
     private static let examineShare: Int64 = 10
 

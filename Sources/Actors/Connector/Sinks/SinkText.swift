@@ -246,8 +246,12 @@ package struct SinkRows {
 package final class KeptText {
     package let text: SinkText
     private var last: (slice: Int, rows: SinkRows)?
+    private let hasPart: Bool
 
-    package init(_ text: SinkText) { self.text = text }
+    package init(_ text: SinkText, of batch: SinkBatch) { (self.text, hasPart) = (text, batch.record.part != nil) }
+
+    /// nil if the batch has been netted since (``SinkRecord/part``).
+    package func ifValid(for batch: SinkBatch) -> KeptText? { hasPart == (batch.record.part != nil) ? self : nil }
 
     package func rows(ofSlice slice: Int) -> SinkRows {
         if let last, last.slice == slice { return last.rows }
