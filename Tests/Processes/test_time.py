@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 
 import kafka
@@ -171,6 +172,20 @@ def test_a_push_is_told_of_its_late_records(headers, node):
         (1, None, None), (1, None, None), (1, 1, None), (1, 1, None), (1, None, None), (1, None, None), (0, 1, None)]
     assert [(error["line"], error["code"]) for error in answers[3]["errors"]] == [(2, "late")]
     assert late(node, [answer["token"] for answer in answers]) == [9, 20, 65]
+
+
+def test_senders_that_push_at_once_are_told_no_lie(node):
+    node.deploy(TABLE.format(", idle_timeout = '1 day'"))
+
+    def send(sender):
+        return [(1000 * sender + step, push(node, [1000 * sender + step], f"?origin=d{sender}")) for step in (2, 3, 1, 4)]
+
+    with ThreadPoolExecutor(16) as pool:
+        answers = dict(pair for pairs in pool.map(send, range(32)) for pair in pairs)
+    refused = late(node, [answer["token"] for minute, answer in answers.items() if minute % 1000 == 4])
+    assert refused == [1000 * sender + 1 for sender in range(32)]
+    for minute, answer in answers.items():
+        assert answer.get("may_be_late") or answer.get("late", 0) == (minute in refused), (minute, answer)
 
 
 def test_no_node_calls_a_late_record_accepted_without_a_word(cluster):
