@@ -86,6 +86,7 @@ oracle: setup ## compares everything with PostgreSQL at length: 100 000 expressi
 
 bench: build ## runs the benchmarks and prints them beside the peers' figures
 	@set -o pipefail; scripts/swift build -c release --product LogStress $(QUIET)
+	@scripts/setup bench
 	@bench/run
 
 bench-peers: build ## runs the same jobs on Dataprism, Flink (needs Java 17), DuckDB and PostgreSQL, in turn

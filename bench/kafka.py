@@ -11,7 +11,7 @@ Without KAFKA_BROKERS, it runs on the tests' broker. A topic has EVENTS records 
   append   LogStress, which lies beside the binary, appends as many records in transactions, with 256 appends of 1 000 under way
   latency  the time from a push to an answer that covers it, at 5 000 events a second, on both kinds of log
 
-The first three count the processor's time from the start of the process. They take turns three times with kcat, which drops the records.
+The first three count the processor's time from the start of the process. They take turns three times with kcat, which prints the records to /dev/null.
 """
 
 import os
@@ -89,11 +89,11 @@ class Bench:
         topic, _ = self.fill("read")
         source = f"connector = 'kafka', brokers = '{self.broker.address}', topic = '{topic}'"
         ways: dict[str, Callable[[int], object]] = {
-            "kcat": lambda _: run("kcat", "-Cqe", "-b", self.broker.address, "-t", topic, "-f", "", "-X", "check.crcs=true",
-                                  "-X", "receive.message.max.bytes=1000000000", "-X", "fetch.queue.backoff.ms=10"),
+            "kcat": lambda _: subprocess.run(["kcat", "-Cqe", "-b", self.broker.address, "-t", topic, "-X", "receive.message.max.bytes=1000000000"],
+                                             check=True, stdout=subprocess.DEVNULL, timeout=600),
             "place": lambda _: self.count(self.node(source + ", storage = 'virtual'", None)),
             "log": lambda _: self.count(self.table("read")),
-            "copy": lambda number: self.count(self.node(source.replace("topic =", "partitions = 2, topic ="), f"copy{number}")),
+            "copy": lambda number: self.count(self.node(f"{source}, partitions = {PARTITIONS}", f"copy{number}")),
         }
         found: dict[str, list[tuple[float, float]]] = {name: [] for name in ["kcat", *parts]}
         for number in range(ROUNDS):

@@ -62,8 +62,11 @@ extension KafkaMessages {
                 index == records.count || found.offsets[index] != found.offsets[first] + Int64(index - first)
                 || time(index) != time(first)
             if isOver, index > first {
-                let part = RecordSet(
-                    bytes: Array(records.bytes[firstByte..<byte]), lengths: Array(records.lengths[first..<index]))
+                let part =
+                    index - first == records.count
+                    ? records
+                    : RecordSet(
+                        bytes: Array(records.bytes[firstByte..<byte]), lengths: Array(records.lengths[first..<index]))
                 batches.append(
                     RecordBatch(firstOffset: found.offsets[first] - start, appendTime: time(first), records: part))
                 (first, firstByte) = (index, byte)

@@ -29,6 +29,7 @@ final class KafkaClient: @unchecked Sendable {
     init(
         _ type: rd_kafka_type_t, _ configuration: OpaquePointer, deliveries: KafkaDeliveries? = nil
     ) throws(LogError) {
+        KafkaLibrary.tuning
         context = Context(deliveries)
         rd_kafka_conf_set_opaque(configuration, Unmanaged.passUnretained(context).toOpaque())
         rd_kafka_conf_set_log_cb(configuration) { client, level, facility, text in

@@ -24,6 +24,14 @@ package enum KafkaLibrary {
         dlsym(nil, "rd_kafka_" + name).map { unsafeBitCast($0, to: Function.self) }
     }
 
+    /// librdkafka allocates each record by itself, and frees thousands at once. If their pages went back to the kernel each
+    /// time, getting them again would take a quarter of all the work. So each heap keeps some.
+    static let tuning: Void = {
+        typealias Setting = @convention(c) (_ name: Int32, _ value: Int32) -> Int32
+        let topPad: Int32 = -2
+        _ = dlsym(nil, "mallopt").map { unsafeBitCast($0, to: Setting.self)(topPad, 8 << 20) }
+    }()
+
     // MARK: Leader epochs, since 2.1
 
     static let epochOfMessage: (@Sendable @convention(c) (UnsafePointer<rd_kafka_message_t>) -> Int32)? = function(

@@ -42,7 +42,9 @@ package final class KafkaProducer: Sendable {
     ) throws(LogError) {
         var fixed = ["enable.idempotence": "true", "acks": "all"]
         var defaults = [
-            "linger.ms": "0", "queue.buffering.max.messages": "\(KafkaTransactions.messagesMax)",
+            // A flush sends at once. Until then, records gather for one request.
+            "linger.ms": "20", "batch.num.messages": "100000",
+            "queue.buffering.max.messages": "\(KafkaTransactions.messagesMax)",
             "partitioner": "murmur2_random",
         ]
         let timeout = "\(KafkaTransactions.timeoutMilliseconds)"
@@ -214,7 +216,10 @@ final class KafkaTransactions: @unchecked Sendable {
     private func write(_ jobs: [KafkaProducer.Job]) throws(LogError) -> [Result<[KafkaPlaces], LogError>] {
         let appends = jobs.flatMap(\.appends)
         deliveries.begin(appends)
-        for (number, append) in appends.enumerated() { try enqueue(append, number) }
+        for (number, append) in appends.enumerated() {
+            var (rest, room) = (Rest(), Int.max)
+            try enqueue(append, number, &rest, &room)
+        }
         flush()
         noteEnd()
         var first = 0
@@ -271,8 +276,22 @@ final class KafkaTransactions: @unchecked Sendable {
 
     private func deliver(_ appends: [KafkaAppend], of jobs: [KafkaProducer.Job]) throws(LogError) -> [KafkaPlaces] {
         deliveries.begin(appends)
-        for (number, append) in appends.enumerated() { try enqueue(append, number) }
-        flush()
+        // librdkafka has one request of a partition under way, and spins while more records wait. So it gets them in rounds.
+        var rests = Array(repeating: Rest(), count: appends.count)
+        var open = Array(appends.indices)
+        let deadline = ContinuousClock.now + .milliseconds(Self.flushMilliseconds)
+        while !open.isEmpty, deliveries.failures.isEmpty {
+            var rooms: [TopicPartition: Int] = [:]
+            for number in open {
+                let append = appends[number]
+                let partition = TopicPartition(append.topic, append.partition ?? -1)
+                var room = rooms[partition] ?? (append.partition == nil ? .max : Self.requestBytes)
+                try enqueue(append, number, &rests[number], &room)
+                rooms[partition] = room
+            }
+            flush(within: Int32(max(0, (deadline - .now) / .milliseconds(1))))
+            open.removeAll { rests[$0].record == appends[$0].records.count }
+        }
         if let (number, code) = deliveries.failures.min(by: { $0.key < $1.key }) {
             let error = client.error(code, "cannot append to \(appends[number].topic)")
             if !error.code.isOutage {
@@ -318,8 +337,18 @@ final class KafkaTransactions: @unchecked Sendable {
 
     // MARK: records
 
-    /// Passes the records of one append to librdkafka.
-    private func enqueue(_ append: KafkaAppend, _ number: Int) throws(LogError) {
+    /// Where the records of an append begin that librdkafka has not got yet.
+    private struct Rest {
+        var record = 0
+        var byte = 0
+    }
+
+    /// About how many bytes of a partition librdkafka puts into one request, and how many it adds to each record.
+    private static let (requestBytes, recordOverhead) = (950_000, 14)
+
+    /// Passes records of one append to librdkafka while there is `room` for their bytes.
+    private func enqueue(_ append: KafkaAppend, _ number: Int, _ rest: inout Rest, _ room: inout Int) throws(LogError) {
+        guard room > 0 else { return }
         if topics[append.topic] == nil { topics[append.topic] = rd_kafka_topic_new(client.pointer, append.topic, nil) }
         guard let topic = topics[append.topic] else {
             throw client.error(rd_kafka_last_error(), "cannot append to \(append.topic)")
@@ -331,13 +360,16 @@ final class KafkaTransactions: @unchecked Sendable {
         records.bytes.withUnsafeBytes { bytes in
             // librdkafka needs a pointer even for an empty value.
             let nothing = UnsafeMutableRawPointer(bitPattern: 1)
-            var position = 0
+            var position = rest.byte
             func take(_ length: Int32) -> UnsafeMutableRawPointer? {
                 guard length > 0 else { return length < 0 ? nil : nothing }
                 defer { position += Int(length) }
                 return bytes.baseAddress.map { UnsafeMutableRawPointer(mutating: $0) + position }
             }
-            for length in records.lengths {
+            for length in records.lengths[rest.record...] {
+                guard room > 0 else { break }
+                room -= Int(length.key) + Int(length.value) + Self.recordOverhead
+                rest.record += 1
                 var message = rd_kafka_message_t()
                 message.key = take(length.key)
                 message.key_len = Int(max(0, length.key))
@@ -347,6 +379,7 @@ final class KafkaTransactions: @unchecked Sendable {
                 messages.append(message)
                 if messages.count == Self.messagesAtOnce { send(&messages, topic, partition, number) }
             }
+            rest.byte = position
             send(&messages, topic, partition, number)
         }
     }
@@ -373,8 +406,8 @@ final class KafkaTransactions: @unchecked Sendable {
     }
 
     /// Waits for the reports about all records. Records without a report by then are given up.
-    private func flush() {
-        guard rd_kafka_flush(client.pointer, Self.flushMilliseconds) != RD_KAFKA_RESP_ERR_NO_ERROR else { return }
+    private func flush(within milliseconds: Int32 = KafkaTransactions.flushMilliseconds) {
+        guard rd_kafka_flush(client.pointer, milliseconds) != RD_KAFKA_RESP_ERR_NO_ERROR else { return }
         // librdkafka's threads may be looking up a broker's name. Nothing here waits for that.
         rd_kafka_purge(
             client.pointer, RD_KAFKA_PURGE_F_QUEUE | RD_KAFKA_PURGE_F_INFLIGHT | RD_KAFKA_PURGE_F_NON_BLOCKING)
