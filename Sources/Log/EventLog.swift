@@ -91,7 +91,7 @@ extension EventLog {
     package func last(_ count: Int, of partition: TopicPartition, below end: Int64? = nil) async throws(LogError)
         -> [RecordBatch]
     {
-        try await confirmEnd(of: partition)
+        if end == nil { try await confirmEnd(of: partition) }
         guard let bounds = try await bounds([partition])[partition] else { return [] }
         let end = min(end ?? .max, bounds.end)
         var reach = Int64(count)

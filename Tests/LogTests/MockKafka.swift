@@ -7,6 +7,7 @@ final class MockKafka: @unchecked Sendable {
     /// Numbers of requests in Kafka's protocol.
     enum Request: Int16 {
         case produce = 0
+        case fetch = 1
         case listOffsets = 2
         case findCoordinator = 10
         case initProducerID = 22
@@ -35,8 +36,8 @@ final class MockKafka: @unchecked Sendable {
         KafkaSettings(brokers: String(cString: rd_kafka_mock_cluster_bootstraps(cluster)))
     }
 
-    func make(_ topic: String, partitions: Int = 1) {
-        rd_kafka_mock_topic_create(cluster, topic, Int32(partitions), 1)
+    func make(_ topic: String, partitions: Int = 1, replicas: Int32 = 1) {
+        rd_kafka_mock_topic_create(cluster, topic, Int32(partitions), replicas)
     }
 
     /// Whether the brokers know the topic.

@@ -6,6 +6,9 @@ package protocol KafkaOutput: Sendable {
     /// Fails if there is no topic to write to. The topic of marks is made if it is missing.
     func open(hasMarks: Bool) async throws(LogError)
 
+    /// What ``open(hasMarks:)`` has found that the user should know.
+    func notes() async -> [String]
+
     /// Ends the transactions of a producer: what it has not committed by now it never will.
     func end(_ id: String) async throws(LogError)
 
@@ -24,11 +27,16 @@ package protocol KafkaOutput: Sendable {
     func append(_ rows: RecordSet, marks: RecordSet) async throws(LogError) -> Int64
 }
 
+extension KafkaOutput {
+    package func notes() -> [String] { [] }
+}
+
 /// A topic of a Kafka cluster.
 actor KafkaTopicOutput: KafkaOutput {
     private let access: KafkaAccess
     private let topic: String
     private var producer: KafkaProducer?
+    private var found: [String] = []
 
     /// Of all sinks that write to the cluster. A producer's newest mark stands for its older ones.
     private static let marks = TopicPartition("_dataprism.sinks", 0)
@@ -42,22 +50,30 @@ actor KafkaTopicOutput: KafkaOutput {
         self.topic = topic
     }
 
+    func notes() async -> [String] { found }
+
     func open(hasMarks: Bool) async throws(LogError) {
         producer = nil
-        try await using(try KafkaConsumer(try access.settings())) { [topic] (consumer) async throws(LogError) in
+        found = try await using(try KafkaConsumer(try access.settings())) { [topic] (consumer) async throws(LogError) in
             guard let state = try await consumer.state(of: topic) else {
                 throw LogError(.topicUnknown, "there is no topic \"\(topic)\": create it there")
             }
-            let marks = Self.marks.topic
-            guard hasMarks, try await consumer.partitionCounts(of: marks)[marks] == nil else { return }
+            guard hasMarks else { return [] }
             // All sinks of the cluster need it, whatever their own topics have.
-            let replicas = max(
-                state.partitions.values.map(\.replicas).max() ?? 1, min(3, try await consumer.addresses().count))
+            let (marks, brokers) = (Self.marks.topic, try await consumer.addresses().count)
+            let replicas = max(state.partitions.values.map(\.replicas).max() ?? 1, min(3, brokers))
+            if let has = try await consumer.state(of: marks)?.partitions[Self.marks.partition]?.replicas {
+                guard has == 1, replicas > 1 else { return [] }
+                return [
+                    "the topic \(marks) has one replica, so this sink stops while that broker is away. Give it \(replicas) with kafka-reassign-partitions"
+                ]
+            }
             do throws(LogError) {
                 try await consumer.createTopic(
                     marks, partitions: 1, replicas: replicas, configuration: ["cleanup.policy": "compact"])
+                return []
             } catch  where error.code == .topicExists {
-                return
+                return []
             } catch {
                 throw LogError(
                     error.code,

@@ -71,6 +71,8 @@ package actor KafkaSink: SinkTarget {
 
     package nonisolated var knowsArrival: Bool { isExact }
 
+    package func notes() async -> [String] { await output.notes() }
+
     private func id(_ producer: String) -> String { "dataprism.sink.\(sink.name).\(producer)" }
 
     package func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {

@@ -49,12 +49,14 @@ private actor KafkaWatcher: TopicWatcher {
     private var last: TopicLook
     /// How many records of each partition epochs have covered.
     private var covered: [Int64] = []
+    /// Whether it must be read again, and nobody knows yet that it is still the same.
+    private var isUnknown = false
     private var isClosed = false
 
     /// How often to ask for new records.
     private static let interval = Duration.milliseconds(50)
-    /// How long a topic that must be read again may be missing.
-    private static let patience = Duration.seconds(60)
+    /// How long a start waits for a topic that is missing, and for brokers that do not answer.
+    private static let (patience, outagePatience) = (Duration.seconds(60), Duration.seconds(10))
 
     init(_ ends: KafkaTopicEnds, partitions: Int) {
         self.ends = ends
@@ -74,9 +76,8 @@ private actor KafkaWatcher: TopicWatcher {
                 last.ends = try await ends.counts(covered: [])
                 return nil
             } catch {
-                if !error.isFinal, !error.isMissing, .now - began > Self.patience / 12 {
-                    // Reads have a patience of their own.
-                    (last.outage, last.hadOutage) = (error.message, true)
+                if !error.isFinal, !error.isMissing, .now - began > Self.outagePatience {
+                    (last.outage, last.hadOutage, isUnknown) = (error.message, true, wasRead)
                     return nil
                 }
                 guard !error.isFinal, .now - began < Self.patience, await pause(backoff.next()) else {
@@ -89,6 +90,9 @@ private actor KafkaWatcher: TopicWatcher {
     func look(covered: [Int64]) -> TopicLook {
         self.covered = covered
         var look = last
+        if isUnknown, look.stop == nil {
+            look.stop = TopicStop("\(last.outage ?? ""). It goes on when the brokers answer", isLost: true)
+        }
         // The next count finds out why there seem to be fewer.
         look.ends = zip(last.ends, covered).map { max($0, $1) }
         return look
@@ -100,7 +104,7 @@ private actor KafkaWatcher: TopicWatcher {
             let before = last
             do throws(ConnectorError) {
                 last.ends = try await ends.counts(covered: covered)
-                last.outage = nil
+                (last.outage, isUnknown) = (nil, false)
                 backoff.reset()
             } catch {
                 if error.isFinal { last.stop = TopicStop(error.message, isLost: await ends.isReplaced) }

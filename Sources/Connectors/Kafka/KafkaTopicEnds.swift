@@ -16,9 +16,11 @@ package actor KafkaTopicEnds {
     private(set) var isReplaced = false
     private var lastMemo: [UInt8]?
     /// The ends below which landmarks were last looked for.
-    private var marked: [Int: Int64] = [:]
+    private var marked: [Int: (end: Int64, time: ContinuousClock.Instant)] = [:]
 
     private static let checkInterval = Duration.seconds(10)
+    /// How often a partition that grows gets a new landmark. Each costs a read.
+    private static let landmarkInterval = Duration.seconds(1)
 
     init(_ source: KafkaTopic) {
         self.source = source
@@ -97,7 +99,7 @@ package actor KafkaTopicEnds {
             }
             if isDoubted { try await compare(consumer) }
             position.move(to: zip(ends, before).map { KafkaPlace(next: max($0, $1)) })
-            try await findLandmarks(consumer, renewing: isDue)
+            try await findLandmarks(consumer)
             if isDue { checked = .now }
             return zip(position.places, source.starts).map { $0.next - $1 }
         }
@@ -114,18 +116,25 @@ package actor KafkaTopicEnds {
         (position.id, isCompared) = (state.id ?? position.id, true)
     }
 
-    /// Notes a recent record of each partition that has grown and has none, or also of those that have one.
-    private func findLandmarks(_ consumer: KafkaConsumer, renewing: Bool) async throws(LogError) {
+    /// Notes a recent record of the partitions that have grown.
+    private func findLandmarks(_ consumer: KafkaConsumer) async throws(LogError) {
         var offsets: [TopicPartition: Int64] = [:]
-        for (partition, (place, start)) in zip(position.places, source.starts).enumerated()
-        where place.next > marked[partition] ?? start && (renewing || place.landmark == nil) {
+        for (partition, (place, start)) in zip(position.places, source.starts).enumerated() {
+            let last = marked[partition]
+            guard place.next > last?.end ?? start, last.map({ .now - $0.time > Self.landmarkInterval }) ?? true else {
+                continue
+            }
             // The last offset may be the end of a transaction.
             offsets[TopicPartition(topic, partition)] = max(start, place.next - 2)
-            marked[partition] = place.next
+            marked[partition] = (place.next, .now)
         }
-        for (partition, landmark) in try await consumer.landmarks(from: offsets) {
-            position.places[partition.partition].landmark = landmark
+        let found = try await consumer.landmarks(from: offsets)
+        // Only a new leader can have lost records, and then the old landmark is the evidence.
+        let isLeaderNew = found.contains { partition, new in
+            position.places[partition.partition].landmark.map { $0.epoch != new.epoch || new.epoch < 0 } ?? false
         }
+        if isLeaderNew { try await compare(consumer) }
+        for (partition, landmark) in found { position.places[partition.partition].landmark = landmark }
     }
 
     private func check(_ partitions: [TopicPartition], _ consumer: KafkaConsumer) async throws(LogError) {

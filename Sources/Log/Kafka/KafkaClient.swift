@@ -52,7 +52,10 @@ final class KafkaClient: @unchecked Sendable {
         guard let client = rd_kafka_new(type, configuration, &reason, reason.count) else {
             rd_kafka_conf_destroy(configuration)
             let text = String(decoding: reason.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
-            throw LogError(.nameInvalid, "no Kafka client can be made: \(text)")
+            let hint =
+                text.contains("No provider for SASL mechanism GSSAPI")
+                ? ". Debian's librdkafka1 has Kerberos: install it, and put its folder on LD_LIBRARY_PATH" : ""
+            throw LogError(.nameInvalid, "no Kafka client can be made: \(text)\(hint)")
         }
         pointer = client
     }

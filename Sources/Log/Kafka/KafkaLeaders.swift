@@ -84,7 +84,9 @@ extension KafkaConsumer {
     package func state(of topic: String, knownTo broker: Int32? = nil) async throws(LogError) -> KafkaTopicState? {
         let attempt = "cannot ask \(broker.map { "the broker \($0)" } ?? "a broker") about \(topic)"
         if let library = KafkaLibrary.describing {
-            return try await call { () throws(LogError) in try self.describe(topic, broker, attempt, library) }
+            // Left to itself, librdkafka asks the controller, also while that is away.
+            let asked = if let broker { broker } else { try await answering(topic, attempt) }
+            return try await call { () throws(LogError) in try self.describe(topic, asked, attempt, library) }
         }
         // An older librdkafka asks the broker that it began with.
         var only = settings
@@ -107,6 +109,19 @@ extension KafkaConsumer {
         }
     }
 
+    /// A broker that has just answered, or else any. −1 if there is none.
+    private func answering(_ topic: String, _ attempt: String) async throws(LogError) -> Int32 {
+        try await metadata(of: topic, attempt) { metadata in
+            // The first connection is to an address, and not to a broker with a number.
+            let brokers = UnsafeBufferPointer(start: metadata.brokers, count: Int(metadata.broker_cnt))
+            let name = metadata.orig_broker_name.map { String(cString: $0) } ?? ""
+            let found = brokers.first {
+                $0.id == metadata.orig_broker_id || name.contains("\(String(cString: $0.host)):\($0.port)/")
+            }
+            return (found ?? brokers.randomElement())?.id ?? -1
+        }
+    }
+
     /// `host:port` of the brokers that are there, by their numbers.
     package func addresses() async throws(LogError) -> [Int32: String] {
         try await call { () throws(LogError) in
@@ -125,7 +140,7 @@ extension KafkaConsumer {
     }
 
     private func describe(
-        _ topic: String, _ broker: Int32?, _ attempt: String, _ library: KafkaLibrary.Describing
+        _ topic: String, _ broker: Int32, _ attempt: String, _ library: KafkaLibrary.Describing
     ) throws(LogError) -> KafkaTopicState? {
         func parts(_ list: KafkaLibrary.Describing.Parts, of whole: OpaquePointer?) -> [OpaquePointer?] {
             var count = 0
@@ -135,7 +150,7 @@ extension KafkaConsumer {
         let names = topic.withCString { library.collection([$0], 1) }
         defer { library.destroy(names) }
         let event = try ask(RD_KAFKA_ADMIN_OP_ANY, attempt) { options, queue in
-            if let broker { rd_kafka_AdminOptions_set_broker(options, broker, nil, 0) }
+            if broker >= 0 { rd_kafka_AdminOptions_set_broker(options, broker, nil, 0) }
             library.describe(client.pointer, names, options, queue)
         }
         defer { rd_kafka_event_destroy(event) }

@@ -104,9 +104,7 @@ extension KafkaConsumer {
     ) async throws(LogError) -> [TopicPartition: KafkaLandmark] {
         var found: [TopicPartition: KafkaLandmark] = [:]
         try await reading(from: offsets) { (partition, cursor) async throws(LogError) in
-            var first: KafkaLandmark?
-            try await cursor.takeFirst { if first == nil { first = KafkaLandmark($0) } }
-            found[partition] = first
+            try await cursor.takeFirst { if found[partition] == nil { found[partition] = KafkaLandmark($0) } }
         }
         return found
     }

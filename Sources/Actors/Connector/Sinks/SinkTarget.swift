@@ -24,10 +24,14 @@ package protocol SinkTarget: Sendable {
     /// Whether ``open(_:)`` can find out that a batch has arrived. If not, the log notes it. After that the workers may
     /// forget the batch's rows, one after the other, so a snapshot may have only some of them.
     var knowsArrival: Bool { get }
+
+    /// What ``open(_:)`` has found that the user should know.
+    func notes() async -> [String]
 }
 
 extension SinkTarget {
     package var knowsArrival: Bool { true }
+    package func notes() -> [String] { [] }
 }
 
 /// A committed epoch, with everything that a replay needs to stop there.

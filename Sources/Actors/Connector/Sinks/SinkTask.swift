@@ -56,7 +56,13 @@ package actor SinkTask {
         progress = SinkProgress(sink, last: log.last, settings: settings, now: MonotonicClock.nanoseconds)
     }
 
-    package var status: ConnectorStatus { progress.status(now: MonotonicClock.nanoseconds) }
+    package var status: ConnectorStatus {
+        var status: ConnectorStatus = progress.status(now: MonotonicClock.nanoseconds)
+        if !notes.isEmpty { status.notes = notes }
+        return status
+    }
+
+    private var notes: [String] = []
 
     /// Whether all changes up to an epoch are written.
     package func isComplete(upTo epoch: Epoch) -> Bool { progress.isComplete(upTo: epoch) }
@@ -83,7 +89,10 @@ package actor SinkTask {
 
     private func carryOut(_ step: SinkProgress.Step) async throws(ConnectorError) -> SinkProgress.Outcome {
         switch step {
-        case .open(let last): return .opened(hasArrived: try await target.open(last))
+        case .open(let last):
+            let hasArrived: Bool = try await target.open(last)
+            notes = await target.notes()
+            return .opened(hasArrived: hasArrived)
         case .look: return .looked(newest: try await feed.newest().epoch)
         case .release(let point): _ = try await feed.changes(after: point.epoch, upTo: point)
         case .wait(let epoch): await feed.wait(after: epoch)
