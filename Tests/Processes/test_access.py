@@ -1,10 +1,12 @@
 """Users, roles and rights: nothing is open by accident, and a right that was revoked is gone everywhere."""
 
 import base64
+import contextlib
 import hashlib
 import hmac
 import json
 import re
+import signal
 import socket
 import threading
 import time
@@ -196,7 +198,7 @@ def test_a_table_cannot_reach_the_records_of_others(admin):
     assert bob.status("CREATE TABLE peek (a int) WITH (topic = '_dataprism.control')") in (400, 403)
     bob.sql("CREATE TABLE early (a int) WITH (topic = 'payments')")
     assert "would show these records" in admin.refusal("CREATE TABLE payments (a int)", 400)
-    bob.refusal("CREATE SOURCE x WITH (connector = 'generator', kind = 'bid', topic = 'teams#3')")
+    bob.refusal("CREATE SOURCE x WITH (connector = 'generator', kind = 'bid', count = 1, topic = 'teams#3')")
     ada.sql("BEGIN; DROP TABLE notes; CREATE TABLE notes (a int, b int); COMMIT; DROP TABLE notes")
     assert "somebody else" in bob.refusal("CREATE TABLE notes (a int)")
     assert ada.sql("CREATE TABLE notes (a int); TABLE notes")[-1] == {"a": 1}
@@ -284,6 +286,28 @@ def test_what_is_revoked_is_refused_on_every_node_and_in_open_connections(cluste
     admin.sql("ALTER USER ada PASSWORD 'two'")
     wait(typists, 401)
     assert until("the audit log", lambda: {row["node"] for row in admin.sql("SHOW AUDIT")} == {"a", "b", "c"})
+
+
+def test_a_node_that_was_frozen_does_not_trust_its_old_rights(cluster):
+    a, b = cluster.start(2)
+    a.sql("CREATE USER ada")
+    admin = User.keeper(a)
+    ada = admin.token("FOR ada", node=b, keeps=True)
+    until("a log-in", lambda: ada.status("SELECT 1") == 200)
+    # If the frozen node held the log's lock, nothing could be revoked.
+    while True:
+        b.process.send_signal(signal.SIGSTOP)
+        frozen = time.monotonic()
+        with contextlib.suppress(Refused, OSError):
+            admin.sql("ALTER USER ada NOLOGIN", timeout=10)
+            break
+        b.process.send_signal(signal.SIGCONT)
+    until("five seconds", lambda: time.monotonic() > frozen + 5)
+    ada.connection.request("POST", "/sql", b"SELECT 1", {"Authorization": ada.authorization})
+    b.process.send_signal(signal.SIGCONT)
+    # A node that was removed meanwhile may end the connection.
+    with contextlib.suppress(OSError):
+        assert ada.connection.getresponse().status in (401, 503)
 
 
 def test_a_session_loses_a_right_between_two_statements(admin):
