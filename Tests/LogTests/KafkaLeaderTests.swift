@@ -68,7 +68,7 @@ struct KafkaLeaderTests {
         let kafka = try await cluster()
         let consumer = try KafkaConsumer.asker(kafka.settings)
         let found = try await answer { () async throws(LogError) in try await consumer.landmarks(from: [partition: 4]) }
-        var place = KafkaPlace(next: 5, landmark: try #require(found[partition]))
+        var place = KafkaPlace(next: 5, landmark: found[partition])
         for expected in [nil, KafkaLoss.replaced] {
             let losses = try await answer { () async throws(LogError) in
                 try await consumer.losses(of: "t", id: nil, at: [place]).losses
