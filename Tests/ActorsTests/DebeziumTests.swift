@@ -19,7 +19,8 @@ import Testing
                 ColumnSchema(name: "id", type: key),
                 ColumnSchema(name: "v", type: type, modifier: modifier, isNullable: isNullable),
             ],
-            primaryKey: [0], format: .json, connector: "kafka", options: options, rules: rules)
+            primaryKey: [0], format: .json, connector: "kafka", options: options.merging(["format": "debezium"]) { $1 },
+            rules: rules)
     }
 
     private static func change(_ value: String, field: String?, before: String = "null") -> String {

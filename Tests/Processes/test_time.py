@@ -271,6 +271,7 @@ def test_debezium_truncates_in_its_place_and_keeps_what_it_leaves_out(node):
         node.start()
     assert ids(node) == list(range(10))
     assert (ids(node, after=node.append("t", [change("t")])["token"]), dead(node)) == ([], [])
+    assert json.loads(node.request("POST", "/topics/t/records", b'\x01body\x01{"id":1}')[2])["accepted"] == 0
 
 
 def test_a_truncate_counts_only_in_a_kafka_topic_with_one_order(node, broker):

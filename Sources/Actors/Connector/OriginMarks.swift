@@ -6,7 +6,8 @@ package import Reading
 /// tables as they are, and those of tables with older rules.
 package struct OriginMarks {
     private let isMarking: Bool
-    private let hasEventTime: Bool
+    /// Whether the table cares when origins begin, are idle and end.
+    package let announces: Bool
     /// By partition, the marks that wait for the next record.
     private var waiting: [Int: [RecordMark]] = [:]
 
@@ -15,16 +16,19 @@ package struct OriginMarks {
 
     package init(_ table: TableSchema) {
         isMarking = table.rules >= ReadingRules.origins && table.primaryKey.isEmpty
-        hasEventTime = table.eventTime != nil
+        announces = isMarking && table.eventTime != nil
     }
 
     /// Announces an origin. Do this for all of them before any record of their partition.
     package mutating func begin(_ origin: Origin, in partition: Int) { add(.begin(origin), to: partition) }
 
+    /// An announced origin was read to its present end, and has been silent for the table's `idle_timeout`.
+    package mutating func idle(_ origin: Origin, in partition: Int) { add(.idle(origin), to: partition) }
+
     package mutating func end(_ origin: Origin, in partition: Int) { add(.end(origin), to: partition) }
 
     private mutating func add(_ mark: RecordMark, to partition: Int) {
-        if isMarking, hasEventTime { waiting[partition, default: []].append(mark) }
+        if announces { waiting[partition, default: []].append(mark) }
     }
 
     /// The next records of an origin, as they are to be appended.

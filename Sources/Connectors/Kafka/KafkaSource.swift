@@ -70,6 +70,9 @@ struct KafkaSource: ConnectorSource {
         var written = position
         var looked: ContinuousClock.Instant?
         var marks: OriginMarks = OriginMarks(schema)
+        // For each partition, since when it has had no record. nil once the log says that it is idle.
+        var silentSince: [ContinuousClock.Instant?] = []
+        let idleTimeout: Duration? = marks.announces ? .microseconds(schema.idleTimeout) : nil
         while !Task.isCancelled {
             var batches: [(partition: Int, records: RecordSet)] = []
             var isDue = false
@@ -81,6 +84,7 @@ struct KafkaSource: ConnectorSource {
                 }
                 for new in known..<cursors.count { marks.begin(Self.origin(new), in: new % writer.partitionCount) }
                 looked = ContinuousClock.now
+                silentSince += repeatElement(looked, count: cursors.count - known)
                 // Where a table begins is settled before its first record comes. And the end of a transaction is no
                 // record: once it is deleted, it must not look like one that was missed.
                 position.move(to: cursors.map(\.place))
@@ -90,6 +94,7 @@ struct KafkaSource: ConnectorSource {
                 var (count, senders) = (0, Set<Int32>())
                 for (cursor, records) in zip(cursors, try await next(cursors, withHeaders: messages.hasHeaders))
                 where records.records.count > 0 {
+                    silentSince[cursor.partition] = .now
                     if let broker = cursor.broker { senders.insert(broker) }
                     let records = messages.records(records, partition: cursor.partition, isOnly: cursors.count == 1)
                     if let placement {
@@ -104,9 +109,20 @@ struct KafkaSource: ConnectorSource {
                 }
                 try await check(position.id, knownTo: senders, asker)
             }
-            guard isDue || !batches.isEmpty else { continue }
+            var hasIdle: Bool = false
+            // A partition that cannot be reached is not idle: it may have records of any age.
+            for cursor in cursors where idleTimeout != nil && cursor.isCaughtUp {
+                guard let idleTimeout, let since = silentSince[cursor.partition], .now - since > idleTimeout else {
+                    continue
+                }
+                marks.idle(Self.origin(cursor.partition), in: cursor.partition % writer.partitionCount)
+                (silentSince[cursor.partition], hasIdle) = (nil, true)
+            }
+            guard isDue || hasIdle || !batches.isEmpty else { continue }
             position.move(to: cursors.map(\.place))
-            try await writer.append(batches, position: position.bytes, identity: position.identity)
+            try await writer.append(
+                batches, marks: hasIdle || !batches.isEmpty ? marks.takeRest() : [], position: position.bytes,
+                identity: position.identity)
             written = position
         }
     }

@@ -11,20 +11,17 @@ internal import Reading
 struct Floor: Hashable {
     var time: Int64
     var partitions: [Int]
-    /// The append time of the first record that it is made of. It tells two floors of the same time apart.
-    var since: Int64?
 
     /// - Parameter partitions: what was read of each partition of a table.
+    /// - Parameter passesIdle: whether records have come for a whole `idle_timeout` since the last such floor.
     /// - Returns: nil if none is due.
-    init?(_ partitions: [Origins], idleTimeout: Int64) {
-        let recent: [Origins.Recent] = partitions.compactMap(\.recent)
-        if let first: Int64 = recent.map(\.since).min(), let last: Int64 = recent.map(\.until).max(),
-            last - first >= idleTimeout
-        {
-            // Every origin that is not idle has a record among these, so it has got at least this far.
+    init?(_ partitions: [Origins], passesIdle: Bool) {
+        if passesIdle {
+            // Every other origin that is not idle has a recent record, so it has got at least that far.
             let unmarked: [Int64] = partitions.filter { !$0.hasMarks }.compactMap(\.watermark)
-            time = (recent.map(\.least) + unmarked).reduce(.max, min)
-            (self.partitions, since) = (Array(partitions.indices), first)
+            guard let least: Int64 = partitions.compactMap(\.recent?.least).min() else { return nil }
+            time = (partitions.compactMap(\.awaited) + unmarked).reduce(least, min)
+            self.partitions = Array(partitions.indices)
             return
         }
         let open: [Int64] = partitions.filter { !$0.hasEnded }.map { $0.watermark ?? .min }
@@ -37,14 +34,31 @@ struct Floor: Hashable {
     }
 }
 
+/// Measures for how long records of a table have been coming. A pause counts as a quarter of the timeout at most,
+/// because the node or the senders' way to it may have been down.
+private struct IdleClock {
+    private var last: Int64?
+    private var passed: Int64 = 0
+
+    /// Returns true once for each `timeout`.
+    mutating func advance(to appendTime: Int64?, timeout: Int64) -> Bool {
+        guard let appendTime, appendTime > last ?? .min else { return false }
+        passed += min(appendTime - (last ?? appendTime), timeout / 4 + 1)
+        last = appendTime
+        guard passed >= timeout else { return false }
+        passed = 0
+        return true
+    }
+}
+
 /// Appends the floors that are due, on the node that drives the epochs.
 @NodeActor final class Floors {
     private let context: NodeContext
     private let control: ControlLog
     private let generation: CurrentGeneration
     private let appends: Appends
-    /// The last floor of each table. It stays due until the workers have read it.
-    private var appended: [RelationID: Floor] = [:]
+    /// For each table, also its last floor. That stays due until the workers have read it.
+    private var known: [RelationID: (clock: IdleClock, appended: Floor?)] = [:]
 
     private static let interval: Duration = .seconds(1)
 
@@ -60,7 +74,7 @@ struct Floor: Hashable {
             } catch {
                 return
             }
-            appended = appended.filter { control.state.catalog[$0.key] != nil }
+            known = known.filter { control.state.catalog[$0.key] != nil }
             for topic in control.state.orderedTopics where topic.plan.origin.isStored {
                 // Tables with the same column share their floors, so the one that is furthest behind chooses.
                 let tables: [TableSchema] = topic.tables.map(\.schema).filter { $0.lateTime != nil }
@@ -71,18 +85,20 @@ struct Floor: Hashable {
 
     private func raise(_ tables: [TableSchema], _ topic: ControlState.Topic) async {
         let progress: EpochProgress = generation.progress
-        let floors: [Floor] = tables.compactMap { table in
-            Floor(
-                topic.partitions.map { progress.reports[table.id, $0]?.times ?? Origins() },
-                idleTimeout: table.idleTimeout)
+        guard progress.isCaughtUp else { return known = [:] }
+        let read: [[Origins]] = tables.map { table in
+            topic.partitions.map { progress.reports[table.id, $0]?.times ?? Origins() }
         }
-        guard progress.isCaughtUp, let floor: Floor = floors.min(by: { $0.time < $1.time }),
-            floor != appended[tables[0].id]
+        let id: RelationID = tables[0].id
+        let passesIdle: Bool = known[id, default: (IdleClock(), nil)].clock.advance(
+            to: read.joined().compactMap(\.recent?.until).max(), timeout: tables[0].idleTimeout)
+        guard let floor: Floor = read.compactMap({ Floor($0, passesIdle: passesIdle) }).min(by: { $0.time < $1.time }),
+            passesIdle || floor != known[id]?.appended
         else { return }
         let mark: RecordMark = .floor(column: RecordMark.column(of: tables[0]), time: floor.time)
         do throws(CoordinationError) {
             try await appends.append(mark, to: floor.partitions.map { TopicPartition(topic.plan.name, $0) })
-            appended[tables[0].id] = floor
+            known[id]?.appended = floor
         } catch {
             // The watermark only waits. Whatever is wrong with the log shows elsewhere.
             context.logger.debug(

@@ -8,6 +8,8 @@ package final class KafkaCursor: @unchecked Sendable {
     package let partition: Int
     /// The offset from which to read on.
     package private(set) var position: Int64
+    /// Whether the last news from the broker was that the partition has no more records.
+    package private(set) var isCaughtUp: Bool = false
     /// The last record that was taken.
     package private(set) var landmark: KafkaLandmark?
     /// The broker that sent it.
@@ -163,6 +165,7 @@ package final class KafkaCursor: @unchecked Sendable {
                 if payload > 0 { recordBytes = max(1, payload / taken) }
             }
         }
+        if count > 0 || isAtEnd { isCaughtUp = isAtEnd }
         if count > 0 { return .records }
         if let failure {
             self.failure = nil

@@ -2,6 +2,7 @@ internal import ArgumentParser
 internal import Coordination
 internal import Foundation
 internal import Log
+internal import Reading
 
 /// `dataprism log`.
 struct LogCommand: AsyncParsableCommand {
@@ -131,7 +132,8 @@ struct LogCommand: AsyncParsableCommand {
         }
 
         private func show(_ offset: Int64, _ time: Int64, _ key: [UInt8]?, _ value: [UInt8]?) {
-            let keyText = key.map { String(decoding: $0, as: UTF8.self) }
+            let marks: String? = key?.withUnsafeBytes(RecordMark.text)
+            let keyText = marks ?? key.map { String(decoding: $0, as: UTF8.self) }
             let valueText = value.map { String(decoding: $0, as: UTF8.self) }
             if place.json {
                 print(json: [
@@ -139,7 +141,10 @@ struct LogCommand: AsyncParsableCommand {
                 ])
             } else {
                 // A line end inside a record would start a line that looks like another record.
-                print(TableText.printable("\(offset)  \(keyText.map { $0 + "  " } ?? "")\(valueText ?? "(tombstone)")"))
+                print(
+                    TableText.printable(
+                        "\(offset)  \(keyText.map { $0 + "  " } ?? "")\(valueText ?? (marks == nil ? "(tombstone)" : ""))"
+                    ))
             }
         }
     }

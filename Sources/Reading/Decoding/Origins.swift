@@ -5,32 +5,33 @@
 /// Until the first mark, all records are of the unnamed origin, and its highest time is the watermark.
 ///
 /// No verdict depends on where batches begin and end. `Int64.min` stands for no time.
-package struct Origins: Hashable, Sendable, Codable {
-    private struct Entry: Hashable, Sendable, Codable {
+package struct Origins: Hashable, Sendable {
+    private struct Entry: Hashable, Sendable {
         var id: UInt64
         var highest: Int64 = .min
         var isAnnounced: Bool = false
+        var isIdle: Bool = false
 
         init(_ origin: Origin) { id = origin.id }
 
-        // Reports and snapshots may have thousands.
-        init(from decoder: any Decoder) throws {
-            var list = try decoder.unkeyedContainer()
-            (id, highest, isAnnounced) = try (list.decode(UInt64.self), list.decode(Int64.self), !list.isAtEnd)
+        /// Its numbers in base 36, between colons.
+        var text: String {
+            "\(String(id, radix: 36)):\(String(highest, radix: 36)):\(isIdle ? 2 : isAnnounced ? 1 : 0)"
         }
 
-        func encode(to encoder: any Encoder) throws {
-            var list = encoder.unkeyedContainer()
-            try list.encode(id)
-            try list.encode(highest)
-            if isAnnounced { try list.encode(1) }
+        init?(_ text: Substring.UTF8View) {
+            let parts: [Substring] = text.split(separator: UInt8(ascii: ":")).map(Substring.init)
+            guard parts.count == 3, let id = UInt64(parts[0], radix: 36), let highest = Int64(parts[1], radix: 36)
+            else {
+                return nil
+            }
+            (self.id, self.highest, isAnnounced, isIdle) = (id, highest, parts[2] != "0", parts[2] == "2")
         }
     }
 
     /// The records that were accepted since the last mark of a floor.
     package struct Recent: Hashable, Sendable, Codable {
-        /// The append times of the first and the last.
-        package var since: Int64
+        /// The append time of the last.
         package var until: Int64
         /// Their least event time.
         package var least: Int64
@@ -64,6 +65,9 @@ package struct Origins: Hashable, Sendable, Codable {
     /// The time by which the next record is judged.
     package var highest: Int64 { max(floor, current.highest) }
 
+    /// The least time of the announced origins that are not idle. nil if there are none.
+    package var awaited: Int64? { entries.lazy.filter { $0.isAnnounced && !$0.isIdle }.map(\.highest).min() }
+
     package var lateMessage: String {
         hasMarks
             ? "the event time is more than the allowed lateness behind its origin, or behind the watermark"
@@ -74,7 +78,7 @@ package struct Origins: Hashable, Sendable, Codable {
     package mutating func accept(highest: Int64, least: Int64, appendTime: Int64) {
         current.highest = highest
         guard hasMarks else { return }
-        recent = Recent(since: recent?.since ?? appendTime, until: appendTime, least: min(recent?.least ?? .max, least))
+        recent = Recent(until: appendTime, least: min(recent?.least ?? .max, least))
     }
 
     /// The next records have no mark.
@@ -90,9 +94,14 @@ package struct Origins: Hashable, Sendable, Codable {
         case .begin(let origin):
             let place: Int = place(of: origin.id)
             if !has(origin.id, at: place) { entries.insert(Entry(origin), at: place) }
-            entries[place].isAnnounced = true
-            if current.id == origin.id { current.isAnnounced = true }
+            (entries[place].isAnnounced, entries[place].isIdle) = (true, false)
+            if current.id == origin.id { (current.isAnnounced, current.isIdle) = (true, false) }
             (hasAnnounced, hasEnded) = (true, false)
+        case .idle(let origin):
+            let place: Int = place(of: origin.id)
+            guard has(origin.id, at: place), entries[place].isAnnounced else { break }
+            entries[place].isIdle = true
+            if current.id == origin.id { current.isIdle = true }
         case .end(let origin):
             entries.removeAll { $0.id == origin.id }
             if current.id == origin.id { current = Entry(origin) }
@@ -116,6 +125,7 @@ package struct Origins: Hashable, Sendable, Codable {
 
     private mutating func turn(to origin: Origin, isRun: Bool) {
         (self.isRun, hasEnded) = (isRun, false)
+        defer { current.isIdle = false }
         guard origin.id != current.id else { return }
         store()
         let place: Int = place(of: origin.id)
@@ -140,5 +150,35 @@ package struct Origins: Hashable, Sendable, Codable {
             if entries[middle].id < id { low = middle + 1 } else { high = middle }
         }
         return low
+    }
+}
+
+/// Reports and snapshots may have thousands of origins, so these are one text, with the current one first.
+extension Origins: Codable {
+    private struct Stored: Codable {
+        var origins: String
+        var floor: Int64
+        var recent: Recent?
+        var isRun, hasMarks, hasEnded: Bool
+    }
+
+    package func encode(to encoder: any Encoder) throws {
+        let origins: String = ([current] + entries).map(\.text).joined(separator: " ")
+        try Stored(origins: origins, floor: floor, recent: recent, isRun: isRun, hasMarks: hasMarks, hasEnded: hasEnded)
+            .encode(to: encoder)
+    }
+
+    package init(from decoder: any Decoder) throws {
+        let stored: Stored = try Stored(from: decoder)
+        let texts: [Substring.UTF8View] = stored.origins.utf8.split(separator: 0x20)
+        let all: [Entry] = texts.compactMap(Entry.init)
+        guard let first: Entry = all.first, all.count == texts.count else {
+            throw DecodingError.dataCorrupted(
+                .init(codingPath: decoder.codingPath, debugDescription: "not a list of origins"))
+        }
+        self.init()
+        (current, entries, hasAnnounced) = (first, Array(all.dropFirst()), all.contains { $0.isAnnounced })
+        (floor, recent) = (stored.floor, stored.recent)
+        (isRun, hasMarks, hasEnded) = (stored.isRun, stored.hasMarks, stored.hasEnded)
     }
 }

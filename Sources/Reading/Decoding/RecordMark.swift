@@ -27,9 +27,11 @@ package enum RecordMark: Equatable, Sendable {
     case only(Origin)
     /// The origin holds back the watermark, even before its first record.
     case begin(Origin)
+    /// A floor may pass this announced origin, until its next record.
+    case idle(Origin)
     /// The origin has no more records.
     case end(Origin)
-    /// Origins below this time are idle. It is for the tables whose event time is in a column with this name.
+    /// The watermark goes on to this time. It is for the tables whose event time is in a column with this name.
     case floor(column: UInt64, time: Int64)
     /// The rows that came from this partition go.
     case truncate
@@ -57,12 +59,30 @@ package enum RecordMark: Equatable, Sendable {
             case .from(let origin): add("f", origin.id)
             case .only(let origin): add("o", origin.id)
             case .begin(let origin): add("b", origin.id)
+            case .idle(let origin): add("i", origin.id)
             case .end(let origin): add("e", origin.id)
             case .floor(let column, let time): add("l", column, UInt64(bitPattern: time))
             case .truncate: add("t")
             }
         }
         return key
+    }
+
+    /// A key's marks in words, such as `[begin 2, from 1]`. nil if it has none.
+    package static func text(of key: UnsafeRawBufferPointer) -> String? {
+        guard isMarked(key) else { return nil }
+        var words: [String] = []
+        forEach(in: key) { mark in
+            switch mark {
+            case .from(let origin), .only(let origin): words.append("from \(origin.id)")
+            case .begin(let origin): words.append("begin \(origin.id)")
+            case .idle(let origin): words.append("idle \(origin.id)")
+            case .end(let origin): words.append("end \(origin.id)")
+            case .floor(_, let time): words.append("floor \(time)")
+            case .truncate: words.append("truncate")
+            }
+        }
+        return "[" + words.joined(separator: ", ") + "]"
     }
 
     /// Goes through the marks of a key that ``isMarked(_:)``, as far as they can be read.
@@ -80,6 +100,7 @@ package enum RecordMark: Equatable, Sendable {
                 case "f": number().map { .from(Origin(id: $0)) }
                 case "o": number().map { .only(Origin(id: $0)) }
                 case "b": number().map { .begin(Origin(id: $0)) }
+                case "i": number().map { .idle(Origin(id: $0)) }
                 case "e": number().map { .end(Origin(id: $0)) }
                 case "l":
                     number().flatMap { column in number().map { .floor(column: column, time: Int64(bitPattern: $0)) } }

@@ -16,6 +16,8 @@ package final class SourceDecoder {
     /// The partition's watermark, in microseconds since 1970.
     package var highestEventTime: Int64? { origins.watermark }
     private let readsMarks: Bool
+    /// Only formats that are converted make ``KeptColumns``. In the others, such bytes are the sender's.
+    private let readsKeptColumns: Bool
     /// The keys with marks in the batch. Pushed records of one origin that follow each other share an entry.
     private var marks: [(records: Range<Int>, key: UnsafeRawBufferPointer)] = []
     /// For each row from the parser, its record's number in the batch.
@@ -51,6 +53,7 @@ package final class SourceDecoder {
     package init(schema: TableSchema, partition: Int, explainsSkew: Bool = false, origins: Origins = Origins()) {
         self.origins = origins
         readsMarks = schema.rules >= ReadingRules.origins
+        readsKeptColumns = readsMarks && schema.format == .json && schema.formatName != schema.format.rawValue
         self.schema = schema
         self.partition = partition
         isLenient = schema.rules >= ReadingRules.lenient
@@ -121,7 +124,7 @@ package final class SourceDecoder {
                 dead.add(index, .malformed, refused.message, refused.text)
                 continue
             }
-            let partial: KeptColumns? = readsMarks && !isTombstone ? KeptColumns(record) : nil
+            let partial: KeptColumns? = readsKeptColumns && !isTombstone ? KeptColumns(record) : nil
             let row: UnsafeRawBufferPointer = partial?.row ?? record
             let problem =
                 valueLength < 0 && !isTombstone

@@ -91,6 +91,7 @@ private final class DebeziumReader: RecordReader {
     private func add(
         _ record: Bytes, _ key: Bytes?, to builder: inout RecordBuilder
     ) throws(DebeziumRefusal) -> RecordBuilder.Outcome {
+        if truncates, record.first == 1 { throw DebeziumRefusal("not a JSON object") }
         guard fields.read(record) else { return builder.addObject(record) }
         let wrapped = wrapped
         if let wrapped, !fields.read(wrapped.payload) { throw DebeziumRefusal("its payload is no JSON object") }

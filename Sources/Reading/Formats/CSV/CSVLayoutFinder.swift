@@ -192,7 +192,8 @@ struct CSVLayoutFinder {
             return letters < 2 && field.bytes.contains { $0 &- 0x30 <= 9 }
                 || ["nan", "inf", "infinity"].contains(field.string.lowercased())
         case .date, .time, .timestamp, .timestamptz:
-            return first &- 0x30 <= 9 || field.bytes.withUnsafeBufferPointer { SpelledDate($0) != nil }
+            return first &- 0x30 <= 9
+                || field.bytes.withUnsafeBufferPointer { SpelledDate($0, takesHourForYear: true) != nil }
         case .boolean: return field.bytes.count <= 5 && !field.bytes.contains { $0 == 0x2C || $0 == 0x3B }
         case .uuid: return field.bytes.count >= 32
         default: return true

@@ -10,7 +10,7 @@ final class CSVMessageReader: RecordReader {
     init(_ input: FormatInput) {
         let table = input.table
         self.table = table
-        reader = CSVReader(CSVRecordFormat.layout(input.columns, table.options))
+        reader = CSVReader(CSVRecordFormat.layout(input.columns, table.options), rules: table.rules)
         givenOrder = table.columns.compactMap { column in input.given.firstIndex { $0.name == column.name } }
         guard table.primaryKey.count > 1, table.rules >= ReadingRules.messages else {
             keyReader = nil
@@ -20,7 +20,7 @@ final class CSVMessageReader: RecordReader {
         layout.fieldCount = table.primaryKey.count
         let key = table.primaryKey.sorted()
         for index in table.columns.indices { layout.columns[index].field = key.firstIndex(of: index) }
-        keyReader = CSVReader(layout)
+        keyReader = CSVReader(layout, rules: table.rules)
     }
 
     func read(

@@ -23,9 +23,11 @@ final class CSVReader: RecordReader {
     private var unescaped: [UInt8] = []
     /// The last date that was converted.
     private var dateText: [UInt8] = []
+    private let takesHourForYear: Bool
 
-    init(_ layout: InputLayout) {
+    init(_ layout: InputLayout, rules: Int = ReadingRules.newest) {
         self.layout = layout
+        takesHourForYear = rules < ReadingRules.origins
         cutter = CSVCutter(layout)
         isPlain =
             layout.delimiter == 0x2C && layout.quote == 0x22 && !layout.isSpaced && layout.fieldCount == 0
@@ -199,7 +201,7 @@ final class CSVReader: RecordReader {
 
     /// Returns false if the text is no such date.
     private func addSpelled(date text: UnsafeBufferPointer<UInt8>, _ order: DateOrder) throws(RowFailure) -> Bool {
-        guard let date: SpelledDate = SpelledDate(text) else { return false }
+        guard let date: SpelledDate = SpelledDate(text, takesHourForYear: takesHourForYear) else { return false }
         dateText.removeAll(keepingCapacity: true)
         try date.append(order, to: &dateText)
         add(dateText)

@@ -60,7 +60,7 @@ package struct CSVRecordFormat: LogForm {
     package func reader(_ input: FormatInput) -> any RecordReader {
         guard let layout = input.layout else { return CSVMessageReader(input) }
         return switch layout.shape {
-        case .fields: CSVReader(layout)
+        case .fields: CSVReader(layout, rules: input.table.rules)
         case .evenQuotes: FirstCSVReader(layout)
         // By the first rules, requests are lines, whatever the format.
         case .lines, .documents: JSONReader(input)

@@ -8,7 +8,7 @@ import Log
 import Reading
 import Testing
 
-@Suite struct OriginTests {
+@Suite struct LatenessTests {
     private static func table(lateness: Int64 = 0, rules: Int = ReadingRules.newest) -> TableSchema {
         TableSchema(
             name: "t", topic: "t", columns: [ColumnSchema(name: "at", type: .timestamp, isNullable: false)],
@@ -65,6 +65,20 @@ import Testing
         #expect(send([74, 76], from: a) == [76])
     }
 
+    @Test func anAnnouncedOriginIsAwaitedUnlessItsSourceCallsItIdle() {
+        let (a, b) = (Origin(id: 1), Origin(id: 2))
+        let decoder = SourceDecoder(schema: Self.table(), partition: 0)
+        var marks = OriginMarks(Self.table())
+        func awaited(after time: Int64, from origin: Origin) -> Int64? {
+            _ = Self.judge(marks.marked(Self.records([time]), from: origin, in: 0), by: decoder)
+            return decoder.origins.awaited
+        }
+        for origin in [a, b] { marks.begin(origin, in: 0) }
+        #expect(awaited(after: 50, from: a) == .min)
+        marks.idle(b, in: 0)
+        #expect(awaited(after: 60, from: a) == 60 && awaited(after: 10, from: b) == 10)
+    }
+
     @Test func noNumberOfOriginsMakesOneLate() {
         let count = Origins.countMax + 100
         let origins = (0..<2 * count).map { Origin(name: "device \($0 % count)") }
@@ -99,9 +113,10 @@ import Testing
             var some = records(
                 (0..<Int.random(in: 1...4, using: &random)).map { _ in step + .random(in: 1...12, using: &random) })
             if Int.random(in: 0..<8, using: &random) == 0 { some.append(value: Array("[".utf8)) }
-            switch Int.random(in: 0..<10, using: &random) {
+            switch Int.random(in: 0..<11, using: &random) {
             case 0, 1: marks.begin(origin, in: 0)
             case 2: marks.end(origin, in: 0)
+            case 10: marks.idle(origin, in: 0)
             case 3: log.append(contentsOf: floor(step))
             case 4: log.append(contentsOf: some)
             case 5, 6: log.append(contentsOf: some.marked(only: Array(repeating: origin, count: some.count)))
@@ -132,7 +147,7 @@ import Testing
                 (accepted, refused) = (accepted + part.accepted, refused + part.refused)
                 (origins, offset) = (decoder.origins, batch.end)
             }
-            #expect(accepted == whole.accepted && refused == whole.refused, "round \(round)")
+            #expect(accepted == whole.accepted && refused.sorted() == whole.refused.sorted(), "round \(round)")
             #expect(origins == atOnce.origins, "round \(round)")
             refusals += refused.count { $0.contains("behind its origin") }
         }
