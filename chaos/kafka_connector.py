@@ -6,7 +6,7 @@
 The node is killed between batches, and the broker is held up while the sink writes. Every record must be in the table once; a record without
 a value removes its row; and the newest record of each key of the sink's topic must be the view. A virtual table reads transactions in place,
 and has them all after each restart. Then the topic gets more partitions, and records are deleted while the node is away: it goes on behind
-them, and says which are missing.
+them, and says which are missing. KAFKA_BROKERS names brokers of yours (see chaos/kafka.py).
 """
 
 import json
@@ -30,17 +30,17 @@ from node import Node, Refused
 
 PIPELINE = """
 CREATE SOURCE payments (id bigint, grp text, amount bigint, place integer, number bigint, trace jsonb)
-    WITH (connector = 'kafka', brokers = '{brokers}', on_gap = 'continue', partition_column = 'place', offset_column = 'number',
+    WITH (connector = 'kafka', brokers = '{brokers}', topic = '{prefix}payments', on_gap = 'continue', partition_column = 'place', offset_column = 'number',
           headers_column = 'trace');
-CREATE SOURCE people (id bigint PRIMARY KEY, name text) WITH (connector = 'kafka', brokers = '{brokers}');
+CREATE SOURCE people (id bigint PRIMARY KEY, name text) WITH (connector = 'kafka', brokers = '{brokers}', topic = '{prefix}people');
 CREATE MATERIALIZED VIEW totals AS SELECT grp, count(*) AS payments, sum(amount) AS amount FROM payments GROUP BY grp;
-CREATE SOURCE notes (name text PRIMARY KEY, body text) WITH (connector = 'kafka', brokers = '{brokers}', format = 'raw', key_column = 'name');
+CREATE SOURCE notes (name text PRIMARY KEY, body text) WITH (connector = 'kafka', brokers = '{brokers}', topic = '{prefix}notes', format = 'raw', key_column = 'name');
 CREATE MATERIALIZED VIEW places AS SELECT place, trace->>'batch' AS batch, count(*) AS payments, min(number) AS first FROM payments GROUP BY 1, 2;
 CREATE MATERIALIZED VIEW names AS SELECT id, name FROM people;
-CREATE SOURCE kept (id bigint, amount bigint, number bigint) WITH (connector = 'kafka', brokers = '{brokers}', storage = 'virtual',
+CREATE SOURCE kept (id bigint, amount bigint, number bigint) WITH (connector = 'kafka', brokers = '{brokers}', topic = '{prefix}kept', storage = 'virtual',
     offset_column = 'number');
 CREATE MATERIALIZED VIEW kept_totals AS SELECT count(*) AS records, count(DISTINCT id) AS ids, sum(amount) AS amount FROM kept;
-CREATE SINK names_out FROM names WITH (connector = 'kafka', brokers = '{brokers}', topic = 'names_out');
+CREATE SINK names_out FROM names WITH (connector = 'kafka', brokers = '{brokers}', topic = '{prefix}names_out');
 """
 
 
@@ -81,7 +81,7 @@ def deleted_topic(folder, broker, admin):
     path = os.path.join(folder, "own.sql")
     with open(path, "w", encoding="utf-8") as handle:
         handle.write("CREATE TABLE other (id bigint); CREATE MATERIALIZED VIEW others AS SELECT count(*) AS n FROM other;")
-    node = Node(os.path.join(folder, "own"), path, environment={"DATAPRISM_LOG": f"kafka://{broker.address}/own"}).start()
+    node = Node(os.path.join(folder, "own"), path, environment={"DATAPRISM_LOG": broker.log("own")}).start()
 
     def counted(table, topic, rows):
         token = node.append(topic, [{"id": 1}] * rows)["token"]
@@ -97,7 +97,7 @@ def deleted_topic(folder, broker, admin):
             until("an empty view", lambda: node.sql("SELECT n FROM items") == [{"n": 0}])
             if counted("item", f"item{number}", rows) != rows:
                 sys.exit("kafka_connector: a table with a new topic misses records")
-            admin.delete_topics([f"own.item{number}"])[f"own.item{number}"].result(20)
+            admin.delete_topics([f"{broker.prefix}own.item{number}"])[f"{broker.prefix}own.item{number}"].result(20)
             if number == 1:
                 with open(path, "a", encoding="utf-8") as handle:
                     handle.write(statements)
@@ -113,50 +113,50 @@ def deleted_topic(folder, broker, admin):
 
 def main():
     folder = tempfile.mkdtemp(prefix="dataprism-kafka-connector-")
-    broker = kafka.Broker(os.path.join(folder, "broker")).start()
-    node = None
+    broker = kafka.brokers(os.path.join(folder, "broker"))
+    node, prefix = None, broker.prefix
     try:
         admin = AdminClient({"bootstrap.servers": broker.address})
-        for future in admin.create_topics([NewTopic(name, num_partitions=3, replication_factor=1)
+        for future in admin.create_topics([NewTopic(prefix + name, num_partitions=3, replication_factor=broker.replicas)
                                            for name in ("payments", "people", "notes", "names_out")]).values():
             future.result(20)
-        admin.create_topics([NewTopic("kept", num_partitions=2, replication_factor=1, config={"retention.ms": "-1"})])["kept"].result(20)
+        admin.create_topics([NewTopic(prefix + "kept", 2, broker.replicas, config={"retention.ms": "-1"})])[prefix + "kept"].result(20)
         producer = Producer({"bootstrap.servers": broker.address})
         writer = Producer({"bootstrap.servers": broker.address, "transactional.id": "kept"})
         writer.init_transactions()
         path = os.path.join(folder, "pipeline.sql")
         with open(path, "w", encoding="utf-8") as handle:
-            handle.write(PIPELINE.format(brokers=broker.address))
+            handle.write(PIPELINE.format(brokers=broker.address, prefix=prefix))
         node = Node(os.path.join(folder, "data"), path).start()
         people, count, places = {}, 0, {}
         try:
-            node.sql(f"CREATE SOURCE lost (id bigint) WITH (connector = 'kafka', brokers = '{broker.address}', topic = 'names_out', storage = 'virtual')")
+            node.sql(f"CREATE SOURCE lost (id bigint) WITH (connector = 'kafka', brokers = '{broker.address}', topic = '{prefix}names_out', storage = 'virtual')")
             sys.exit("kafka_connector: a virtual source reads a topic that deletes records")
         except Refused as error:
             if "retention.ms=" not in str(error):
                 raise
         for key, body in [("a", b"not JSON"), ("b", b"{}"), ("a", b"\"newer\""), ("c", b""), ("b", None)]:
-            producer.produce("notes", key=key, value=body)
+            producer.produce(prefix + "notes", key=key, value=body)
         for batch in range(4):
             for number in range(count, count + 500):
                 place = number % 3
                 first, payments = places.get((place, str(batch)), (sum(n for (p, _), (_, n) in places.items() if p == place), 0))
                 places[place, str(batch)] = (first, payments + 1)
-                producer.produce("payments", json.dumps({"id": number, "grp": f"g{number % 7}", "amount": number}).encode(), partition=place,
+                producer.produce(prefix + "payments", json.dumps({"id": number, "grp": f"g{number % 7}", "amount": number}).encode(), partition=place,
                                  headers={"batch": str(batch)})
             count += 500
             for number in range(60):
                 key = (batch * 31 + number) % 90
                 if number % 5 == 4:
                     people.pop(key, None)
-                    producer.produce("people", key=str(key).encode(), value=None)
+                    producer.produce(prefix + "people", key=str(key).encode(), value=None)
                 else:
                     people[key] = f"name {batch} of {key}"
-                    producer.produce("people", key=str(key).encode(), value=json.dumps({"id": key, "name": people[key]}).encode())
+                    producer.produce(prefix + "people", key=str(key).encode(), value=json.dumps({"id": key, "name": people[key]}).encode())
             producer.flush()
             writer.begin_transaction()
             for number in range(100):
-                writer.produce("kept", json.dumps({"id": batch * 100 + number, "amount": number}).encode(), partition=number % 2)
+                writer.produce(prefix + "kept", json.dumps({"id": batch * 100 + number, "amount": number}).encode(), partition=number % 2)
             writer.commit_transaction()
             if batch % 2 == 1:
                 node.kill()
@@ -173,17 +173,17 @@ def main():
                 time.sleep(2)
                 broker.resume()
             want = {json.dumps({"id": key}, separators=(",", ":")).encode(): {"id": key, "name": name} for key, name in people.items()}
-            until("the sink's topic to add up to the view", lambda: newest(broker.address, "names_out", 3) == want)
+            until("the sink's topic to add up to the view", lambda: newest(broker.address, prefix + "names_out", 3) == want)
         until("partitions, offsets and headers to be those of the topic", lambda: {
             (row["place"], row["batch"]): (row["first"], row["payments"]) for row in node.sql("SELECT * FROM places")} == places or places)
         until("the notes to be as they were written", lambda: {
             row["name"]: row["body"] for row in node.sql("SELECT name, body FROM notes")} == {"a": "\"newer\"", "c": ""})
-        admin.create_partitions([NewPartitions("payments", 4)])["payments"].result(20)
+        admin.create_partitions([NewPartitions(prefix + "payments", 4)])[prefix + "payments"].result(20)
         time.sleep(1)
         producer.poll(0)
         late = Producer({"bootstrap.servers": broker.address})
         for number in range(count, count + 100):
-            late.produce("payments", json.dumps({"id": number, "grp": "g0", "amount": 1}).encode(), partition=3)
+            late.produce(prefix + "payments", json.dumps({"id": number, "grp": "g0", "amount": 1}).encode(), partition=3)
         late.flush()
         count += 100
 
@@ -194,14 +194,14 @@ def main():
         node.kill()
         end = sum(payments for (place, _), (_, payments) in places.items() if place == 0)
         for number in range(50):
-            late.produce("payments", json.dumps({"id": count + number, "grp": "g0", "amount": 1}).encode(), partition=0)
+            late.produce(prefix + "payments", json.dumps({"id": count + number, "grp": "g0", "amount": 1}).encode(), partition=0)
         late.flush()
-        admin.delete_records([TopicPartition("payments", 0, end + 30)])[TopicPartition("payments", 0)].result(20)
+        admin.delete_records([TopicPartition(prefix + "payments", 0, end + 30)])[TopicPartition(prefix + "payments", 0)].result(20)
         count += 20
         node.start()
         until("what is left to be read", counted)
         gap = f"the records {end} to {end + 29} of partition 0 were deleted before they were read"
-        until("the gap to be recorded", lambda: [row["message"] for row in node.sql('SELECT message FROM "payments.dead"')] == [gap])
+        until("the gap to be recorded", lambda: [row["message"] for row in node.sql(f'SELECT message FROM "{prefix}payments.dead"')] == [gap])
         node.kill()
         deleted_topic(folder, broker, admin)
         print(f"kafka_connector: {count} records, each once; {len(people)} rows by key, the same in the topic that the sink writes")
