@@ -53,6 +53,8 @@ def test_node_serves_https_and_tells_plain_clients_so(served, folder, authority)
         served.tls = authority.trusted()
         served.tls.minimum_version = served.tls.maximum_version = version
         assert served.sql("SELECT 1 AS one") == [{"one": 1}]
+    for origin, status in ((served.url, 200), (served.url.replace("https", "http"), 403)):
+        assert served.request("POST", "/sql", b"SELECT 1", {"Origin": origin})[0] == status
     ada = Person(folder / "ada")
     assert "write https://" in ada.fails("status", "--url", f"http://127.0.0.1:{served.port}")
     assert "--ca-file" in ada.fails("status", "--url", served.url)

@@ -55,6 +55,9 @@ struct NodeSettings: Sendable {
     /// The user gave no address, so another port will do if several nodes share a machine.
     var hasDefaultAddress = false
 
+    /// Of the node's URL.
+    var scheme: String { https == nil ? "http" : "https" }
+
     /// The flags as given, before the other places are searched.
     struct Flags {
         var data: String?

@@ -18,7 +18,7 @@ struct Display: Sendable {
     /// The last line printed about each table and source.
     private var told: [String: String] = [:]
     private var url: String {
-        "\(settings.https == nil ? "http" : "https")://\(settings.host.contains(":") ? "[\(settings.host)]" : settings.host):\(port)"
+        "\(settings.scheme)://\(settings.host.contains(":") ? "[\(settings.host)]" : settings.host):\(port)"
     }
 
     init(json: Bool, settings: NodeSettings) {

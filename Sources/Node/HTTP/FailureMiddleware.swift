@@ -13,7 +13,7 @@ struct FailureMiddleware: RouterMiddleware {
 
     init(settings: NodeSettings) {
         self.settings = settings
-        origins = OriginCheck(allowed: settings.allowedOrigins, host: settings.host)
+        origins = OriginCheck(allowed: settings.allowedOrigins, host: settings.host, scheme: settings.scheme)
     }
 
     func handle(

@@ -9,6 +9,7 @@ struct OriginCheck: Sendable {
     let allowed: Set<String>
     /// The host that the node serves.
     let host: String
+    var scheme: String = "http"
 
     private static let site = HTTPField.Name("Sec-Fetch-Site")
     private static let mode = HTTPField.Name("Sec-Fetch-Mode")
@@ -53,7 +54,7 @@ struct OriginCheck: Sendable {
     /// Whether the origin is this node, by its IP address. A name is not accepted: it may point here today and belong
     /// to another site.
     func isOwn(_ origin: String, _ authority: String?) -> Bool {
-        guard let authority = authority?.lowercased(), ["http://" + authority, "https://" + authority].contains(origin)
+        guard let authority = authority?.lowercased(), origin == "\(scheme)://\(authority)"
         else {
             return false
         }
