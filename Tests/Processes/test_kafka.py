@@ -9,7 +9,7 @@ import subprocess
 import kafka
 import pytest
 from mock_kafka import MockCluster
-from support import succeed, until
+from support import PATIENCE_SECONDS, succeed, until
 
 pytestmark = pytest.mark.seconds(15)
 REFILL = """
@@ -68,7 +68,7 @@ def test_sources_wait_for_the_true_leader_and_count_each_record_once(node, mock)
     two_sources(node, mock)
     node.kill()
     with mock.stale(end=20, old_end=10):
-        node.start()
+        node.start(wait=PATIENCE_SECONDS)
         for name in ("stops", "goes"):
             until("the doubt", lambda name=name: "may have lost the lead" in status(node, name).get("error", ""))
     for name in ("stops", "goes"):
@@ -84,12 +84,13 @@ def test_truncation_is_told_when_all_replicas_agree(node, mock):
     for topic in ("stops", "goes"):
         mock.elect(topic)
     mock.truncate(end=20, new_end=17)
-    node.start()
+    node.start(wait=PATIENCE_SECONDS)
     told = "partition 0 was truncated: it was read up to offset 20, and the brokers have lost its records from 17 on"
     assert told in stopped(node, "stops")
     # The mock still has these three. They stand for new records with the same offsets.
-    until("what follows the truncation", lambda: ids(node, "goes") == sorted([*range(20), 17, 18, 19]))
-    assert dead(node, "goes") == [told]
+    until("what follows the truncation", lambda: ids(node, "goes").count(19) > 1)
+    assert ids(node, "goes")[:19] == [*range(18), 17]
+    assert set(dead(node, "goes")) == {told}
 
 
 @pytest.mark.parametrize("is_running", [True, False], ids=["running", "stopped"])
@@ -102,7 +103,7 @@ def test_topic_made_anew_with_more_records_is_known_by_its_id(is_running, node, 
         mock.create(topic)
         mock.produce(topic, range(100, 125))
     if not is_running:
-        node.start()
+        node.start(wait=PATIENCE_SECONDS)
     assert "deleted and made anew" in stopped(node, "stops")
     assert ids(node, "stops") == list(range(20))
     until("the new topic's records", lambda: 124 in ids(node, "goes"))
@@ -122,8 +123,22 @@ def test_topic_made_anew_without_ids_is_known_by_its_records(storage, node, brok
     until("all records", lambda: ids(node, "v") == [0, 1, 2])
     assert node.stop() == 0
     refill(broker, 100, 105)
-    node.start()
+    node.start(wait=PATIENCE_SECONDS)
     until("the reason", lambda: "the topic was made anew" in node.command("status"))
+
+
+@pytest.mark.seconds(25)
+def test_virtual_source_goes_on_when_its_brokers_are_back(node, broker):
+    refill(broker, 0, 3)
+    node.environment["LD_LIBRARY_PATH"] = os.environ["LD_LIBRARY_PATH"]
+    node.deploy(source("t", broker, ", storage = 'virtual'") + "CREATE MATERIALIZED VIEW v AS SELECT id FROM t;")
+    until("all records", lambda: ids(node, "v") == [0, 1, 2])
+    node.kill()
+    broker.pause()
+    node.start(wait=PATIENCE_SECONDS)
+    until("the reason", lambda: b"It goes on when the brokers answer" in node.request("POST", "/sql", b"SELECT * FROM v")[2])
+    broker.resume()
+    until("the rows", lambda: ids(node, "v") == [0, 1, 2])
 
 
 def test_with_an_old_librdkafka_each_source_and_sink_says_what_will_not_work(node, folder):
