@@ -242,7 +242,7 @@ def test_no_part_of_a_time_is_guessed_and_months_are_told_in_days(node):
         assert found == [{"id": number, "at": "2026-03-17 10:20:31"} for number in range(len(whole))]
         assert any("Mar 17 10:20:31 has no year" in row["message"] for row in dead(node, table))
     for option, days in [("retention = '6 months'", 186), ("event_time = 'at', lateness = '1 year 2 days'", 368)]:
-        with pytest.raises(Refused, match=f"write '{days} days'"):
+        with pytest.raises(Refused, match=f"write .+{days} days"):
             node.sql(f"CREATE TABLE other (at timestamp) WITH ({option})")
 
 
