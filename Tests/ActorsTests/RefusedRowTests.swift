@@ -36,7 +36,7 @@ private final class PickyServer: Poster {
     }
 }
 
-@Suite(.timeLimit(.minutes(2))) struct RefusedRowTests {
+@Suite(.serialized, .timeLimit(.minutes(2))) struct RefusedRowTests {
     private static let epochs = 60
     private static let mark = "\"_deleted\":true,"
 

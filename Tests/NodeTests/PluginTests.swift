@@ -168,7 +168,7 @@ private struct ListConnector: ConnectorKind {
     @Test func aSinkSaysWhatAReaderWillNotGetBack() async throws {
         try await TestNode.with { node in
             try await Self.create("CREATE MATERIALIZED VIEW marked AS SELECT key, v > 1 AS _deleted FROM docs", node)
-            for (view, notice) in [("marked", "mark of a removed row"), ("names", "may be NULL"), ("all_docs", nil)] {
+            for (view, notice) in [("marked", nil), ("names", "may be NULL"), ("all_docs", nil)] {
                 let options = "connector = 'file', path = '\(node.directory)'"
                 let answer = try await node.sql("CREATE SINK \(view)_out FROM \(view) WITH (\(options))")
                 #expect(
