@@ -94,7 +94,9 @@ private actor KafkaWatcher: TopicWatcher {
             look.stop = TopicStop("\(last.outage ?? ""). It goes on when the brokers answer", isLost: true)
         }
         // The next count finds out why there seem to be fewer.
-        look.ends = zip(last.ends, covered).map { max($0, $1) }
+        for (partition, count) in zip(look.ends.indices, covered) {
+            look.ends[partition] = max(look.ends[partition], count)
+        }
         return look
     }
 
