@@ -137,13 +137,13 @@ import Testing
     }
 
     @Test func whoAsksWhetherToSendABodyIsAnswered() async throws {
-        try await TestNode.with(bodyTime: .milliseconds(50)) { node in
-            func ask(_ length: Int) async throws -> Wire.Answer {
+        try await TestNode.with { node in
+            func ask(_ length: Int, then rest: Wire.Rest = .nothing) async throws -> Wire.Answer {
                 let head = "POST /topics/events/records HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\n"
                 return try await Wire.exchange(
-                    port: node.port, Array((head + "content-length: \(length)\r\n\r\n").utf8))
+                    port: node.port, Array((head + "content-length: \(length)\r\n\r\n").utf8), then: rest)
             }
-            #expect(try await ask(9).status == 100)
+            #expect(try await ask(9, then: .leave).status == 100)
             node.expectError(try await ask(TestNode.bodyBytesMax + 1), 413, code: "too_large")
         }
     }

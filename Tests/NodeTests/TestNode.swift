@@ -133,6 +133,8 @@ enum Wire {
     /// What is sent after the first bytes.
     enum Rest: Sendable {
         case nothing
+        /// The same, but the client goes away once it has the head of an answer.
+        case leave
         /// The sending side is closed, as by a client that dies.
         case end
         /// These bytes again and again until the server ends the connection, at most so many times.
@@ -169,7 +171,7 @@ enum Wire {
         while true {
             if isSending, sent == pending.count {
                 switch rest {
-                case .nothing: isSending = false
+                case .nothing, .leave: isSending = false
                 case .end:
                     shutdown(descriptor, Int32(SHUT_WR))
                     isSending = false
@@ -189,6 +191,7 @@ enum Wire {
                 let count = recv(descriptor, &buffer, buffer.count, 0)
                 if count <= 0 { return received }
                 received += buffer[..<count]
+                if case .leave = rest, received.firstRange(of: Array("\r\n\r\n".utf8)) != nil { return received }
             } else if poller.revents & Int16(POLLOUT) != 0 {
                 let count = pending[sent...].withUnsafeBytes {
                     Glibc.send(
