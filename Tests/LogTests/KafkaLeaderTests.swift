@@ -28,7 +28,9 @@ struct KafkaLeaderTests {
     private func answer<Value>(_ ask: () async throws(LogError) -> Value) async throws -> Value {
         while true {
             try Task.checkCancellation()
-            do throws(LogError) { return try await ask() } catch  where error.code == .busy { continue }
+            do throws(LogError) { return try await ask() } catch {
+                guard error.code == .busy else { throw error }
+            }
         }
     }
 
