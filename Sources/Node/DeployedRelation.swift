@@ -1,3 +1,4 @@
+internal import Coordination
 internal import Dataflow
 internal import SQL
 internal import Session
@@ -15,14 +16,32 @@ struct DeployedRelation: Sendable, Equatable, Codable {
     var lostRows: Bool?
     /// See ``Relation/since``.
     var since: Int64?
+    /// The statements that give a relation with this name the same grants and owner. nil if none are needed.
+    var rights: [String]?
 
     /// In the order of creation.
-    static func all(_ relations: [Relation]? = nil, of catalog: Catalog) -> [DeployedRelation] {
-        (relations ?? catalog.ordered).map { relation in
+    static func all(_ relations: [Relation]? = nil, of catalog: Catalog, _ access: Access?) -> [DeployedRelation] {
+        var rights: [RelationID: [String]] = [:]
+        for role in access?.roleNames ?? [] {
+            for grant in access?[role: role]?.grants ?? [] where Right.ofRelations.contains(grant.right) {
+                guard let relation: Relation = catalog[RelationID(grant.object ?? "")] else { continue }
+                rights[relation.id, default: []].append(
+                    "GRANT \(grant.right.rawValue.uppercased()) ON TABLE \(SQLText.identifier(relation.name)) TO \(SQLText.identifier(role))"
+                )
+            }
+        }
+        for relation in catalog.ordered {
+            rights[relation.id]?.sort()
+            guard let owner: String = relation.owner else { continue }
+            rights[relation.id, default: []].append(
+                "ALTER \(relation.kind == .sink ? "SINK" : "TABLE") \(SQLText.identifier(relation.name)) OWNER TO \(SQLText.identifier(owner))"
+            )
+        }
+        return (relations ?? catalog.ordered).map { relation in
             DeployedRelation(
                 name: relation.name, kind: relation.kind.statementName, statement: relation.statement,
                 dependencies: catalog.names(of: relation.dependencies), lostRecords: relation.cut.map { _ in true },
-                lostRows: relation.lostRows.map { _ in true }, since: relation.since)
+                lostRows: relation.lostRows.map { _ in true }, since: relation.since, rights: rights[relation.id])
         }
     }
 

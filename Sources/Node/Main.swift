@@ -57,8 +57,10 @@ struct Dataprism: AsyncParsableCommand {
 
     /// Skips the exit handlers of libraries. They free memory that librdkafka's threads may still use.
     private static func end(_ code: Int32) -> Never {
-        fflush(nil)
-        _exit(code)
+        // A reader that has had enough, such as head, is no failure.
+        guard fflush(nil) != 0, errno != EPIPE, code == 0 else { _exit(code) }
+        complain("dataprism: the output cannot be written: \(String(cString: strerror(errno)))")
+        _exit(1)
     }
 
     /// Reports a failure, as JSON if that was asked for.

@@ -1,3 +1,4 @@
+internal import Coordination
 internal import Foundation
 
 /// Prints text that may come from others. On a terminal, its control characters have no effect
@@ -14,7 +15,28 @@ private let isTerminal = isatty(STDOUT_FILENO) == 1
 
 /// Writes such a line to standard error, without the passwords in URLs, because people copy errors into reports.
 func complain(_ text: some StringProtocol) {
-    FileHandle.standardError.write(Data((TableText.shown(URLPassword.hidden(String(text))) + "\n").utf8))
+    writeError(TableText.shown(URLPassword.hidden(String(text))) + "\n")
+}
+
+/// Foundation's own way ends the process if the disk is full or the pipe is closed.
+func writeError(_ text: String) {
+    var rest: ArraySlice<UInt8> = Array(text.utf8)[...]
+    while !rest.isEmpty {
+        let count: Int = rest.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
+        guard count > 0 || errno == EINTR else { return }
+        rest = rest.dropFirst(max(count, 0))
+    }
+}
+
+extension String {
+    /// Whether these statements may have a password or a token, and so must be neither shown nor kept.
+    var mayHoldSecret: Bool {
+        let words: [Substring] = lowercased().split { !$0.isLetter }
+        return contains(Token.prefix) && words.contains("token")
+            || zip(words, words.dropFirst()).contains {
+                ["create", "alter"].contains($0) && ["user", "role", "group"].contains($1)
+            }
+    }
 }
 
 /// Hides passwords in URLs, which must not appear in messages.

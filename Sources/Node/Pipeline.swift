@@ -40,7 +40,8 @@ struct Pipeline: Sendable {
                         parsed, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
                 else {
                     throw SQLError(
-                        code: .featureNotSupported, message: "a pipeline file may hold only CREATE statements",
+                        code: .featureNotSupported,
+                        message: "a pipeline file may hold only CREATE statements of tables, views and sinks",
                         position: parsed.position,
                         hint: "Run other statements with: dataprism sql")
                 }
@@ -110,9 +111,12 @@ struct Pipeline: Sendable {
         if !force { try Self.checkComputable(outdated, deployed) }
         let kept = Set(deployed.map(\.name)).subtracting(outdated)
         let missing = statements.filter { !kept.contains($0.name) }
+        let rights: [String] = deployed.filter { outdated.contains($0.name) && wanted[$0.name] != nil }.flatMap {
+            $0.rights ?? []
+        }
         return Change(
             drops: deployed.filter { outdated.contains($0.name) }.reversed(),
-            text: missing.map { $0.text + ";" }.joined(separator: "\n"))
+            text: (missing.map(\.text) + rights).map { $0 + ";" }.joined(separator: "\n"))
     }
 
     /// Refuses to drop rows that were made of deleted records.
@@ -136,7 +140,9 @@ struct Pipeline: Sendable {
     /// Deploys the file on the node of this process.
     func deploy(to node: NodeAssembly, replacing: Bool, force: Bool = false) async throws {
         let (catalog, version) = await node.coordinator.catalog()
-        let change = try change(of: DeployedRelation.all(of: catalog), replacing: replacing, force: force)
+        let change = try change(
+            of: DeployedRelation.all(of: catalog, node.coordinator.lastPolicy?.access), replacing: replacing,
+            force: force)
         if !change.drops.isEmpty {
             do throws(CoordinationError) {
                 try await node.coordinator.change(

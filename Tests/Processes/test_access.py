@@ -8,13 +8,14 @@ import json
 import re
 import signal
 import socket
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from node import ROOT, Refused, log_of
+from node import ROOT, Refused, binary, log_of
 from support import until
 from users import User
 
@@ -178,6 +179,7 @@ def test_lists_and_hints_name_only_what_one_may_see(admin):
     ada = admin.token("FOR ada")
     told = [ada.refusal(text, 404) for text in ("TABLE staf", "TABLE team", "INSERT INTO staf VALUES (1)", "DROP TABLE staf",
                                                  "ALTER TABLE staf RENAME TO x")]
+    assert "depend" not in ada.refusal("DROP TABLE staff")
     told += [ada.refusal("SHOW staf", 400), ada.refusal("DROP TABLE own", 409), ada.request("GET", "/views")[2],
              ada.request("GET", "/admin/v1/pipeline")[2]]
     told += [ada.refusal("EXPLAIN ANALYZE TABLE sales"), ada.refusal("EXPLAIN CREATE VIEW x AS TABLE sales"),
@@ -375,6 +377,32 @@ def test_the_audit_log_says_who_did_what_and_what_was_refused(admin):
     admin.node.start()
     assert has_all()
     assert {row["address"] for row in admin.sql("SHOW AUDIT")} == {"127.0.0.1"}
+
+
+def test_replace_keeps_owners_and_grants(node):
+    pipeline = "CREATE TABLE t (a int); CREATE MATERIALIZED VIEW v AS SELECT count(*) + {} AS n FROM t;"
+    node.deploy(pipeline.format(1)).sql("""CREATE USER ada; CREATE ROLE "The Team"; GRANT SELECT ON t TO "The Team";
+        ALTER TABLE v OWNER TO "The Team"; GRANT SELECT ON v TO ada""")
+    before = User.keeper(node).sql("SHOW GRANTS")
+    assert node.stop() == 0
+    Path(node.pipeline).write_text(pipeline.format(2))
+    with open(node.log_path, "ab") as log:
+        node.process = subprocess.Popen([binary(), "dev", node.pipeline, "--replace", "--data", node.data, "--http", f"127.0.0.1:{node.port}"],
+                                        stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    node.wait_ready(120)
+    assert User.keeper(node).sql("SHOW GRANTS") == before
+    assert User.keeper(node).token("FOR ada").sql("TABLE v") == [{"n": 2}]
+
+
+def test_what_postgresql_has_besides_is_refused_by_name(admin):
+    admin.sql("CREATE GROUP g NOBYPASSRLS; CREATE ROLE IF NOT EXISTS g")
+    for text, words in [("ALTER USER ada VALID UNTIL '2030-01-01'", "token that expires"), ("ALTER USER CURRENT_USER LOGIN", "SHOW ACCESS"),
+                        (f"ALTER USER ada PASSWORD 'md5{32 * 'a'}'", "MD5"), ("GRANT CONNECT ON DATABASE d TO ada", "may connect"),
+                        ("CREATE TOKEN WITH (expires = 30)", "'30 days'")]:
+        assert words in admin.refusal(text, 400)
+    with pytest.raises(Refused) as refused:
+        admin.node.command("sql", "--token-file", Path(admin.node.data, "admin.token"), "-c", "CREATE USER eve PASWORD 'mistyped'")
+    assert "option of a role" in refused.value.body and "mistyped" not in refused.value.body
 
 
 def test_a_relation_keeps_the_name_of_a_list(bare):

@@ -1,9 +1,10 @@
 """No name and no accident keeps a node from starting, or makes it acknowledge what it cannot keep."""
 
 import shutil
+import subprocess
 
 import pytest
-from node import Refused
+from node import Refused, binary
 from support import until
 
 pytestmark = pytest.mark.seconds(5)
@@ -41,3 +42,11 @@ def test_no_node_of_a_cluster_takes_another_push_once_the_log_is_gone(accident, 
             with pytest.raises(Refused, match="was deleted or moved"):
                 member.append("t", [{"a": 2}], key=key)
         until("a report", lambda member=member: b"storage" in member.request("GET", "/readyz")[2])
+
+
+def test_output_that_cannot_be_written_ends_nothing_but_fails_the_command(bare):
+    bare.start().sql("CREATE TABLE t (a int)")
+    command = [binary(), "sql", "--url", f"http://127.0.0.1:{bare.port}", "-c"]
+    with open("/dev/full", "wb") as full:
+        assert subprocess.run([*command, "SELECT wrong"], stderr=full, check=False).returncode == 1
+        assert subprocess.run([*command, "SELECT 1"], stdout=full, check=False).returncode == 1

@@ -271,7 +271,8 @@ extension AccessOperation {
         case .logIn(let name, let isAllowed): "\(isAllowed ? "allow" : "forbid") \(name) to log in"
         case .password(let name, let verifier): "\(verifier == nil ? "remove" : "set") the password of \(name)"
         case .limit(let name, let limit, let value):
-            "limit \(limit.rawValue) of \(name) to \(value.map(String.init) ?? "the node's")"
+            value.map { "limit \(limit.rawValue) of \(name) to \($0)" }
+                ?? "remove the limit on \(limit.rawValue) of \(name)"
         case .member(let name, let group, let isMember):
             isMember ? "grant \(group) to \(name)" : "revoke \(group) from \(name)"
         case .grant(let grants, let name, let isGranted):

@@ -113,6 +113,7 @@ struct NodeClient: Sendable {
         failure.description +=
             address.isPrivate
             ? "\n  hint: run dataprism login \(url) --user NAME, or give a valid token with --token-file or DATAPRISM_TOKEN"
+                + "\n  the first administrator uses --token-file admin.token, from the node's data directory or dataprism init"
             : "\n  hint: a log-in from another machine needs https://, so give the node a certificate (dataprism init)"
         return failure
     }
@@ -164,7 +165,7 @@ struct NodeClient: Sendable {
         if lines.isEmpty { lines = [""] }
         lines[lines.count - 1] += row["code"].map { " [\(TableText.printable($0))]" } ?? ""
         if let position = row["position"].flatMap({ Int($0) }) {
-            if let text, let place = ErrorPlace(position, in: text) {
+            if let text, !text.mayHoldSecret, let place = ErrorPlace(position, in: text) {
                 lines += place.lines("line \(place.line): ")
             } else {
                 lines[lines.count - 1] += " at character \(position)"

@@ -20,6 +20,10 @@ struct LoginCommand: AsyncParsableCommand {
     @Argument(help: "The node (default: http://127.0.0.1:7070, or $DATAPRISM_URL).")
     var url: String?
 
+    /// As the other commands take it.
+    @Option(name: .customLong("url"), help: .hidden)
+    var urlOption: String?
+
     @Option(help: ArgumentHelp("Log in with the password of this user.", valueName: "name"))
     var user: String?
 
@@ -37,8 +41,8 @@ struct LoginCommand: AsyncParsableCommand {
 
     func run() async throws {
         var kept: Credentials = try credentials.read()
-        var url: NodeURL = try ClientFlags.url(url, prefersTLS: kept.authority != nil)
-        if !url.isPrivate { url = try ClientFlags.url(self.url, prefersTLS: true) }
+        var url: NodeURL = try ClientFlags.url(url ?? urlOption, prefersTLS: kept.authority != nil)
+        if !url.isPrivate { url = try ClientFlags.url(self.url ?? urlOption, prefersTLS: true) }
         try NodeClient.checkPrivate(url, for: "a log-in")
         let remembered: RememberedLogIn = RememberedLogIn(url: url)
         kept.authority = try kept.authority ?? remembered.read()?.authority
@@ -47,6 +51,9 @@ struct LoginCommand: AsyncParsableCommand {
             var client: NodeClient = try NodeClient(url, kept)
             let password: String = try Self.secret("Password of \(user): ", "password")
             client.authorization = "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
+            guard try await client.row("SHOW ALL ACCESS")["user"] == user else {
+                throw CommandFailure("\(url.text) has no users and asks for no log-in; CREATE USER makes the first one")
+            }
             kept.token = try await client.row(terms.statement(name: "login", user: nil))["token"]
         } else if kept.token == nil, kept.certificateFile == nil {
             let text: String = try Self.secret("Token (for a password, use --user): ", "token")
@@ -87,11 +94,14 @@ struct LogoutCommand: AsyncParsableCommand {
     @Argument(help: "The node (default: http://127.0.0.1:7070, or $DATAPRISM_URL).")
     var url: String?
 
+    @Option(name: .customLong("url"), help: .hidden)
+    var urlOption: String?
+
     @Flag(help: "Only forget the token, because others use it or the node is gone.")
     var keepToken: Bool = false
 
     func run() async throws {
-        let url: NodeURL = try ClientFlags.url(url)
+        let url: NodeURL = try ClientFlags.url(url ?? urlOption)
         let remembered: RememberedLogIn = RememberedLogIn(url: url)
         guard let credentials: Credentials = try remembered.read() else { return print("not logged in to \(url.text)") }
         var outcome: String = credentials.token == nil ? "" : "; the token stays valid"

@@ -130,7 +130,7 @@ struct NodeSettings: Sendable {
         let https: HTTPSFiles.Paths? = try await HTTPSFiles.Paths(flags, places)
         if servesOthers, !insecure, proxies.isEmpty, https == nil {
             throw ConfigurationFailure(
-                "http: \(host) is not a loopback address, and there is no TLS; run dataprism init, give --http-cert or --proxy, "
+                "http: \(host) is not a loopback address that it knows (127.0.0.1, ::1, localhost), and there is no TLS; run dataprism init, give --http-cert or --proxy, "
                     + "or add --insecure to let everybody do everything")
         }
         let origins = try await places.list("allow-origin", flags.allowOrigin, ",").map(OriginCheck.origin)

@@ -1,5 +1,4 @@
 internal import CEdit
-internal import Coordination
 internal import Foundation
 
 /// Reads lines from a person, with editing and history (libedit), or from a pipe.
@@ -52,6 +51,6 @@ final class LineEditor {
         guard isInteractive, !entry.isEmpty else { return }
         edit_remember(entry)
         // No secret is written to a file.
-        if !["password", Token.prefix].contains(where: entry.lowercased().contains) { history?.append(entry) }
+        if !entry.mayHoldSecret { history?.append(entry) }
     }
 }

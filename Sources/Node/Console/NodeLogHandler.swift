@@ -8,7 +8,7 @@ struct NodeLogHandler: LogHandler {
     var metadata: Logger.Metadata = [:]
     var metadataProvider: Logger.MetadataProvider?
     /// Takes one line, with its line end.
-    var write: @Sendable (String) -> Void = { FileHandle.standardError.write(Data(TableText.shown($0).utf8)) }
+    var write: @Sendable (String) -> Void = { writeError(TableText.shown($0)) }
 
     subscript(metadataKey key: String) -> Logger.Metadata.Value? {
         get { metadata[key] }

@@ -100,6 +100,7 @@ final class SQLConsole {
     private static let help = """
         Statements end with ';' and may span several lines. Ctrl-C drops the current one.
           \\d            lists views          \\dt   lists tables
+          \\du           lists roles          \\dp   lists rights
           \\d NAME       shows the columns of a table or view
           \\x            turns on rows shown column by column, or off (\\x off: always tables)
           \\csv          turns on comma-separated values, or off
@@ -129,6 +130,8 @@ final class SQLConsole {
             return .done(try await execute("SHOW \(SQLText.identifier(relation))"))
         case "\\d", "\\dv": return .done(try await execute("SHOW VIEWS"))
         case "\\dt": return .done(try await execute("SHOW TABLES"))
+        case "\\du": return .done(try await execute("SHOW ALL ROLES"))
+        case "\\dp": return .done(try await execute("SHOW ALL GRANTS"))
         case "\\x": return .done(setRows(argument, .columnByColumn))
         case "\\csv": return .done(setRows(argument, .csv))
         case "\\spreadsheet": return .done(setRows(argument, .spreadsheet))

@@ -52,7 +52,7 @@ struct KeyFolder {
     func add(host: String, aliases: [String], settings: Settings) throws -> Bool {
         let folder: String = path(of: host)
         let name: String = String(host.prefix(Certificate.nameMax))
-        let names: Set<String> = Set([host, "localhost", "127.0.0.1"] + aliases)
+        let names: Set<String> = Set([host, "localhost", "127.0.0.1"] + (try keep(aliases)))
         try issue("\(folder)/http", name, .server(names.sorted()), by: ofClients)
         try issue("\(folder)/cluster", name, .node, by: ofNodes)
         for file in Self.shared {
@@ -77,6 +77,16 @@ struct KeyFolder {
             + lines(settings.cluster + forNodes, mark: settings.isCluster ? "" : "# ")
         try PrivateFile.write(Array(text.utf8), to: target)
         return true
+    }
+
+    /// These aliases and those of earlier runs, so that a renewal loses none.
+    private func keep(_ aliases: [String]) throws -> [String] {
+        let file: String = "\(path)/aliases"
+        let earlier: [Substring] = String(decoding: FileManager.default.contents(atPath: file) ?? Data(), as: UTF8.self)
+            .split(whereSeparator: \.isWhitespace)
+        let all: [String] = Set(earlier.map(String.init) + aliases).sorted()
+        if !aliases.isEmpty { try PrivateFile.write(Array(all.map { $0 + "\n" }.joined().utf8), to: file) }
+        return all
     }
 
     /// - Returns: the path of its files, without their endings.

@@ -252,8 +252,7 @@ struct TreeReader {
                 ("localtime", "time")
             default:
                 throw .unsupported(
-                    "this name of the current user or database", at: location,
-                    hint: "now() and current_timestamp are the clock.")
+                    "this name of the current user or database", at: location, hint: "SHOW ACCESS says who you are.")
             }
         let call = ExpressionSyntax.Kind.call(CallSyntax(name: name, arguments: []))
         // −1 means that no precision is written.

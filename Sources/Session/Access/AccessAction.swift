@@ -71,10 +71,12 @@ extension StatementParser {
         return names
     }
 
+    /// Returns whether it is USER.
     mutating func expectRoleOrUser() throws(Failure) -> Bool {
-        if take("USER") { return true }
-        try expect("ROLE")
-        return false
+        let isUser: Bool = take("USER")
+        if !isUser, !take("GROUP") { try expect("ROLE") }
+        guard ["CURRENT_USER", "CURRENT_ROLE", "SESSION_USER"].contains(where: sees) else { return isUser }
+        throw .unsupported("this name for the user", at: location, hint: "Write the name that SHOW ACCESS shows.")
     }
 }
 

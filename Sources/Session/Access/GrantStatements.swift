@@ -86,6 +86,12 @@ private struct Granting: Sendable {
             } while parser.take(",")
             return .others(rights.map { Grant($0) })
         }
+        var ahead: StatementParser = parser
+        if ahead.take("DATABASE"), !ahead.sees("TO"), !ahead.sees("FROM"), !ahead.sees(",") {
+            throw .unsupported(
+                "a right on a database", at: location,
+                hint: "Every user may connect. Grant the roles reader, writer or deployer, or rights on relations.")
+        }
         if parser.take("SCHEMA PUBLIC") {
             // Everybody may use the one schema.
             try check(["create", "usage"], "a schema")
@@ -118,18 +124,20 @@ private struct Granting: Sendable {
         }
         let tag: String = isGranted ? "GRANT" : "REVOKE"
         return .access(tag) { [operations, needs] context in
+            let before: Policy = try context.policy
             var result: StatementResult = try await context.change(operations, needs: needs, tag: tag)
-            if !isGranted { result.notice = result.notice ?? remark(context, needs) }
+            if !isGranted { result.notice = result.notice ?? remark(context, needs, before) }
             return result
         }
     }
 
     /// What a REVOKE has not ended.
-    private func remark(_ context: Action.Context, _ needs: [Demand]) -> String? {
+    private func remark(_ context: Action.Context, _ needs: [Demand], _ before: Policy) -> String? {
         guard let policy: Policy = context.coordinator.lastPolicy else { return nil }
         let catalog: Catalog = policy.catalog.limited(to: context.rights)
         let sinks: [RelationID] = catalog.ordered.filter {
             $0.kind == .sink && policy.ownerWhoCannotRead(below: $0.id, policy.catalog) != nil
+                && before.ownerWhoCannotRead(below: $0.id, before.catalog) == nil
         }.map(\.id)
         if !sinks.isEmpty {
             return "these sinks go on, although their owners may not read their inputs: "

@@ -30,7 +30,9 @@ struct CreateToken: OwnStatement {
             scope = names.sorted()
         }
         if let option: OptionSyntax = given["expires"] {
-            guard let life: Int64 = OptionType.microseconds(option.value), (1...3_660 * Self.day).contains(life) else {
+            guard Double(option.value) == nil, let life: Int64 = OptionType.microseconds(option.value),
+                (1...3_660 * Self.day).contains(life)
+            else {
                 throw option.refusal("a time of up to 3660 days, such as '30 days' or '12 hours'")
             }
             self.life = life

@@ -12,6 +12,15 @@ private struct RoleOptions {
     static let form: String =
         "[PASSWORD '…' | PASSWORD NULL] [LOGIN | NOLOGIN] [SUPERUSER | NOSUPERUSER] [IN ROLE role, …] [CONNECTION LIMIT n]"
 
+    /// What PostgreSQL has, and what to do here.
+    private static let missing: [(words: String, hint: String)] = [
+        ("VALID UNTIL", "Give the user no password, but a token that expires."),
+        ("RENAME TO", "Create the new role, REASSIGN OWNED to it, and grant its rights."),
+        ("CREATEROLE", "Only the role admin manages roles."),
+        ("CREATEDB", "GRANT deployer lets a role create relations."),
+        ("NOINHERIT", "A role always has the rights of its roles."),
+    ]
+
     init(of name: String, _ parser: inout StatementParser) throws(Failure) {
         self.name = name
         _ = parser.take("WITH")
@@ -32,7 +41,11 @@ private struct RoleOptions {
             } else if parser.take("CONNECTION LIMIT") {
                 let most: Int = Int(try parser.integer(in: -1...1_000_000))
                 operations.append(.limit(name, .connections, most < 0 ? nil : most))
-            } else if !["INHERIT", "NOCREATEDB", "NOCREATEROLE", "NOREPLICATION"].contains(where: { parser.take($0) }) {
+            } else if let (words, hint) = Self.missing.first(where: { parser.sees($0.words) }) {
+                throw .unsupported(words, at: parser.location, hint: hint)
+            } else if !["INHERIT", "NOCREATEDB", "NOCREATEROLE", "NOREPLICATION", "NOBYPASSRLS"].contains(where: {
+                parser.take($0)
+            }) {
                 throw Self.misfit(at: parser.location)
             }
         }
@@ -49,6 +62,9 @@ private struct RoleOptions {
     func bound() throws(Failure) -> [AccessOperation] {
         guard let (text, location) = password else { return operations }
         guard !text.isEmpty else { return operations + [.password(name, verifier: nil)] }
+        guard !(text.hasPrefix("md5") && text.count == 35 && text.dropFirst(3).allSatisfy(\.isHexDigit)) else {
+            throw .unsupported("an MD5 hash", at: location, hint: "Give the password, or its SCRAM-SHA-256 verifier.")
+        }
         let isVerifier: Bool = text.hasPrefix(PasswordVerifier.prefix)
         guard text.utf8.count <= 1_000,
             let verifier: PasswordVerifier = isVerifier
@@ -66,13 +82,15 @@ private struct RoleOptions {
 }
 
 struct CreateRole: OwnStatement {
-    static let form: String = "CREATE {ROLE | USER} name " + RoleOptions.form
+    static let form: String = "CREATE {ROLE | USER} [IF NOT EXISTS] name " + RoleOptions.form
     private let isUser: Bool
+    private let ifNotExists: Bool
     private let name: String
     private let options: RoleOptions
 
     init(_ parser: inout StatementParser) throws(Failure) {
         isUser = try parser.expectRoleOrUser()
+        ifNotExists = parser.take("IF NOT EXISTS")
         name = try parser.identifier()
         options = try RoleOptions(of: name, &parser)
     }
@@ -80,7 +98,13 @@ struct CreateRole: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let operations: [AccessOperation] =
             [.createRole(name)] + (isUser ? [.logIn(name, isAllowed: true)] : []) + (try options.bound())
-        return .access("CREATE ROLE") { try await $0.change(operations, needs: [.right(.admin)], tag: "CREATE ROLE") }
+        return .access("CREATE ROLE") { context in
+            let isThere: Bool = try ifNotExists && context.policy.access[role: name] != nil
+            var result: StatementResult = try await context.change(
+                isThere ? [] : operations, needs: [.right(.admin)], tag: "CREATE ROLE")
+            if isThere { result.notice = "role \"\(name)\" already exists, skipping" }
+            return result
+        }
     }
 }
 

@@ -47,7 +47,9 @@ struct AdminRoutes {
             // A view's statement may tell what the view hides.
             let catalog: Catalog = await routes.coordinator.catalog().0.limited(to: context.rights)
             let shown: [Relation] = catalog.ordered.filter { context.allows(.steer($0.id)) }
-            return try Response(encoding: ["relations": DeployedRelation.all(shown, of: catalog)])
+            return try Response(encoding: [
+                "relations": DeployedRelation.all(shown, of: catalog, routes.coordinator.lastPolicy?.access)
+            ])
         },
         .show(
             "queries", "The queries that run on this node, the oldest first.", lines: "queries",

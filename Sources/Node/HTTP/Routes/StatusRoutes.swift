@@ -18,7 +18,7 @@ struct StatusRoutes {
     func add(to router: Router<NodeRequestContext>) {
         router.get("/status") { _, _ in try await status() }
         router.get("/healthz") { _, _ in Response(["status": "ok"]) }
-        router.get("/readyz") { _, context in try await ready(namesConnectors: context.allows(.right(.monitor))) }
+        router.get("/readyz") { _, context in try await ready(namesConnectors: context.allows(.right(.operate))) }
         router.get("/metrics") { _, _ in await metrics() }
     }
 

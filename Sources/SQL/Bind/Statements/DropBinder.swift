@@ -11,6 +11,7 @@ enum DropBinder {
                     .undefinedTable, "\(drop.kind.rawValue) \"\(name.text)\" does not exist", at: nil,
                     hint: Suggestion.hint(for: name.text, among: catalog.names))
             }
+            try catalog.check(.see, relation.id, at: name.location)
             try checkKind(relation, drop.kind)
             named.append(relation)
         }
