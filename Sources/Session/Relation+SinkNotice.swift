@@ -9,3 +9,15 @@ extension Relation {
             + "it needs UNIQUE NULLS NOT DISTINCT in the place of PRIMARY KEY"
     }
 }
+
+extension [CatalogOperation] {
+    /// What stays in the target of a sink that begins anew with these operations. nil if none does.
+    var resyncNotice: String? {
+        guard case .create(let new)? = last, new.relation.history?.inputs.isEmpty == true else { return nil }
+        let stays: String =
+            new.relation.key.isEmpty ? "Rows that the target has come a second time, and removals" : "Removals"
+        return "sink \"\(new.relation.name)\" writes all rows anew, and removes nothing from its target. \(stays) "
+            + "that were still waiting are not sent. To make the target equal to the sink's input, PAUSE the sink, "
+            + "empty the target, then RESYNC and RESUME"
+    }
+}

@@ -152,7 +152,7 @@ package actor SQLSession {
                     return [StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))]
                 case .change(let operations, let tag):
                     try await platform.change(operations, after: version)
-                    return [StatementResult(.session(tag))]
+                    return [StatementResult(.session(tag), notice: operations.resyncNotice)]
                 case .action(let action): return [try await platform.run(action, version, isInTransaction: false)]
                 default: break
                 }
@@ -328,7 +328,7 @@ package actor SQLSession {
             return StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))
         case .change(let operations, let tag):
             try transaction.add(operations, catalog, version)
-            return StatementResult(.session(tag))
+            return StatementResult(.session(tag), notice: operations.resyncNotice)
         case .insert(let plan):
             let (records, schema) = try Self.records(plan, catalog)
             try transaction.append(records, to: schema.topic)

@@ -120,12 +120,14 @@ private final class PickyServer: Poster {
         let (lines, dead) = try await Self.run(connector, key: [], skips: true, input, seed: seed)
         #expect(!dead.isEmpty && dead.allSatisfy { Self.isBad(Array($0.utf8)) })
         var counts: [String: Int] = [:]
-        for line in lines + dead {
+        for line in lines {
             counts[line.replacing(Self.mark, with: ""), default: 0] += line.contains(Self.mark) ? -1 : 1
         }
-        #expect(
-            try counts.filter { $0.value != 0 }
-                == Dictionary(uniqueKeysWithValues: Self.lastLines(of: input).map { ($0, 1) }))
+        let last: [String] = try Self.lastLines(of: input)
+        let good: [String] = last.filter { !Self.isBad(Array($0.utf8)) }
+        // The removal of a skipped row would leave a count below zero.
+        #expect(counts.filter { $0.value != 0 } == Dictionary(uniqueKeysWithValues: good.map { ($0, 1) }))
+        #expect(Set(last).subtracting(good).isSubset(of: dead))
     }
 
     @Test func aRecordWithAPartIsReadAsItWasWritten() {

@@ -130,6 +130,84 @@ def test_refused_rows_become_dead_letters_once(answer, code, node):
     assert {letter["code"] for letter in letters} == {code}
 
 
+@pytest.mark.parametrize("on_error", ["skip", "retry"])
+def test_sink_without_a_key_does_not_undo_what_it_has_skipped(on_error, node):
+    target = Picky(None)
+    node.deploy(f"""CREATE TABLE t (id int PRIMARY KEY, v text); CREATE MATERIALIZED VIEW p AS SELECT v FROM t;
+        CREATE SINK out FROM p WITH ({target.options}, on_error = '{on_error}');""")
+    added, removed, rows, letters = {"v": "bad"}, {"_deleted": True, "v": "bad"}, [], []
+
+    def change(*changes, sent):
+        """A row of its own shows that the batch has arrived."""
+        mark = {"v": f"mark {len(rows)}"}
+        push(node, "t", [*changes, {"id": 100 + len(rows), **mark}])
+        rows.extend([*sent, mark])
+
+    def skip(*changes):
+        # A batch that may have arrived would come again, and be refused.
+        until("a sink that has written all", lambda: status(node).get("lag") == 0)
+        target.status = 422
+        change(*changes, sent=[])
+        for letter in changes:
+            letters.append(letter)
+            if on_error == "retry":
+                waits_at(node, "bad")
+                node.sql("ALTER SINK out SKIP")
+            until("the dead letter", lambda: len(node.sql("SELECT * FROM out.dead")) >= len(letters))
+        target.has(rows)
+        target.status = None
+
+    def restart():
+        node.kill()
+        node.workers = 5 - node.workers
+        node.start()
+
+    change({"id": 1, **added}, sent=[added])
+    target.has(rows)
+    skip({"id": 2, **added})
+    change({"id": 2, "_deleted": True}, sent=[])
+    target.has(rows)
+
+    # Of three removals, only one is for a row that the target has. The batch is made again after it has gone out.
+    skip({"id": 3, **added}, {"id": 4, **added})
+    restart()
+    target.status, before = 503, len(target.requests)
+    change(*({"id": number, "_deleted": True} for number in [1, 3, 4]), sent=[removed])
+    until("the batch", lambda: any(b"_deleted" in request.body for request in target.requests[before:]))
+    restart()
+    target.status = None
+    target.has(rows)
+
+    # Each skip counts once. A skipped removal stands for the next equal row.
+    change({"id": 5, **added}, sent=[added])
+    target.has(rows)
+    skip({"id": 5, "_deleted": True})
+    change({"id": 6, **added}, sent=[])
+    target.has(rows)
+
+    # A sink that begins anew has skipped nothing.
+    skip({"id": 7, **added})
+    node.sql("ALTER SINK out RESYNC")
+    rows.extend(ask(node, "SELECT * FROM p"))
+    target.has(rows)
+    change({"id": 7, "_deleted": True}, sent=[removed])
+    target.has(rows)
+    assert len(ask(node, "SELECT * FROM out.dead")) == len(letters)
+
+
+def test_resync_says_what_stays_in_the_target(node):
+    node.deploy(f"CREATE TABLE t (id int PRIMARY KEY); CREATE SINK out FROM t WITH ({Picky().options});")
+
+    def printed(*arguments):
+        return subprocess.run([binary(), *arguments, "--url", f"127.0.0.1:{node.port}"], stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, text=True, check=True, timeout=120).stdout
+
+    for arguments in [("sink", "resync", "out"), ("sql", "-c", "BEGIN; ALTER SINK out RESYNC; COMMIT")]:
+        text = printed(*arguments)
+        assert "writes all rows anew, and removes nothing from its target" in text and "empty the target" in text
+    assert "anew" not in printed("sql", "-c", "ALTER SINK out SET FROM t")
+
+
 def test_any_node_takes_orders_and_they_outlast_the_driver(cluster):
     target = Picky()
     members = cluster.start(2)
@@ -218,7 +296,7 @@ def test_sinks_of_dead_letters_have_each_once(bare, folder):
     agree(sums=2)
     with pytest.raises(Refused, match="of_sums"):
         bare.sql("DROP MATERIALIZED VIEW sums")
-    with pytest.raises(Refused, match="neither a table nor a materialized view"):
+    with pytest.raises(Refused, match=r"a sink cannot read the dead letters of sink .*of_sums.*SELECT \* FROM"):
         bare.sql(f"CREATE SINK again FROM of_sums.dead WITH (connector = 'file', path = '{folder}')")
 
 

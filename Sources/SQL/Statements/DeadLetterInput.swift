@@ -20,11 +20,15 @@ struct DeadLetterInput {
             try catalog.check(.readDeadLetters, view.id, at: name.location)
             (owners, kind) = ([view], .ofView)
             return
+        case let sink? where sink.kind == .sink:
+            throw Failure(
+                .wrongObjectType, "a sink cannot read the dead letters of sink \"\(owner)\"", at: name.location,
+                hint: "Read them with SELECT * FROM \(SQLText.identifier(name.text)).")
         case let other?:
             guard case .table(let schema) = other.kind else {
                 throw Failure(
-                    .wrongObjectType, "\"\(owner)\" is neither a table nor a materialized view", at: name.location,
-                    hint: "Only their dead letters can have a sink.")
+                    .wrongObjectType, "\"\(owner)\" has no dead letters", at: name.location,
+                    hint: "A sink can read the dead letters of a table or a materialized view.")
             }
             topic = schema.topic
         case nil: break

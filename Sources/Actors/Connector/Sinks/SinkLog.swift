@@ -6,6 +6,9 @@ package import Log
 /// The topic `_dataprism.sink.<name>.<id>` ends with the last ``SinkRecord``. Before it are the rows that a batch has left
 /// to the next one, in pieces, with the key `<place> <piece>`. The rows that the sink has skipped are in a second topic,
 /// whose name ends with `.dead`, with their place as the key. An append may be repeated, so equal keys count once.
+///
+/// The second topic is also the memory for ``SkippedRows``. If the sink has no key, a hash follows each place. A batch
+/// that withholds changes adds their hashes, in pieces, with the key `withheld <epoch> <piece>`.
 package actor SinkLog {
     private let log: any EventLog
     private let writer: any LogWriter
@@ -15,6 +18,10 @@ package actor SinkLog {
     private var lastLetter: Int64?
     /// By the last epoch of the batch that has left them.
     private var left: [Epoch: LeftRows] = [:]
+    /// nil until it is asked for.
+    private var skipped: SkippedRows?
+    /// What the last recorded batch has withheld, if anything, and where the log has that.
+    private var withheld: (epoch: Epoch, firstOffset: Int64, hashes: [UInt64])?
     /// The last batch when this was opened.
     package nonisolated let last: SinkRecord?
 
@@ -31,6 +38,8 @@ package actor SinkLog {
     private static let (lettersMax, lettersSlack): (Int64, Int64) = (100_000, 10_000)
     /// Any log takes a record of this size.
     private static let pieceBytes: Int = 256 << 10
+    private static let withheldPrefix: String = "withheld "
+    private static let hashesPerPiece: Int = 10_000
 
     package static let topicPrefix: String = "_dataprism.sink."
 
@@ -119,14 +128,31 @@ package actor SinkLog {
     }
 
     /// Also adds a row of ``TableSchema/rowErrorColumns`` to the dead letters.
-    func append(_ record: SinkRecord, deadLetter: Delta, at place: String) async throws(LogError) {
+    ///
+    /// - Parameter hash: that of the skipped change, if the sink has no key.
+    func append(_ record: SinkRecord, deadLetter: Delta, hash: UInt64?, at place: String) async throws(LogError) {
         if lastLetter == nil { try await log.createTopic(deadLetters.topic, TopicConfiguration(partitions: 1)) }
         var (bytes, letter): ([UInt8], RecordSet) = ([], RecordSet())
         DeltaCodec.encode(deadLetter, to: &bytes)
-        letter.append(key: Array(place.utf8), value: bytes)
-        let needed: Int64 = max(0, (lastLetter ?? 0) - Self.lettersMax - Self.lettersSlack)
+        letter.append(key: Array((place + (hash.map { " \($0)" } ?? "")).utf8), value: bytes)
+        var needed: Int64 = max(0, (lastLetter ?? 0) - Self.lettersMax - Self.lettersSlack)
+        if let withheld, withheld.epoch == record.to.epoch { needed = min(needed, withheld.firstOffset) }
         let other = PartitionAppend(partition: deadLetters, records: letter, neededFrom: needed)
         lastLetter = try await append(record, after: RecordSet(), with: [other]).last
+        if let hash { skipped?.add(hash, at: lastLetter ?? 0, span: Self.lettersMax) }
+    }
+
+    /// Also notes which skipped changes a new batch has undone by withholding others.
+    func append(_ record: SinkRecord, withholding hashes: [UInt64]) async throws(LogError) {
+        var pieces = RecordSet()
+        for start in stride(from: 0, to: hashes.count, by: Self.hashesPerPiece) {
+            let text: String = hashes[start...].prefix(Self.hashesPerPiece).map { "\($0)" }.joined(separator: " ")
+            pieces.append(key: Array("\(Self.withheldPrefix)\(record.to.epoch) \(start)".utf8), value: Array(text.utf8))
+        }
+        let other = PartitionAppend(partition: deadLetters, records: pieces, neededFrom: 0)
+        let offsets: [Int64] = try await append(record, after: RecordSet(), with: [other])
+        withheld = (record.to.epoch, offsets[1], hashes)
+        skipped?.remove(hashes)
     }
 
     /// Returns the first offset in each partition.
@@ -156,6 +182,42 @@ package actor SinkLog {
         return rows
     }
 
+    /// The skipped changes that a new batch may undo. For a recorded batch that ends with an epoch, those that it did undo.
+    func skippedRows(undoneAt end: Epoch?) async throws(LogError) -> SkippedRows {
+        if skipped == nil { skipped = last == nil ? SkippedRows() : try await readSkippedRows() }
+        guard let end else { return skipped ?? SkippedRows() }
+        var rows = SkippedRows()
+        if let withheld, withheld.epoch == end {
+            for hash in withheld.hashes { rows.add(hash, at: 0, span: Int64(withheld.hashes.count)) }
+        }
+        return rows
+    }
+
+    private func readSkippedRows() async throws(LogError) -> SkippedRows {
+        var (rows, keys): (SkippedRows, Set<String>) = (SkippedRows(), [])
+        var newest: (epoch: Epoch, firstOffset: Int64, hashes: [UInt64])?
+        do throws(LogError) {
+            try await Self.read(deadLetters, log) { key, value, offset in
+                let words: [Substring] = key.split(separator: " ")
+                guard words.count > 1, keys.insert(key).inserted, let number = UInt64(words[1]) else { return }
+                guard key.hasPrefix(Self.withheldPrefix) else {
+                    return rows.add(number, at: offset, span: Self.lettersMax)
+                }
+                let epoch = Epoch(Int64(clamping: number))
+                let hashes: [UInt64] = String(decoding: value, as: UTF8.self).split(separator: " ").compactMap {
+                    UInt64($0)
+                }
+                if newest?.epoch != epoch { newest = (epoch, offset, []) }
+                newest?.hashes += hashes
+                rows.remove(hashes)
+            }
+        } catch  where error.code == .topicUnknown {
+            return rows
+        }
+        withheld = newest
+        return rows
+    }
+
     func byteCount(leftAt epoch: Epoch) -> Int { left[epoch]?.byteCount ?? 0 }
 
     /// The rows that a sink has skipped, as rows of ``TableSchema/rowErrorColumns``. Any node can read them.
@@ -170,6 +232,7 @@ package actor SinkLog {
         do throws(LogError) {
             hasOlder = try await read(TopicPartition(topic, 0), log, last: lettersMax) {
                 (place, value, _) throws(LogError) in
+                if place.hasPrefix(withheldPrefix) { return }
                 guard let letter: Delta = try decode(value).first, places.insert(place).inserted else { return }
                 bytes += value.count
                 guard fits(bytes) else { throw LogError(.recordTooLarge, "the dead letters do not fit in memory") }

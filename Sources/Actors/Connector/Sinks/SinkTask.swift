@@ -34,6 +34,8 @@ package actor SinkTask {
     /// Of the batch that is on its way.
     private var changes: [Delta] = []
     private var isNetted: Bool = false
+    /// The skipped changes that it undoes (``SkippedRows``), until the log has them.
+    private var undone: [UInt64] = []
     /// nil until a row of that batch is refused.
     private var corrections: SinkCorrections?
     /// The newest epoch that `corrections` knows, and when they may be read again, in nanoseconds.
@@ -99,14 +101,22 @@ package actor SinkTask {
         case .pause(let duration): await Doorbell().wait(atMost: duration)
         case .take(let epoch, let end, let nets):
             let left: [Delta] = try await logging { () async throws(LogError) in try await log.rows(leftAt: epoch) }
+            let skipped: SkippedRows = try await skippedRows(undoneAt: end?.epoch)
             let (point, new) = try await feed.changes(after: epoch, upTo: end)
-            let (gross, nets): ([Delta], Bool) = (left + new, nets || !left.isEmpty)
+            let gross: [Delta] = left + new
+            let withholds: Bool = skipped.areUndone(by: gross, sink)
+            let nets: Bool = nets || !left.isEmpty || withholds
             (changes, isNetted) = (nets ? netted(gross) : gross, nets)
+            let hashes: [UInt64] = withholds ? skipped.withhold(from: &changes, sink) : []
+            undone = end == nil ? hashes : []
             let count: Int64 = SinkBatch.count(changes)
             return .taken(upTo: point, count: count, gross: nets ? SinkBatch.count(gross) : count)
         case .prepare(let record):
             if record.part != nil, !isNetted { (changes, isNetted) = (netted(changes), true) }
             return .prepared(note: try await target.prepare(SinkBatch(record: record, changes: changes)))
+        case .record(let record) where !undone.isEmpty:
+            try await logging { () async throws(LogError) in try await log.append(record, withholding: undone) }
+            undone = []
         case .record(let record): try await logging { () async throws(LogError) in try await log.append(record) }
         case .publish(let record): try await target.publish(SinkBatch(record: record, changes: changes))
         case .examine(let record): return .examined(hasChanged: try await hasRefusedRowChanged(since: record.to.epoch))
@@ -115,7 +125,9 @@ package actor SinkTask {
             try await logging { () async throws(LogError) in try await log.append(record, leaving: rows, at: place) }
         case .pass(let record, let place, .deadLetter):
             let letter: Delta = deadLetter
-            try await logging { () async throws(LogError) in try await log.append(record, deadLetter: letter, at: place)
+            let hash: UInt64? = sink.key.isEmpty ? SkippedRows.hashes(of: refusal.row, undone: false, sink).first : nil
+            try await logging { () async throws(LogError) in
+                try await log.append(record, deadLetter: letter, hash: hash, at: place)
             }
         case .end: break
         }
@@ -143,6 +155,11 @@ package actor SinkTask {
     private var refusal: SinkRefusal {
         guard let refusal = progress.refused?.refusal else { preconditionFailure("\(progress.step) without a refusal") }
         return refusal
+    }
+
+    private func skippedRows(undoneAt end: Epoch?) async throws(ConnectorError) -> SkippedRows {
+        guard sink.key.isEmpty, !sink.isAppendOnly else { return SkippedRows() }
+        return try await logging { () async throws(LogError) in try await log.skippedRows(undoneAt: end) }
     }
 
     private func hasRefusedRowChanged(since epoch: Epoch) async throws(ConnectorError) -> Bool {

@@ -1,0 +1,69 @@
+internal import Dataflow
+
+/// The changes that a sink without a key has skipped, and that no later change has undone yet.
+///
+/// The target never had them. So the change that undoes one is withheld: it would hit an equal row that did arrive. Changes
+/// are known by a hash of the row and its sign.
+struct SkippedRows {
+    /// By hash: how often, and the offset of the last dead letter.
+    private var changes: [UInt64: (count: Int, offset: Int64)] = [:]
+
+    var isEmpty: Bool { changes.isEmpty }
+
+    func count(of hash: UInt64) -> Int { changes[hash]?.count ?? 0 }
+
+    /// May forget those that lie more than `span` offsets back.
+    mutating func add(_ hash: UInt64, at offset: Int64, span: Int64) {
+        changes[hash] = (count(of: hash) + 1, offset)
+        if changes.count > 2 * span { changes = changes.filter { $0.value.offset >= offset - span } }
+    }
+
+    mutating func remove(_ hashes: [UInt64]) {
+        for hash in hashes {
+            if count(of: hash) > 1 { changes[hash]?.count -= 1 } else { changes[hash] = nil }
+        }
+    }
+
+    /// The hash of each change, or of the change that it undoes. Those from before a `RESYNC` are other ones.
+    static func hashes(of rows: Delta, undone: Bool, _ sink: SinkDefinition) -> [UInt64] {
+        let encoder = KeyEncoder(types: sink.columns.map(\.type), equality: .exact)
+        let keys: EncodedKeys = encoder.encode(rows.columns, count: rows.count)
+        let salt: UInt64 = UInt64(truncatingIfNeeded: sink.forgetsUpTo ?? 0) &* 0x9E37_79B9_7F4A_7C15
+        return (0..<rows.count).map { row in
+            let hash: UInt64 = keys.hash(at: row) ^ salt
+            return (rows.weight(at: row) < 0) == undone ? hash : ~hash
+        }
+    }
+
+    /// Whether any of these changes undoes a skipped one.
+    func areUndone(by batch: [Delta], _ sink: SinkDefinition) -> Bool {
+        !isEmpty && batch.contains { Self.hashes(of: $0, undone: true, sink).contains { count(of: $0) > 0 } }
+    }
+
+    /// Takes the changes that undo skipped ones out of a netted batch. Returns the hashes of those skipped ones.
+    func withhold(from batch: inout [Delta], _ sink: SinkDefinition) -> [UInt64] {
+        var (rest, undone): (SkippedRows, [UInt64]) = (self, [])
+        batch = batch.compactMap { delta in
+            var (kept, weights, before): ([Int32], [Int64], Int) = ([], [], undone.count)
+            for (row, hash) in Self.hashes(of: delta, undone: true, sink).enumerated() {
+                var weight: Int64 = delta.weight(at: row)
+                while weight != 0, rest.count(of: hash) > 0 {
+                    weight -= weight.signum()
+                    rest.remove([hash])
+                    undone.append(hash)
+                }
+                guard weight != 0 else { continue }
+                kept.append(Int32(row))
+                weights.append(weight)
+            }
+            guard undone.count > before else { return delta }
+            guard !kept.isEmpty else { return nil }
+            var rows: Delta = kept.withUnsafeBufferPointer { delta.gather($0) }
+            let column = ColumnBuilder(type: .bigint)
+            for weight in weights { column.append(Datum.bigint(weight)) }
+            rows.weights = column.finish()
+            return rows
+        }
+        return undone
+    }
+}
