@@ -14,6 +14,8 @@ struct FilePosition: Codable, Sendable, Equatable {
     var first: UInt64?
     /// Of a followed file, hashes of its first and last records. nil if they were not kept.
     var samples: RecordSamples?
+    /// Of a followed file, hashes of records from all its parts. nil if they were not kept.
+    var spread: SpreadSamples?
     /// 0 if they were not kept.
     var device: UInt64 = 0
     var inode: UInt64 = 0

@@ -106,8 +106,11 @@ package final class FileSet {
         positions[place].mark = cursor.mark
         if options.isFollowed, records.count > 0 {
             var samples = positions[place].samples ?? RecordSamples()
-            samples.add(records, from: Int(cursor.mark.records) - records.count)
+            let start: Int = Int(cursor.mark.records) - records.count
+            samples.add(records, from: start)
             positions[place].samples = samples
+            if start == 0 { positions[place].spread = SpreadSamples() }
+            positions[place].spread?.add(records, from: start)
         }
         if !options.isFollowed, cursor.isAtEnd, !cursor.hasRest {
             cursors[place] = nil
@@ -257,7 +260,7 @@ package final class FileSet {
             switch try compare(file.path, layout, with: other.mark) {
             case .different: continue
             case .same where isGone:
-                (position.mark, position.samples) = (other.mark, other.samples)
+                (position.mark, position.samples, position.spread) = (other.mark, other.samples, other.spread)
                 position.partition = other.partition
                 forget(place)
                 positions[place].mark = FileMark()
@@ -328,14 +331,27 @@ package final class FileSet {
         return layout
     }
 
-    /// A new text at a path is read from its start, as after a rotation. But if it has the former one's records in their
-    /// places, somebody has edited the file, and these would come twice. With a key, they only replace themselves.
+    /// A new text at a path is read from its start, as after a rotation. But if it has the former one's records, somebody
+    /// has edited the file, and these would come twice. With a key, they only replace themselves.
     private func checkNotEdited(_ place: Int, _ layout: InputLayout) throws(ConnectorError) {
         let path = positions[place].path
-        guard let former = positions[..<place].last(where: { $0.path == path && $0.mark.records > 0 }),
-            let samples = former.samples?.byNumber(of: Int(former.mark.records)), samples.count > 1
-        else { return }
-        let cursor = try FileCursor(path: path, of: files, layout, isFollowed: true, isHashing: false)
+        guard let former = positions[..<place].last(where: { $0.path == path && $0.mark.records > 0 }) else { return }
+        if try !hasEnds(of: former, layout), try !hasMost(of: former, layout) { return }
+        guard files.schema.primaryKey.isEmpty else {
+            return notes.append("\(path): it was edited, so all its records are read again")
+        }
+        throw ConnectorError(
+            "\"\(path)\" was edited after \(former.mark.records) of its records were read, and reading it again would "
+                + "double them. Put it back as it was, or leave only the new records in it. Then restart the node",
+            isFinal: true)
+    }
+
+    /// Whether the text at a former one's path has its first and last records in their places.
+    private func hasEnds(of former: FilePosition, _ layout: InputLayout) throws(ConnectorError) -> Bool {
+        guard let samples = former.samples?.byNumber(of: Int(former.mark.records)), samples.count > 1 else {
+            return false
+        }
+        let cursor = try FileCursor(path: former.path, of: files, layout, isFollowed: true, isHashing: false)
         // A line may have been added or deleted before a sample.
         let shifts = [0, -1, 1]
         var found: [Int: UInt64] = [:]
@@ -346,15 +362,20 @@ package final class FileSet {
             found[number] = RecordSamples.hashes(of: record, 0..<record.count).first
         }
         let same = shifts.map { shift in samples.count { found[$0] == $1 || found[$0 + shift] == $1 } }.max() ?? 0
-        guard samples.count - same <= max(1, samples.count / 4), same > 1 || cursor.mark.records >= former.mark.records
-        else { return }
-        guard files.schema.primaryKey.isEmpty else {
-            return notes.append("\(path): it was edited, so all its records are read again")
+        return samples.count - same <= max(1, samples.count / 4)
+            && (same > 1 || cursor.mark.records >= former.mark.records)
+    }
+
+    /// Whether the text at a former one's path has most of its records, in their order.
+    private func hasMost(of former: FilePosition, _ layout: InputLayout) throws(ConnectorError) -> Bool {
+        guard let spread = former.spread else { return false }
+        var search = SpreadSamples.Search(spread)
+        let cursor = try FileCursor(path: former.path, of: files, layout, isFollowed: true, isHashing: false)
+        while !search.hasMost, !cursor.isAtEnd, cursor.mark.records < 2 * former.mark.records + Self.recordsPerRead {
+            search.look(
+                in: try cursor.read(bytesMax: Self.bytesPerRead, recordsMax: Self.recordsPerRead, collecting: true))
         }
-        throw ConnectorError(
-            "\"\(path)\" was edited after \(former.mark.records) of its records were read, and reading it again would "
-                + "double them. Put it back as it was, or leave only the new records in it. Then restart the node",
-            isFinal: true)
+        return search.hasMost
     }
 
     // MARK: opening

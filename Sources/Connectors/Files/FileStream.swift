@@ -22,8 +22,10 @@ final class FileStream {
     private var markBytes = 0
     /// How many bytes of the file were taken, as stored.
     private var taken: Int64 = 0
-    /// The first and last of these bytes. They are kept only if the file is watched.
-    private var head: [UInt8] = []
+    /// If the file is watched: the hash of the first whole blocks of these bytes, what there is of the next block, and
+    /// the last bytes.
+    private var head = FileMark()
+    private var headRest: [UInt8] = []
     private var tail: [UInt8] = []
     private let isWatched: Bool
     private var lastLook: (size: Int64, seconds: Int, nanoseconds: Int)?
@@ -32,8 +34,9 @@ final class FileStream {
 
     /// How many compressed bytes are read at once.
     private static let inputBytes = 256 << 10
-    /// If a watched file was written to, this many bytes at its start and before the position are compared.
-    private static let watchedBytes = 4096
+    /// If a watched file was written to, this many bytes at its start are compared, and one block before the position.
+    private static let headBytes: Int64 = 1 << 20
+    private static let blockBytes = 4096
 
     enum Reading {
         case bytes
@@ -149,8 +152,27 @@ final class FileStream {
     }
 
     private func watch(_ bytes: UnsafeRawBufferPointer) {
-        if head.count < Self.watchedBytes { head += bytes.prefix(Self.watchedBytes - head.count) }
-        tail = Array((tail + bytes.suffix(Self.watchedBytes)).suffix(Self.watchedBytes))
+        var rest = bytes[...]
+        while head.bytes < Self.headBytes, !rest.isEmpty {
+            let part = UnsafeRawBufferPointer(rebasing: rest.prefix(Self.blockBytes - headRest.count))
+            headRest += part
+            rest = rest.dropFirst(part.count)
+            guard headRest.count == Self.blockBytes else { break }
+            headRest.withUnsafeBytes { head.add($0, isHashed: true) }
+            headRest.removeAll(keepingCapacity: true)
+        }
+        tail = Array((tail + bytes.suffix(Self.blockBytes)).suffix(Self.blockBytes))
+    }
+
+    private func hasSameHead() throws(ConnectorError) -> Bool {
+        var now = FileMark()
+        try bytes(at: 0, count: Int(head.bytes)).withUnsafeBytes { all in
+            for start in stride(from: 0, to: all.count, by: Self.blockBytes) {
+                now.add(UnsafeRawBufferPointer(rebasing: all[start...].prefix(Self.blockBytes)), isHashed: true)
+            }
+        }
+        guard now == head else { return false }
+        return try bytes(at: head.bytes, count: headRest.count) == headRest
     }
 
     /// Whether the file still seems to hold what was read: it is no shorter and, if it was written to, has the same
@@ -162,7 +184,7 @@ final class FileStream {
         guard Int64(status.st_size) >= taken else { return false }
         let look = (Int64(status.st_size), status.st_mtim.tv_sec, status.st_mtim.tv_nsec)
         if let lastLook, lastLook == look { return true }
-        guard try bytes(at: 0, count: head.count) == head,
+        guard try hasSameHead(),
             try bytes(at: taken - Int64(tail.count), count: tail.count) == tail
         else { return false }
         lastLook = look

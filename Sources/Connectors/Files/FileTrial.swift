@@ -43,7 +43,7 @@ struct FileTrial {
             // With a header, or with JSON, the file is meant to have fields.
             let layout = description.layout
             if outcome.others > 0, layout.shape == .fields, layout.skipped == 0,
-                description.schema.options["delimiter"] == nil
+                description.schema.options["delimiter"] == nil, description.schema.options["format"] == nil
             {
                 description.readLines()
                 continue

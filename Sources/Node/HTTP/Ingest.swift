@@ -84,7 +84,7 @@ struct Ingest {
             starts.append(position)
             if starts.count.isMultiple(of: Delta.rowsMax) { try hold(starts.count, builder.bytes.count) }
         }
-        if let note = last.flatMap(reader.note(onLast:)) { layout.notes.append(note) }
+        if layout.skipped > 0, let note = last.flatMap(reader.note(onLast:)) { layout.notes.append(note) }
         records = RecordSet(bytes: builder.bytes, lengths: lengths)
     }
 

@@ -20,11 +20,17 @@ package struct InputDescription: Sendable {
     package init?(_ text: UnsafeRawBufferPointer, isWhole: Bool, options: [String: String] = [:]) {
         schema = TableSchema(
             name: "", topic: "", columns: [], format: .json, connector: "file", options: options,
-            rules: ReadingRules.lenient)
+            rules: ReadingRules.newest)
         layout = InputLayout(linesOf: schema)
-        let first = text.first { $0 > 0x20 }
-        let isRead = first == 0x7B || first == 0x5B ? readObjects(text, isWhole) : readFields(text, isWhole)
-        guard isRead else { return nil }
+        guard let first = text.first(where: { $0 > 0x20 }) else { return nil }
+        let isOpen: Bool = ["format", "delimiter", "header"].allSatisfy { options[$0] == nil }
+        if options["format"] == "raw" || isOpen && LogLines.fill(text) {
+            readLines()
+            findings = ["each line is one text: take it apart in a view"]
+            return
+        }
+        let isJSON: Bool = options["format"].map { $0 == "json" } ?? (first == 0x7B || first == 0x5B)
+        guard isJSON ? readObjects(text, isWhole) : readFields(text, isWhole) else { return nil }
         if layout.lineEnd == 0x0D { findings.insert("lines end with a carriage return alone", at: 0) }
     }
 

@@ -29,6 +29,12 @@ struct InputText {
     ) throws(RowFailure) -> Datum {
         var plain: [UInt8] = []
         if let date = SpelledDate(text, takesHourForYear: takesHourForYear) {
+            if date.mayEndWithHour, type != .date, !takesHourForYear {
+                throw RowFailure(
+                    .invalidDatetimeFormat,
+                    "\(String(decoding: text.prefix(200), as: UTF8.self)) may end with a year or with an hour: "
+                        + "write the year with four digits, as in 2026-03-17 10:00")
+            }
             try date.append(options.dateOrder, to: &plain)
         } else if text.count == 14, text.allSatisfy({ $0 &- 0x30 <= 9 }), text.starts(with: "20".utf8) {
             // Date and time without separators.
@@ -51,6 +57,12 @@ struct InputText {
                             + "send the year, or read it as text and add the year in a view")
                 }
                 if type != .date, let time = Self.milliseconds(text) {
+                    if !takesHourForYear, Self.mayBePartOfTime(text) {
+                        throw RowFailure(
+                            .invalidDatetimeFormat,
+                            "\(String(decoding: text, as: UTF8.self)) may be only a part of a time: write all of it, "
+                                + "as in 2026-03-17 10:00, or set time_unit if it counts from 1970")
+                    }
                     return type == .timestamp ? .timestamp(time) : .timestamptz(time)
                 }
                 plain.append(contentsOf: text)
@@ -90,6 +102,12 @@ struct InputText {
             )
         }
         return nil
+    }
+
+    /// Whether a whole number looks like a year, a year with its month, or a time of day: 2026, 202603, 1020 or 102031.
+    private static func mayBePartOfTime(_ text: UnsafeBufferPointer<UInt8>) -> Bool {
+        guard text.count == 4 || text.count == 6, text[0] >= 0x30 else { return false }
+        return text.lexicographicallyPrecedes("24".utf8)
     }
 
     /// Reads a whole number that fits no other rule as milliseconds since 1970, as in JSON.

@@ -8,6 +8,8 @@ struct SpelledDate {
     private var hasWholeYear = false
     private var isNamed = false
     private var separator: UInt8 = 0x20
+    /// Whether the year may be an hour instead, as in `Mar 17 10`. It cannot if a time follows.
+    private(set) var mayEndWithHour = false
     /// The text behind the date, which may be a time.
     private let rest: Slice<UnsafeBufferPointer<UInt8>>
 
@@ -39,6 +41,10 @@ struct SpelledDate {
         guard let year = scanner.number(4), year.digits == 4 || year.digits == 2 else { return nil }
         (self.year, hasWholeYear) = (year.value, year.digits == 4)
         if !hasWholeYear, !takesHourForYear, Self.isHour(endingAt: scanner.position, in: text) { return nil }
+        if isNamed, !hasWholeYear, year.value <= 24, text[scanner.position - 3] == 0x20 {
+            let next: UInt8? = text[scanner.position...].first { $0 > 0x20 && $0 != 0x2C && $0 | 0x20 != 0x74 }
+            mayEndWithHour = next.map { $0 &- 0x30 > 9 } ?? true
+        }
         if let next = scanner.next {
             guard next <= 0x20 || [0x2C, 0x3A, 0x54, 0x74].contains(next) else { return nil }
             // Some people write a comma between date and time.

@@ -26,7 +26,9 @@ enum ValueGuess {
             let hasZeros = values.contains { $0.bytes.count > 1 && $0.bytes[0] == 0x30 }
             return hasZeros ? (.text, "some digits begin with 0") : (.bigint, nil)
         }
-        if all({ $0.bytes.first == 0x2B && $0.bytes.count > 8 && !$0.bytes.contains(0x2E) && isNumber($0) }) {
+        if values.contains(where: { $0.bytes.first == 0x2B && $0.bytes.count > 6 }),
+            all({ isNumber($0) && $0.bytes.allSatisfy { $0 &- 0x30 <= 9 || $0 == 0x2B || $0 == 0x20 } })
+        {
             return (.text, "these look like phone numbers")
         }
         if all(isNumber) { return isTime ? (.timestamp, "the numbers count from 1970") : (.numeric, nil) }
@@ -53,7 +55,7 @@ enum ValueGuess {
         return !digits.isEmpty && digits.count <= 18 && digits.allSatisfy { $0 &- 0x30 <= 9 }
     }
 
-    private static func isNumber(_ value: FieldText) -> Bool {
+    static func isNumber(_ value: FieldText) -> Bool {
         value.bytes.withUnsafeBufferPointer { Numerals.read($0, decimal: nil) } != .other
     }
 
@@ -72,9 +74,10 @@ enum ValueGuess {
     private static func isDate(_ value: FieldText) -> Bool {
         guard value.bytes.count >= 8 else { return false }
         // 18.00.00 is spelled like one.
+        let type: DataType = value.bytes.contains(0x3A) ? .timestamptz : .date
         let isSpelled =
             value.bytes.withUnsafeBufferPointer { SpelledDate($0) != nil }
-            && ["dmy", "mdy"].contains { reads(value, as: .timestamptz, ["date_order": $0]) }
+            && ["dmy", "mdy"].contains { reads(value, as: type, ["date_order": $0]) }
         let hasSeparator = value.bytes.contains { $0 == 0x2D || $0 == 0x2F }
         return isSpelled || hasSeparator && value.bytes[0] &- 0x30 <= 9 && reads(value, as: .timestamptz)
     }

@@ -52,9 +52,14 @@ final class CSVReader: RecordReader {
     }
 
     func note(onLast record: UnsafeRawBufferPointer) -> String? {
-        guard layout.skipped > 0, let label = texts(record)?.first(where: { !$0.isBlank }), label.bytes.count <= 20,
-            Self.totals.contains(HeaderMatch.word(label.string))
-        else { return nil }
+        guard !record.isEmpty, let fields = texts(record), let label = fields.first(where: { !$0.isBlank }) else {
+            return nil
+        }
+        if fields[0].isBlank, fields.allSatisfy({ $0.isBlank || ValueGuess.isNumber($0) }) {
+            return "the last line has only numbers after an empty field, and is read as a record: "
+                + "if it has totals, delete it"
+        }
+        guard label.bytes.count <= 20, Self.totals.contains(HeaderMatch.word(label.string)) else { return nil }
         return "the last line begins with \"\(label.string)\" and is read as a record: if it has totals, delete it"
     }
 
@@ -202,6 +207,8 @@ final class CSVReader: RecordReader {
     /// Returns false if the text is no such date.
     private func addSpelled(date text: UnsafeBufferPointer<UInt8>, _ order: DateOrder) throws(RowFailure) -> Bool {
         guard let date: SpelledDate = SpelledDate(text, takesHourForYear: takesHourForYear) else { return false }
+        // The column's type decides about it.
+        if date.mayEndWithHour, !takesHourForYear { return false }
         dateText.removeAll(keepingCapacity: true)
         try date.append(order, to: &dateText)
         add(dateText)

@@ -51,7 +51,7 @@ extension InputDescription {
         // A table takes a single word for a value.
         if hasHeader, columns.map(\.type) == [.text] { schema.options["header"] = "true" }
         guard !columns.isEmpty else { return false }
-        if !hasHeader, given == nil, columns.allSatisfy({ $0.type == .text }),
+        if !hasHeader, given == nil, schema.options["format"] == nil, columns.allSatisfy({ $0.type == .text }),
             columns.count == 1 || records.allSatisfy({ $0[0].bytes.count { $0 == 0x20 } >= 3 })
         {
             // A log's lines may have a few commas or semicolons, too.
