@@ -70,6 +70,61 @@ def test_replaced_file_stops_its_source(node, folder):
     until("a line in the node's output", lambda: "parts has stopped: " in node.tail())
 
 
+def numbered(numbers):
+    return "id,name\n" + "".join(f"{number},part {number}\n" for number in numbers)
+
+
+def test_edited_files_stop_their_sources_and_other_records_are_read(node, folder):
+    edits = {
+        "middle": (20, numbered([*range(8), *range(10, 20)])),
+        "start": (200, numbered(range(30, 200))),
+        "added": (200, numbered([*range(90), *range(500, 600), *range(90, 200)])),
+        "corrected": (2000, numbered(range(2001)).replace("part 900", "tool 900")),
+        "rotated": (200, numbered([*range(6), *range(500, 600), *range(194, 200)])),
+    }
+
+    def count(table):
+        return node.sql(f"SELECT count(*) AS n FROM {table}")[0]["n"]
+
+    def stopped():
+        return run(binary(), "status", "--url", f"http://{node.host}:{node.port}")[1]
+
+    for table, (rows, _) in edits.items():
+        (folder / f"{table}.csv").write_text(numbered(range(rows)))
+    node.deploy("".join(f"CREATE TABLE {table} (id int, name text) WITH (connector = 'file', path = '{folder}/{table}.csv', follow = 'true');"
+                        for table in edits))
+    until("all rows", lambda: all(count(table) == rows for table, (rows, _) in edits.items()))
+    with (folder / "corrected.csv").open("r+") as file:
+        file.write(edits["corrected"][1])
+    for table in edits.keys() - {"corrected"}:
+        (folder / "new").write_text(edits[table][1])
+        (folder / "new").rename(folder / f"{table}.csv")
+    until("the rows of the new file", lambda: count("rotated") == 312)
+    for table in edits.keys() - {"rotated"}:
+        until(f"the stop of {table}", lambda table=table: f'{table}.csv" was edited' in stopped())
+    assert [count(table) for table in ("middle", "start", "added")] == [20, 200, 200]
+
+
+@pytest.mark.parametrize(("text", "options", "shown"), [
+    ("[2026-03-17 10:20:30] INFO x\n[2026-03-17 10:20:31] WARN y, z\n", [], "format = 'raw'"),
+    ("2026-03-17 10:20:30,123 INFO job 0\n  at line 3\n2026-03-17 10:20:31,007 INFO job 1\n", [], "format = 'raw'"),
+    ("2026-03-17 10:20:30 INFO x\n2026-03-17 10:20:31 INFO y\n", [], "format = 'raw'"),
+    ("id,n\n1,2\n", ["--option", "format=raw"], "format = 'raw'"),
+    ("2026-03-17 10:20:30,123 Main St\n2026-03-17 10:20:31,124 Main St\n", ["--option", "format=csv"], "format = 'csv'"),
+    ("2026-03-17 10:20:30,123\n2026-03-17 10:20:31,124\n", [], "column_2 bigint"),
+    ('[{"id": 1}, {"id": 2}]\n', [], "id bigint"),
+    ("id,phone\n1,+4912345\n2,3012345\n", [], "phone text"),
+    ("id,gain\n1,+4912345\n2,-12\n", [], "gain numeric"),
+    ("id,day\n1,17 Mar 10\n", [], "day date"),
+    ("name,n\na,1\nb,2\nc,4\n,7\n", [], "if it has totals"),
+    ("a,1\nb,2\nc,4\n,7\n", [], "if it has totals"),
+])
+def test_describe_writes_a_statement_that_loses_nothing(folder, text, options, shown):
+    (path := folder / "sample.txt").write_text(text)
+    code, statement = run(binary(), "describe", path, *options)
+    assert code == 0 and shown in statement and "refused" not in statement, statement
+
+
 def test_sink_deletes_unfinished_files_of_earlier_writers_only(node, folder):
     """A writer that was replaced while it stood still must not delete what its successor has prepared."""
     (out := folder / "out").mkdir()

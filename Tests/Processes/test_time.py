@@ -232,8 +232,10 @@ def test_an_older_row_does_not_replace_a_newer_one(node):
 def test_no_part_of_a_time_is_guessed_and_months_are_told_in_days(node):
     node.deploy("CREATE TABLE t (id int, at timestamp); CREATE TABLE c (id int, at timestamp) WITH (format = 'csv');")
     lacking = ["Mar 17 10:20:31", "Mar  7 10:20:31.5", "17 Mar 10:20", "Tue Mar 17 10:20:31", "17-Mar 10:20:31", "Mar 17 10 PM",
-               "Mar 17 10:20:31:123", "17.03. 10:20:31", "Mar 17", "March 2026", "10:20:31", "03-17 10:20:31"]
-    whole = ["Mar 17 2026 10:20:31", "17/Mar/2026:10:20:31", "17/Mar/26:10:20:31", "17-Mar-26 10:20:31", "Tue Mar 17 10:20:31 2026"]
+               "Mar 17 10:20:31:123", "17.03. 10:20:31", "Mar 17", "March 2026", "10:20:31", "03-17 10:20:31",
+               "Mar 17 10", "17 Mar 10", "17-Mar 10 UTC", "2026", "1020"]
+    whole = ["Mar 17 2026 10:20:31", "17/Mar/2026:10:20:31", "17/Mar/26:10:20:31", "17-Mar-26 10:20:31", "Tue Mar 17 10:20:31 2026",
+             "17 Mar 26 10:20:31"]
     rows = [{"id": number, "at": text} for number, text in enumerate(whole + lacking)]
     text = "".join(f'{row["id"]},{row["at"]}\n' for row in rows)
     tokens = [node.append("t", rows)["token"], json.loads(node.request("POST", "/topics/c/records", text.encode())[2])["token"]]
@@ -244,6 +246,17 @@ def test_no_part_of_a_time_is_guessed_and_months_are_told_in_days(node):
     for option, days in [("retention = '6 months'", 186), ("event_time = 'at', lateness = '1 year 2 days'", 368)]:
         with pytest.raises(Refused, match=f"write .+{days} days"):
             node.sql(f"CREATE TABLE other (at timestamp) WITH ({option})")
+
+
+def test_a_part_of_a_time_is_read_only_where_it_has_one_meaning(node):
+    node.deploy("CREATE TABLE t (day date, at timestamp) WITH (format = 'csv', date_order = 'dmy');"
+                "CREATE TABLE counted (at timestamp) WITH (time_unit = 'seconds');")
+    text = b"17 Mar 10,17 Mar 10 10:20\n,17 Mar 10\n,2026\n"
+    tokens = [json.loads(node.request("POST", "/topics/t/records", text)[2])["token"], node.append("counted", [{"at": "2026"}])["token"]]
+    assert node.sql("SELECT * FROM t", tokens) == [{"day": "2010-03-17", "at": "2010-03-17 10:20:00"}]
+    assert node.sql("SELECT * FROM counted", tokens) == [{"at": "1970-01-01 00:33:46"}]
+    messages = " ".join(row["message"] for row in dead(node, after=tokens))
+    assert "write the year with four digits" in messages and "set time_unit" in messages
 
 
 def change(operation, number=None, **values):
