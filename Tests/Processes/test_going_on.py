@@ -153,7 +153,7 @@ def test_newcomer_fails_before_a_larger_view(cluster):
     a.sql("""CREATE TABLE t (k int) WITH (partitions = 1);
         CREATE MATERIALIZED VIEW old AS SELECT k, repeat('x', 20000) AS text FROM t""")
     count = 0
-    while (memory := json.loads(a.request("GET", "/status")[2])["memory"])["views"] < 0.55 * memory["viewsMax"]:
+    while (memory := json.loads(a.request("GET", "/status")[2])["memory"])["views"] < 0.7 * memory["viewsMax"]:
         push(a, "t", [{"k": count + k} for k in range(50)])
         count += 50
     assert "suspended" in refusal(a, "CREATE MATERIALIZED VIEW new AS SELECT k, repeat('y', 19000) AS text FROM t")
