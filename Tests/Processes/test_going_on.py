@@ -108,7 +108,11 @@ def test_suspended_view_goes_on_over_a_trimmed_log(workers, cluster, folder):
     assert "suspended" in failure(a, "totals")
     newest = snapshots(a)
     kept = [line["epoch"] for line in json.loads(a.command("snapshot", "list", "--json"))["snapshots"]]
-    (last,) = set(kept) - set(newest)
+    # The last snapshot that has it may be damaged, so earlier ones stay, too.
+    *earlier, last = sorted(set(kept) - set(newest))
+    assert len(earlier) == 2
+    for epoch in earlier:
+        admin(a, f"snapshots/{epoch}/delete")
     with pytest.raises(Refused, match="totals"):
         admin(a, f"snapshots/{last}/delete")
     restart(cluster, a, workers)

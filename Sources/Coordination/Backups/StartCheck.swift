@@ -118,7 +118,7 @@ package struct StartCheck: Sendable {
     private func lostState(
         beside newest: SnapshotManifest, _ contents: [Epoch: Result<String, CoordinationError>]
     ) -> String? {
-        for (epoch, relation) in state.lastCopies(beside: newest).sorted(by: { $0.key < $1.key })
+        for (epoch, relation) in state.lastCopies(beside: newest, count: 1).sorted(by: { $0.key < $1.key })
         where relation.history != nil || state.readsCutTable(relation.id) {
             guard case .failure(let error) = contents[epoch] else { continue }
             return "only the snapshot of epoch \(epoch) has \"\(relation.name)\", and \(error.message)"

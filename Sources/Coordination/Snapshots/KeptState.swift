@@ -3,7 +3,7 @@ internal import Cluster
 package import Dataflow
 package import Log
 
-/// Relations that the newest snapshot lacks, such as suspended views, keep their state in the last one that has them.
+/// Relations that the newest snapshot lacks, such as suspended views, keep their state in the last ones that have them.
 extension ControlState {
     /// The epochs of the snapshots that are no longer kept once `made` is. See ``SnapshotManifest/expired(_:last:retention:)``.
     package func expiredSnapshots(after made: SnapshotManifest, last: Int?) -> [Epoch] {
@@ -13,16 +13,18 @@ extension ControlState {
         }
     }
 
-    /// Relations that `newest` lacks, each under the epoch of the last snapshot that has it.
+    /// Relations that `newest` lacks, each under the epochs of the last `count` snapshots that have it. The very last
+    /// one may be damaged.
     ///
     /// Such a snapshot holds up all retentions. So if there is one, relations that can be computed again do not count.
-    func lastCopies(beside newest: SnapshotManifest) -> [Epoch: Relation] {
+    func lastCopies(beside newest: SnapshotManifest, count: Int = 3) -> [Epoch: Relation] {
         var found: [Epoch: Relation] = [:]
         for relation in catalog.ordered.reversed() where !newest.has(relation) {
-            guard let last = snapshots.last(where: { $0.input(of: relation) != nil }),
-                retention == nil || relation.history != nil || readsCutTable(relation.id)
-            else { continue }
-            found[last.epoch] = relation
+            let copies: [SnapshotManifest] = snapshots.filter { $0.input(of: relation) != nil }
+            guard !copies.isEmpty else { continue }
+            let isOnlyThere: Bool = readsCutTable(relation.id)
+            guard retention == nil || relation.history != nil || isOnlyThere else { continue }
+            for copy in copies.suffix(isOnlyThere ? count : 1) { found[copy.epoch] = relation }
         }
         return found
     }
