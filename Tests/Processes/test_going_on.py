@@ -128,6 +128,25 @@ def test_suspended_view_goes_on_over_a_trimmed_log(workers, cluster, folder):
     wrote(folder, "out", [*second, (1, (2, 2))])
 
 
+def test_suspended_view_goes_on_although_its_last_snapshot_is_damaged(cluster, folder):
+    a = start(cluster)
+    a.sql("CREATE TABLE t (k int) WITH (partitions = 1); CREATE MATERIALIZED VIEW v AS SELECT DISTINCT k FROM t")
+    push(a, "t", [{"k": 1}])
+    trim(a, "t", 1)
+    push(a, "t", [{"k": 2}])
+    (last,) = snapshots(a, 1)
+    a.sql("ALTER MATERIALIZED VIEW v SET (memory = '0.001KB')")
+    push(a, "t", [{"k": 3}])
+    restart(cluster, a)
+    snapshots(a)
+    files = list(folder.glob(f"**/snapshots/**/*-{last}-*.state"))
+    assert files
+    for path in files:
+        path.write_bytes(b"cut")
+    a.sql("ALTER MATERIALIZED VIEW v RESET (memory); ALTER MATERIALIZED VIEW v RESUME")
+    assert a.sql("SELECT k FROM v ORDER BY k") == [{"k": 1}, {"k": 2}, {"k": 3}]
+
+
 def test_sink_whose_state_is_lost_says_how_to_go_on(cluster, folder):
     a = start(cluster)
     a.sql(f"""CREATE TABLE t (k int PRIMARY KEY) WITH (partitions = 1);
