@@ -226,7 +226,7 @@ def test_files_addresses_and_secrets_are_rights_of_their_own(admin, folder):
 
 @pytest.mark.parametrize("keeps", [False, True], ids=["first request", "shortcut"])
 def test_replacing_and_deleting_rows_are_rights_of_their_own(admin, keeps):
-    bob = admin.token("FOR bob", keeps=keeps)
+    ada, bob = admin.token("FOR ada"), admin.token("FOR bob", keeps=keeps)
 
     def statuses():
         return [bob.request("POST", "/topics/staff/records", body)[0] for body in (b'{"id":7}', b'{"id":7,"_deleted":true}') * 2][2:]
@@ -235,7 +235,9 @@ def test_replacing_and_deleting_rows_are_rights_of_their_own(admin, keeps):
         admin.sql(f"{change} ON staff TO bob")
         assert statuses() == expected
     assert bob.request("POST", "/topics/clicks/records", b'{"id":1}')[0] == 403
-    bob.authorization, former = None, bob.authorization
+    former, bob.authorization = bob.authorization, ada.authorization
+    assert statuses() == [403, 403]
+    bob.authorization = None
     assert statuses() == [401, 401]
     bob.authorization = former
     admin.sql("REVOKE INSERT ON staff FROM bob")

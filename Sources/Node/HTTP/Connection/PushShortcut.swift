@@ -29,6 +29,14 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         var began: NIODeadline
     }
 
+    /// What a client may do with a topic, as long as the policy is the same.
+    private struct Permission {
+        let policy: Policy
+        let header: String?
+        let topic: String
+        let mayDelete: Bool
+    }
+
     private enum State {
         case passing
         case reading(Request)
@@ -59,6 +67,8 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
     private var passed: Int = 0
     private var lastPassed: NIODeadline = .now()
     private var isQuiescing: Bool = false
+    /// Of the last push. Working it out for each one would cost a twentieth of the push.
+    private var permitted: Permission?
 
     init(_ way: Way, _ connection: ClientConnection) { (self.way, self.connection) = (way, connection) }
 
@@ -127,8 +137,13 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
             return nil
         }
         guard let rights: Rights = admission.rights else { return true }
-        if rights.allows(.write(topic: topic, deletes: true)) { return true }
-        return rights.allows(.write(topic: topic, deletes: false)) ? false : nil
+        if let last: Permission = permitted, last.policy === rights.policy, last.header == header, last.topic == topic {
+            return last.mayDelete
+        }
+        guard rights.allows(.write(topic: topic, deletes: false)) else { return nil }
+        let mayDelete: Bool = rights.allows(.write(topic: topic, deletes: true))
+        permitted = Permission(policy: rights.policy, header: header, topic: topic, mayDelete: mayDelete)
+        return mayDelete
     }
 
     /// Takes off a query that has nothing but an origin without escapes.
