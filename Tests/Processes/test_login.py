@@ -123,6 +123,7 @@ def test_no_secret_goes_over_plain_http_to_another_machine(folder):
         for told in (ada.fails("status", "--url", url, code=78, DATAPRISM_TOKEN="dp_secret"),
                      ada.fails("login", url, "--user", "ada", code=78, typed="secret\n"),
                      ada.fails("token", "revoke", "dp_secret", "--url", url, code=78),
+                     ada.fails("sql", "--url", url, "-c", "CREATE GROUP g PASSWORD 'secret'", code=78),
                      ada.fails("sql", "--url", url, "-c", "create user ada with password 'secret'", code=78)):
             assert "use https://" in told and "secret" not in told
         assert not site.asked

@@ -61,7 +61,7 @@ struct NodeClient: Sendable {
         var (isOfUser, before): (Bool, Substring) = (false, "")
         for word in text.lowercased().split(whereSeparator: { !$0.isLetter && $0 != "_" }) {
             if isOfUser && word == "password" || before == "token" && word.hasPrefix(Token.prefix) { return true }
-            if before == "create" || before == "alter" { isOfUser = word == "user" || word == "role" }
+            if before == "create" || before == "alter" { isOfUser = ["user", "role", "group"].contains(word) }
             before = word
         }
         return false
