@@ -15,7 +15,7 @@ extension [CatalogOperation] {
     var resyncNotice: String? {
         guard case .create(let new)? = last, new.relation.history?.inputs.isEmpty == true else { return nil }
         let stays: String =
-            new.relation.key.isEmpty ? "Rows that the target has come a second time, and removals" : "Removals"
+            new.relation.key.isEmpty ? "Rows that are there already are written again. Removals" : "Removals"
         return "sink \"\(new.relation.name)\" writes all rows anew, and removes nothing from its target. \(stays) "
             + "that were still waiting are not sent. To make the target equal to the sink's input, PAUSE the sink, "
             + "empty the target, then RESYNC and RESUME"

@@ -15,9 +15,9 @@ internal import Synchronization
     private let control: ControlLog
     private let seat: NodeSeat
     private nonisolated let newest: Mutex<(policy: Policy, read: ContinuousClock.Instant)?> = Mutex(nil)
-    /// Each policy that has other roles or rights than the one before, and the first one.
+    /// The first policy, and each one with which the first user comes or the last one goes.
     nonisolated let changed: Events<Policy> = Events()
-    /// The offset of the last record that changed the policy.
+    /// The offset of the last record that changed the policy, and that of the published policy.
     private var (version, known): (Int64, Int64?) = (-1, nil)
 
     nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat) {

@@ -16,7 +16,7 @@ package struct AuditEntry: Hashable, Sendable, Codable {
     package let token: String?
     package let address: String
     package let action: String
-    /// `done`, `refused` or `failed`.
+    /// `done`, `refused`, `failed`, or `counted` for the sum of those that got no entry of their own.
     package let outcome: String
     package let reason: String?
     /// How often this happened since `time`.

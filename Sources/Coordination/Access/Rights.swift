@@ -147,9 +147,7 @@ package struct Rights: Sendable {
             // A statement's catalog may have tables that are still to be created.
             let tables: [TableSchema] =
                 policy.topics[topic]?.tables.map(\.schema)
-                ?? catalog.ordered.compactMap {
-                    if case .table(let own) = $0.kind, own.topic == topic { own } else { nil }
-                }
+                ?? catalog.ordered.compactMap(\.schema).filter { $0.topic == topic }
             guard !tables.isEmpty else {
                 return holds(Grant(.insert), holder.roles) ? nil : "INSERT on a table of topic \"\(topic.prefix(249))\""
             }

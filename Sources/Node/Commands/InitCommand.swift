@@ -140,7 +140,7 @@ struct InitCommand: ParsableCommand {
     }
 
     private static func address(_ host: String, _ port: Int) -> String {
-        "\(host.contains(":") ? "[\(host)]" : host):\(port)"
+        Endpoint(host: host, port: port).description
     }
 
     /// The keys of a node's configuration file, besides those of its secrets.

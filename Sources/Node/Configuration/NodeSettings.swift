@@ -21,7 +21,7 @@ struct NodeSettings: Sendable {
     var state: StateLimit?
     /// The bytes of files that backlogs may take. nil for half of what is free at the start.
     var backlogDisk: Int?
-    /// The node may serve other machines without TLS, and asks for no log-in only because it serves them.
+    /// The node may serve other machines without TLS, and without a log-in as long as no user exists.
     var isInsecure: Bool
     /// Clients must log in, even if no user exists yet.
     var needsLogIn: Bool = false

@@ -73,6 +73,9 @@ package struct Relation: Hashable, Sendable, Codable {
 
     package var id: RelationID { ownID ?? RelationID(name) }
 
+    /// nil if it is no table.
+    package var schema: TableSchema? { if case .table(let schema) = kind { schema } else { nil } }
+
     /// What other systems know it by: the files of a sink, for example, are not renamed.
     package var firstName: String { formerName ?? name }
 

@@ -33,9 +33,7 @@ struct DeadLetterInput {
             topic = schema.topic
         case nil: break
         }
-        owners = catalog.ordered.filter {
-            if case .table(let schema) = $0.kind { schema.topic == topic } else { false }
-        }
+        owners = catalog.ordered.filter { $0.schema?.topic == topic }
         kind = .ofTable
         if owners.isEmpty { return nil }
         try catalog.check(.readDeadLetters, owners[0].id, at: name.location)

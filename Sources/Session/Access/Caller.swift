@@ -94,11 +94,6 @@ extension Catalog {
     }
 }
 
-extension Relation {
-    /// nil if it is no table.
-    var schema: TableSchema? { if case .table(let schema) = kind { schema } else { nil } }
-}
-
 extension StatementResult {
     /// Takes out what it tells of relations that the query has not read, or that the client may not see.
     mutating func limit(to rights: Rights?, reading relations: [RelationID]) {

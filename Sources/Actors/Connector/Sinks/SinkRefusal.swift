@@ -49,7 +49,7 @@ package struct SinkRefusal: Sendable, Equatable {
     package var part: SinkPart
     /// The first of these rows, with the weight 1 or −1.
     package var row: Delta
-    /// That row for people: its key, or else its beginning.
+    /// That row for people: the beginning of its JSON, with the key's columns first.
     package var name: String
     package var isTooLarge: Bool
 

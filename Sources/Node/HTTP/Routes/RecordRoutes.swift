@@ -23,7 +23,7 @@ struct RecordRoutes {
     }
 
     /// `?judged=1` waits until the records are judged, and counts late ones too. `?strict=1` answers 422 if no record
-    /// is usable. `?origin=` names the sender, whose records only its own make late.
+    /// is usable. `?origin=` names the sender, so that other senders do not make its records late.
     private func append(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         let topic = try context.name("topic")
         let parameters = request.parameters
