@@ -91,7 +91,7 @@ def test_terminal_shows_no_password_and_the_history_keeps_none(closed, folder):
     assert login.wait() == 0 and not shows("horse")
     begin("sql", "--url", closed.url)
     until("the prompt", lambda: shows("> "))
-    os.write(ours, b"ALTER USER ada PASSWORD 'another horse';\nSELECT 1 AS marker;\n")
+    os.write(ours, b"ALTER USER ada PASSWORD 'another horse';\nALTR USER ada PASSWORD 'third horse';\nSELECT 1 AS marker;\n")
     history = ada.home / ".local/state/dataprism/history"
     until("the second statement", lambda: shows("") and "marker" in history.read_text())
     assert "horse" not in history.read_text()

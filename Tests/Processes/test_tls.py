@@ -252,6 +252,7 @@ def test_init_refuses_what_cannot_work(folder):
     for arguments, told in {
         "https://a.example": "is not a name", "a.example:7070": "is not a name", "../a": "is not a name", "a,DNS:b": "is not a name",
         "0.0.0.0": "every address", "a.example A.example": "twice", "--days 0": "days: 0", "--http-port 70000": "http-port",
+        "--alias lb.example": "name the hosts",
         "--log paper": "log:", "--client ada": "has no authority", "a.example --client ../ada": "client:",
     }.items():
         assert told in ada.fails("init", *arguments.split(), code=78), arguments

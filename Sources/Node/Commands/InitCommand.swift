@@ -53,6 +53,9 @@ struct InitCommand: ParsableCommand {
     var days: Int = 365
 
     func run() throws {
+        guard alias.isEmpty || !hosts.isEmpty else {
+            throw ConfigurationFailure("alias: name the hosts whose certificates are to have it, too")
+        }
         let hosts: [String] = try (hosts.isEmpty && client.isEmpty ? ["localhost"] : hosts).map(Self.host)
         let aliases: [String] = try alias.map(Self.host)
         try check(hosts)

@@ -51,6 +51,6 @@ final class LineEditor {
         guard isInteractive, !entry.isEmpty else { return }
         edit_remember(entry)
         // No secret is written to a file.
-        if !entry.mayHoldSecret { history?.append(entry) }
+        if !entry.mayHoldSecret, !entry.lowercased().contains("password") { history?.append(entry) }
     }
 }
