@@ -16,12 +16,21 @@ enum LogLines {
     }
 
     private static func isEntry(_ line: Line) -> Bool {
-        guard line.first == 0x5B else { return line.first != 0x7B && beginsWithTime(line) }
+        guard line.first == 0x5B else { return line.first != 0x7B && (beginsWithTime(line) || beginsWithWord(line)) }
         // As in `[main] started`. An array of JSON has objects or strings, or nothing behind its end.
         guard let end: Int = line.firstIndex(of: 0x5D), !line[..<end].contains(where: { $0 == 0x7B || $0 == 0x22 }),
             let next: UInt8 = line[(end + 1)...].first(where: { $0 != 0x20 })
         else { return false }
         return next != 0x5D && !delimiters.contains(next)
+    }
+
+    /// As in `WARN disk low`, `level=info msg=…` or syslog's `Mar 17 10:20:30 host sshd: …`.
+    private static func beginsWithWord(_ line: Line) -> Bool {
+        let words: [Line] = line.split(separator: 0x20, maxSplits: 5)
+        guard words.count > 1, !words[0].contains(where: delimiters.contains) else { return false }
+        if levels.contains(where: { words[0].elementsEqual($0.utf8) }) { return true }
+        if words.prefix(2).allSatisfy({ $0.contains(0x3D) }) { return true }
+        return words.count > 4 && words[2].count == 8 && has("00:00:00", at: words[2]) && words[4].last == 0x3A
     }
 
     /// Whether a time is followed by a blank and a message, and not by further fields.
