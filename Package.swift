@@ -117,11 +117,22 @@ let package = Package(
         .target(
             name: "Session", dependencies: ["SQL", "Actors", "Coordination", "Dataflow", "Reading", "Log"],
             swiftSettings: strict),
+        .target(
+            name: "Postgres",
+            dependencies: [
+                "Session", "SQL", "Coordination", "Dataflow", "Log", "CCrypto",
+                .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOPosix", package: "swift-nio"),
+                .product(name: "NIOSSL", package: "swift-nio-ssl"),
+                .product(name: "NIOTLS", package: "swift-nio"),
+            ],
+            swiftSettings: strict + unchecked
+        ),
         .executableTarget(
             name: "Node",
             dependencies: [
                 "Log", "Dataflow", "Reading", "Cluster", "SQL", "Actors", "Connectors", "Coordination", "Session",
-                "CCrypto", "CEdit",
+                "Postgres", "CCrypto", "CEdit",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "AsyncHTTPClient", package: "async-http-client"),
                 .product(name: "Configuration", package: "swift-configuration"),

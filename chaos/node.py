@@ -75,13 +75,21 @@ class Node:
     def __init__(self, data, pipeline, port=None, workers=2, environment=None, log=None):
         self.data, self.pipeline, self.workers = data, pipeline, workers
         self.port = port or free_port()
-        self.environment = dict(os.environ, SWIFT_BACKTRACE="enable=no", **(environment or {}))
+        self.environment = dict(os.environ, SWIFT_BACKTRACE="enable=no", DATAPRISM_POSTGRES="127.0.0.1:0") | (environment or {})
         self.log_path = log or os.path.join(os.path.dirname(os.path.abspath(data)), "node.log")
         self.process = None
 
     @property
     def url(self):
         return f"{'https' if self.tls else 'http'}://{self.host}:{self.port}"
+
+    @property
+    def postgres(self) -> tuple[str, int]:
+        """Where it speaks PostgreSQL's protocol. Each start takes another port, unless DATAPRISM_POSTGRES is in its `environment`."""
+        status, _, body = self.request("GET", "/status")
+        if status != 200:
+            raise Refused(status, body)
+        return self.host, int(json.loads(body)["postgres"].rsplit(":", 1)[1])
 
     def start(self, wait=60.0):
         with open(self.log_path, "ab") as log:

@@ -1,6 +1,6 @@
 /// A statement about the session, not about relations.
 package enum SessionCommand: Hashable, Sendable {
-    case begin, commit, rollback
+    case transaction(TransactionCommand)
     /// nil means the default.
     case set(name: String, String?)
     case resetAll

@@ -5,12 +5,21 @@ internal import Synchronization
 /// and less of the node's memory.
 package final class Rows: Sendable {
     package let columns: [ColumnSchema]
+    /// The rows that were there at once. A stream has more.
     package let count: Int
+    /// Makes the batches that follow, when they are asked for. Its work ends when the rows are released.
+    private let stream: (@Sendable () async throws(SessionError) -> Delta?)?
     /// The remaining batches, in reverse order.
     private let rest: Mutex<(batches: [Delta], bytes: Int)>
     private let memory: MemoryBudget.Share?
+    /// For a stream without an end: whether it has a batch now.
+    private let hasNews: (@Sendable () -> Bool)?
 
-    init(_ result: QueryResult, _ memory: MemoryBudget.Share? = nil) {
+    init(
+        _ result: QueryResult, _ memory: MemoryBudget.Share? = nil, hasNews: (@Sendable () -> Bool)? = nil,
+        then stream: (@Sendable () async throws(SessionError) -> Delta?)? = nil
+    ) {
+        (self.stream, self.hasNews) = (stream, hasNews)
         columns = result.columns
         count = result.rowCount
         let bytes = result.batches.reduce(0) { $0 + $1.byteCount }
@@ -30,7 +39,22 @@ package final class Rows: Sendable {
             QueryResult(columns: columns, batches: rows.isEmpty ? [] : [Delta(columns: built, count: rows.count)]))
     }
 
-    /// The next rows, all of weight 1; nil after the last.
+    /// Whether more rows than ``count`` may come. Only ``pull()`` gives them.
+    package var isStream: Bool { stream != nil }
+
+    /// Whether these are the changes of a subscription. They never end, and no time limit holds for them.
+    package var isEndless: Bool { hasNews != nil }
+
+    /// False if ``pull()`` would wait for a later epoch. Send what you have before that.
+    package var isAtHand: Bool { hasNews?() ?? true }
+
+    /// The next rows, all of weight 1; nil after the last. A stream may wait for them, until the task is cancelled.
+    package func pull() async throws(SessionError) -> Delta? {
+        if let batch: Delta = next() { return batch }
+        return try await stream?()
+    }
+
+    /// The next of the rows that were there at once.
     package func next() -> Delta? {
         rest.withLock { rest in
             guard let batch = rest.batches.popLast() else { return nil }

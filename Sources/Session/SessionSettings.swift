@@ -1,4 +1,5 @@
 package import Log
+internal import SQL
 
 /// Settings that apply to the session's next statements.
 package struct SessionSettings: Sendable {
@@ -12,6 +13,8 @@ package struct SessionSettings: Sendable {
     package var deadline: ContinuousClock.Instant?
     /// The name that the client gives itself.
     package var applicationName = ""
+    /// The modes with which transactions begin.
+    var transactionModes: TransactionModes = TransactionModes()
 
     package init() {}
 }

@@ -9,6 +9,8 @@ package struct StatementResult: Sendable {
         case dropped([String])
         /// This many rows were inserted.
         case inserted(Int)
+        /// Another statement has written this many rows. It is `UPDATE`, `DELETE`, `COPY`, or `SELECT` for CREATE TABLE AS.
+        case wrote(String, Int)
         /// There was nothing to do, because the relation existed already or was missing. The notice says which.
         case skipped
         /// The rows of a SELECT, EXPLAIN or SHOW.
@@ -21,6 +23,8 @@ package struct StatementResult: Sendable {
 
     package var effect: Effect
     package var notice: String?
+    /// The rows of RETURNING.
+    var returned: Rows?
     /// The epoch of the rows. nil if nothing was read.
     package var epoch: Epoch?
     /// A frontier that covers everything that was read or written.
@@ -33,9 +37,10 @@ package struct StatementResult: Sendable {
         self.notice = notice
     }
 
+    /// The rows of a query, or of RETURNING.
     package var rows: Rows? {
         if case .rows(let rows, _) = effect { return rows }
-        return nil
+        return returned
     }
 }
 

@@ -1,61 +1,39 @@
+internal import Coordination
 internal import Dataflow
-internal import Log
+internal import SQL
 
-/// The changes of a transaction. They take effect together when it is committed.
-///
-/// The log can make only one kind of change at once: a change of the catalog, or an append to one topic. So a transaction
-/// has changes of one kind only.
-struct Transaction {
-    enum Change {
-        case none
-        case catalog([CatalogOperation])
-        case append(RecordSet, topic: String)
+/// A transaction of one session, from its beginning to its end.
+final class Transaction {
+    /// Is told whether what it belongs to was committed.
+    typealias Ending = (isolated SQLSession, _ isCommitted: Bool) -> Void
+
+    struct Savepoint {
+        let name: String
+        let work: TransactionWork
+        let isReadOnly: Bool
+        let endingCount: Int
     }
 
-    private(set) var change = Change.none
-    /// The relations that its statements can name: those at its first change, as it has changed them.
-    private(set) var catalog: Catalog?
-    private(set) var version: Int64 = 0
+    /// Whether no BEGIN has asked for it. It ends with ``SQLSession/endImplicitTransaction()``.
+    var isImplicit: Bool
+    /// A statement has failed. Only the end of the transaction, or ROLLBACK TO, is accepted now.
+    var isFailed: Bool = false
+    var isolation: TransactionModes.Isolation
+    var isReadOnly: Bool
+    /// Whether a statement has read or written. From then on, the isolation level stays.
+    var hasBegunWork: Bool = false
+    var work: TransactionWork = TransactionWork()
+    var savepoints: [Savepoint] = []
+    /// What its statements have needed. COMMIT asks again.
+    var needed: [(demands: [Demand], catalog: Catalog)] = []
+    /// They are called in reverse order at the end, and with false when a savepoint from before them is rolled back to.
+    var endings: [Ending] = []
 
-    var isEmpty: Bool {
-        if case .none = change { return true }
-        return false
+    init(_ modes: TransactionModes, isImplicit: Bool) {
+        self.isImplicit = isImplicit
+        isolation = modes.isolation ?? .readCommitted
+        isReadOnly = modes.isReadOnly ?? false
     }
 
-    mutating func add(_ operations: [CatalogOperation], _ catalog: Catalog, _ version: Int64) throws(SessionError) {
-        switch change {
-        case .none: (change, self.version) = (.catalog(operations), version)
-        case .catalog(let others): change = .catalog(others + operations)
-        case .append: throw Self.mixed
-        }
-        var catalog = catalog
-        for operation in operations { catalog.apply(operation) }
-        self.catalog = catalog
-    }
-
-    mutating func append(_ records: RecordSet, to topic: String) throws(SessionError) {
-        switch change {
-        case .none: change = .append(records, topic: topic)
-        case .append(var others, topic):
-            // This drops the other reference, so that the collected rows are not copied for each statement.
-            change = .none
-            others.append(contentsOf: records)
-            guard others.bytes.count <= Self.bytesMax else {
-                throw SessionError(
-                    .statement, .programLimitExceeded,
-                    "the transaction's rows take more than \(Self.bytesMax >> 20) MiB")
-            }
-            change = .append(others, topic: topic)
-        case .catalog, .append: throw Self.mixed
-        }
-    }
-
-    /// The most bytes of records that may wait for the COMMIT.
-    private static let bytesMax = 64 << 20
-
-    private static let mixed = SessionError(
-        .statement, .featureNotSupported, "a transaction with changes of several kinds is not supported",
-        hint:
-            "COMMIT between them. One transaction can create, drop and rename relations, or insert rows into one topic."
-    )
+    var modes: TransactionModes { TransactionModes(isolation: isolation, isReadOnly: isReadOnly) }
 }

@@ -5,7 +5,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import kafka
+import psycopg
 import pytest
+from postgres_client import connect
+from real_postgres import real_postgres
 from support import Bare, Cluster, Single
 
 
@@ -19,6 +22,21 @@ def node(folder: Path) -> Single:
 def bare(folder: Path) -> Bare:
     """A node without a cluster or a pipeline. `bare.start()` starts it."""
     return Bare(folder)
+
+
+@pytest.fixture
+def db(bare: Bare) -> Iterator[psycopg.Connection]:
+    """A connection to `bare`, which runs, through PostgreSQL's protocol. `connect(bare)` makes more."""
+    connection = connect(bare.start())
+    yield connection
+    connection.close()
+
+
+@pytest.fixture
+def postgres(folder: Path) -> Iterator[str]:
+    """The URL of an empty database in PostgreSQL 15 itself."""
+    with real_postgres() as url:
+        yield url
 
 
 @pytest.fixture

@@ -233,8 +233,8 @@ struct ErrorTests {
             "«COPY totals TO STDOUT", "0A000", "COPY is not supported",
             hint: "dataprism sql --csv -c 'SELECT * FROM totals' > FILE writes the rows."),
         Case(
-            "«SAVEPOINT a", "0A000", "a savepoint or a prepared transaction is not supported",
-            hint: "BEGIN, COMMIT and ROLLBACK are possible."),
+            "«PREPARE TRANSACTION 'a'", "0A000", "a prepared transaction is not supported",
+            hint: "Use COMMIT or ROLLBACK."),
         Case("«CREATE INDEX ON person (id)", "0A000", "INDEX is not supported"),
         Case("SELECT «$1", "42P02", "there is no parameter $1"),
         Case(

@@ -71,6 +71,7 @@ import Testing
             case .created(let kind): ["CREATE " + kind.statementName]
             case .dropped(let names): ["DROP " + names.joined(separator: " ")]
             case .inserted(let count): ["INSERT \(count)"]
+            case .wrote(let name, let count): ["\(name) \(count)"]
             case .skipped: ["skipped: \(result.notice ?? "")"]
             case .rows: rows(result)
             case .session(let name): [name]

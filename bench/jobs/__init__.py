@@ -3,13 +3,13 @@
 import sys
 from dataclasses import replace
 
-from . import flat, others, pushes, rounds, shop, tpch, views
+from . import clients, flat, others, pushes, rounds, shop, tpch, views
 from .common import Session
 from .job import Job
 
 OVER_FILES = {"shop": shop, "flat": flat, "tpch": tpch, "others": others}
-OVER_HTTP = {"pushes": pushes, "views": views}
-GROUPS = [*OVER_FILES, *OVER_HTTP]
+SERVED = {"pushes": pushes, "views": views, "postgres": clients}
+GROUPS = [*OVER_FILES, *SERVED]
 
 
 def names(session: Session) -> list[str]:
@@ -33,7 +33,7 @@ def bench(session: Session, wanted: list[str]) -> None:
             rounds.against(session, jobs, module.RUNS)
         else:
             module.bench(session, jobs)
-    for group, module in OVER_HTTP.items():
+    for group, module in SERVED.items():
         if group in wanted:
             module.bench(session)
 

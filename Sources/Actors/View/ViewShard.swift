@@ -60,6 +60,11 @@ package actor ViewShard {
     /// The same for operators that read the view from the next epoch on. They may be as new as the view itself.
     func seed(asOf epoch: Epoch) -> [Delta]? { hasChanges(after: epoch) ? table.rows(asOf: epoch.rawValue) : nil }
 
+    /// The net change of a view's rows between two finished epochs. nil if the first was forgotten.
+    package func changes(after epoch: Epoch, upTo end: Epoch) -> [Delta]? {
+        keeps(epoch) && keeps(end) ? table.changes(from: epoch.rawValue, to: end.rawValue) : nil
+    }
+
     /// The relation has only just come: queries at this epoch or an earlier one may not see its rows.
     func begin(after epoch: Epoch) { absentUpTo = epoch }
 

@@ -84,6 +84,20 @@ package actor LocalMember: Member {
         return changes
     }
 
+    func changes(
+        ofView view: RelationID, after epoch: Epoch, upTo end: Epoch
+    ) async throws(CoordinationError) -> [Delta] {
+        var changes: [Delta] = []
+        for set in shards {
+            guard let shard: ViewShard = set.views[view] else { throw Self.dropped(view) }
+            guard let found: [Delta] = await shard.changes(after: epoch, upTo: end) else {
+                throw await Self.missing(view, epoch, in: [shard])
+            }
+            changes += found
+        }
+        return changes
+    }
+
     package func rows(
         _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch, through fragment: QueryFragment
     ) async throws(CoordinationError) -> FragmentRows {

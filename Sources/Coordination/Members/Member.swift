@@ -13,6 +13,9 @@ protocol Member: Sendable {
     /// The net change of a sink's input between two epochs, from the node's workers. See
     /// ``ViewShard/take(after:upTo:)``.
     func changes(of sink: RelationID, after epoch: Epoch, upTo end: Epoch) async throws(CoordinationError) -> [Delta]
+    /// The net change of a view's rows between two epochs, for each of the node's workers.
+    func changes(ofView view: RelationID, after epoch: Epoch, upTo end: Epoch) async throws(CoordinationError)
+        -> [Delta]
     /// Runs a query's fragment on these rows, where they are. An error of the query is returned as its answer.
     func rows(
         _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch, through fragment: QueryFragment

@@ -44,6 +44,12 @@ struct RemoteMember: Member {
         try await rows(RowsRequest(generation: generation, kind: .sinks, name: sink, epoch: end, after: epoch))
     }
 
+    func changes(
+        ofView view: RelationID, after epoch: Epoch, upTo end: Epoch
+    ) async throws(CoordinationError) -> [Delta] {
+        try await rows(RowsRequest(generation: generation, kind: .views, name: view, epoch: end, after: epoch))
+    }
+
     func rows(of view: RelationID, asOf epoch: Epoch, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
         var request = RowsRequest(generation: generation, kind: .views, name: view, epoch: epoch)
         request.key = key

@@ -10,7 +10,7 @@ package struct RowsRequest: Sendable, Hashable, Codable {
     package var kind: ShardSet.Kind
     package var name: RelationID
     package var epoch: Epoch
-    /// For a sink: send the changes after this epoch.
+    /// For a sink or a view: send the changes after this epoch.
     package var after: Epoch?
     /// For a look-up. An earlier release ignores it and sends all rows.
     package var key: Key?

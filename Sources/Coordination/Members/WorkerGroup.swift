@@ -35,6 +35,14 @@ struct WorkerGroup: Sendable {
         return parts.flatMap { $0 }
     }
 
+    func changes(
+        ofView view: RelationID, after epoch: Epoch, upTo end: Epoch
+    ) async throws(CoordinationError) -> [Delta] {
+        try await each { member async throws(CoordinationError) in
+            try await member.changes(ofView: view, after: epoch, upTo: end)
+        }.flatMap { $0 }
+    }
+
     func rows(
         _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch, through fragment: QueryFragment
     ) async throws(CoordinationError) -> FragmentRows {

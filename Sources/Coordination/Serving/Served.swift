@@ -25,6 +25,8 @@ internal import Log
     nonisolated let gate = CommitGate()
     /// Queries see other relations than before.
     nonisolated let relationsChanged = Events<Void>()
+    /// The driver has said what is committed. It need not be a newer epoch.
+    nonisolated let committed: Events<Void> = Events()
 
     /// How long other nodes can read the rows of ended generations, in microseconds.
     private static let keptTime: Int64 = 10_000_000
@@ -60,6 +62,7 @@ internal import Log
         retained = retained.filter { $0.value.since >= oldest }
         gate.commit(next.frontier, isOpen: true)
         if isChanged { relationsChanged.send(()) }
+        committed.send(())
     }
 
     /// The part is over. Its rows stay for a while if queries see them.
@@ -207,6 +210,9 @@ internal import Log
         }
         guard let after = request.after else {
             return await Self.encode(try await member.rows(request.kind, of: request.name, asOf: request.epoch))
+        }
+        if request.kind == .views {
+            return await Self.encode(try await member.changes(ofView: request.name, after: after, upTo: request.epoch))
         }
         return await Self.encode(try await member.changes(of: request.name, after: after, upTo: request.epoch))
     }

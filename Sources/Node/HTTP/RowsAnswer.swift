@@ -29,12 +29,12 @@ struct RowsAnswer: Sendable {
         case .created(let kind): lines.append("CREATE \(kind.statementName)")
         case .dropped(let names): lines.append("DROP " + names.joined(separator: ", "))
         case .inserted(let count): lines.append("INSERT 0 \(count)")
+        case .wrote(let name, let count): lines.append("\(name) \(count)")
         case .session(let name): lines.append(name)
         case .skipped: break
-        case .rows(let rows, let query):
-            self.rows = rows
-            lines.append(query == .select ? "SELECT \(rows.count)" : query.rawValue)
+        case .rows(let rows, let query): lines.append(query == .select ? "SELECT \(rows.count)" : query.rawValue)
         }
+        rows = result.rows ?? rows
         if let notice = result.notice { lines.append("NOTICE: " + notice) }
         if let epoch = result.epoch {
             self.epoch = epoch

@@ -25,6 +25,9 @@ package struct Catalog: Sendable {
     /// Says why the client who is binding a statement may not use a relation so. nil if the client may do everything.
     package var refusal: (@Sendable (Use, RelationID) -> String?)?
 
+    /// The relations and functions of the node itself. A session sets them for binding.
+    package var system: SystemObjects = SystemObjects()
+
     package enum Use: Sendable { case see, read, readDeadLetters, write }
 
     package init() {}

@@ -11,6 +11,8 @@ package struct QueryPlan: Hashable, Sendable, Codable {
     package var offset: Int
     /// The tables of WITH RECURSIVE, each after those that it reads; nil for none.
     package var recursions: [Recursion]?
+    /// Whether it names something of ``SystemObjects``; nil for no.
+    package var readsSystem: Bool?
 
     /// Rows that grow from themselves: `step` reads the newest rows, which it scans by `name`, and gives the next ones,
     /// until there are none.
@@ -92,7 +94,7 @@ extension OperatorKind {
         }
     }
 
-    fileprivate func mapping(_ change: (Expression) -> Expression) -> OperatorKind {
+    package func mapping(_ change: (Expression) -> Expression) -> OperatorKind {
         switch self {
         case .filter(let condition): return .filter(change(condition))
         case .project(let expressions): return .project(expressions.map(change))

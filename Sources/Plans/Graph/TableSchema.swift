@@ -7,6 +7,9 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     package var isNullable: Bool
     /// The value if a record or an INSERT does not give one. now() is the record's append time.
     package var defaultValue: Expression?
+    /// For an answer's column of a type of PostgreSQL's catalogue, such as `oid` or `name[]`: the OID of that type, or of
+    /// its elements. ``type`` then only holds the values. It is never stored.
+    package var alias: UInt32?
 
     package init(
         name: String, type: DataType, modifier: TypeModifier? = nil, isNullable: Bool = true,

@@ -31,7 +31,7 @@ enum TypeNames {
     ]
 
     /// The grammar's bits for the fields of an interval, from the longest to the shortest.
-    private static let intervalFields: [(bit: Int32, field: IntervalFields.Field)] = [
+    static let intervalFields: [(bit: Int32, field: IntervalFields.Field)] = [
         (1 << 2, .year), (1 << 1, .month), (1 << 3, .day), (1 << 10, .hour), (1 << 11, .minute), (1 << 12, .second),
     ]
 

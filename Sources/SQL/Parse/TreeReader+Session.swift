@@ -3,18 +3,9 @@ internal import CPgQuery
 extension TreeReader {
     /// A statement about the session. nil for other statements.
     mutating func sessionCommand(_ node: Node) throws(Failure) -> SessionCommand? {
+        if let command: TransactionCommand = try transactionCommand(node) { return .transaction(command) }
         let value = node.pointee
         switch value.node_case {
-        case PG_QUERY__NODE__NODE_TRANSACTION_STMT:
-            switch value.transaction_stmt.pointee.kind {
-            case PG_QUERY__TRANSACTION_STMT_KIND__TRANS_STMT_BEGIN, PG_QUERY__TRANSACTION_STMT_KIND__TRANS_STMT_START:
-                return .begin
-            case PG_QUERY__TRANSACTION_STMT_KIND__TRANS_STMT_COMMIT: return .commit
-            case PG_QUERY__TRANSACTION_STMT_KIND__TRANS_STMT_ROLLBACK: return .rollback
-            default:
-                throw .unsupported(
-                    "a savepoint or a prepared transaction", at: 0, hint: "BEGIN, COMMIT and ROLLBACK are possible.")
-            }
         case PG_QUERY__NODE__NODE_VARIABLE_SET_STMT:
             let set = value.variable_set_stmt.pointee
             let name = Self.string(set.name)

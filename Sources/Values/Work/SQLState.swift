@@ -22,6 +22,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var datetimeFieldOverflow: SQLState { "22008" }
     package static var invalidTimeZoneDisplacementValue: SQLState { "22009" }
     package static var invalidUseOfEscapeCharacter: SQLState { "2200C" }
+    package static var sequenceGeneratorLimitExceeded: SQLState { "2200H" }
     package static var substringError: SQLState { "22011" }
     package static var divisionByZero: SQLState { "22012" }
     package static var invalidPrecedingOrFollowingSize: SQLState { "22013" }
@@ -46,6 +47,8 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var untranslatableCharacter: SQLState { "22P05" }
     package static var nonstandardUseOfEscapeCharacter: SQLState { "22P06" }
     package static var notNullViolation: SQLState { "23502" }
+    package static var uniqueViolation: SQLState { "23505" }
+    package static var checkViolation: SQLState { "23514" }
     package static var invalidTransactionState: SQLState { "25000" }
     package static var activeSQLTransaction: SQLState { "25001" }
     package static var readOnlySQLTransaction: SQLState { "25006" }
@@ -55,7 +58,9 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var invalidAuthorizationSpecification: SQLState { "28000" }
     package static var invalidPassword: SQLState { "28P01" }
     package static var dependentObjectsStillExist: SQLState { "2BP01" }
+    package static var invalidSavepointSpecification: SQLState { "3B001" }
     package static var serializationFailure: SQLState { "40001" }
+    package static var deadlockDetected: SQLState { "40P01" }
     package static var insufficientPrivilege: SQLState { "42501" }
     package static var syntaxError: SQLState { "42601" }
     package static var invalidName: SQLState { "42602" }
@@ -72,6 +77,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var wrongObjectType: SQLState { "42809" }
     package static var cannotCoerce: SQLState { "42846" }
     package static var undefinedFunction: SQLState { "42883" }
+    package static var generatedAlways: SQLState { "428C9" }
     package static var reservedName: SQLState { "42939" }
     package static var undefinedTable: SQLState { "42P01" }
     package static var undefinedParameter: SQLState { "42P02" }

@@ -50,6 +50,9 @@ final class QueryBinder {
     /// Where each of them was used, by the name of its leaf.
     var recursionUses: [String: [Int]] = [:]
     var laterals: [Lateral] = []
+    /// Whether a view may use ``SystemObjects``, and whether the query does.
+    var allowsSystem: Bool = false
+    var readsSystem: Bool = false
     /// How many relations were used so far. See ``Limits/relationsMax``.
     private var relationCount = 0
     /// The expressions around the present sub-query, outermost first.
@@ -265,6 +268,7 @@ final class QueryBinder {
             }
             return try rows(of: relation, at: name.location)
         }
+        if let system = try systemRelation(name) { return system }
         if let dead = RelationID(name.text).ownerOfDeadLetters.flatMap(deadLetters) {
             try catalog.check(.readDeadLetters, dead.owner, at: name.location)
             guard mode == .adHoc else {

@@ -10,6 +10,7 @@ enum ViewBinder {
         let name = create.name.text
         let id: RelationID = catalog.newID(for: name)
         let binder = QueryBinder(catalog: catalog, mode: .maintained)
+        binder.allowsSystem = !create.isMaterialized
         var query = try binder.bind(create.query, isTop: true)
         guard create.columns.count <= query.columns.count else {
             throw Failure(
@@ -103,6 +104,7 @@ enum ViewBinder {
             }
             plan.recursions = recursions
         }
+        if binder.readsSystem { plan.readsSystem = true }
         return (plan, binder.scans.sorted(), lowering)
     }
 

@@ -1,0 +1,62 @@
+/// What a transaction has written to a table and not committed. Its queries see the table with these changes.
+package struct OwnRows: Sendable {
+    private let key: [Int]
+    private let types: [DataType]
+    /// The changes in order, with the columns ``TableSchema/sourceColumns``. In a table with a key, a row replaces the
+    /// row of its key, and a row of weight −1 removes it.
+    package var changes: [Delta]
+    /// No committed row counts, because the transaction has created or emptied the table. Then the node need not know
+    /// the table.
+    package var replacesAll: Bool
+
+    package init(_ table: TableSchema, changes: [Delta] = [], replacesAll: Bool = false) {
+        (key, types) = (table.primaryKey, table.sourceColumns.map(\.type))
+        (self.changes, self.replacesAll) = (changes, replacesAll)
+    }
+
+    /// The rows that the changes leave, and the committed ones that they replace. With `values`, only those of that key.
+    package func resolved(key values: [Column]? = nil) -> (rows: [Delta], hidden: HiddenKeys?) {
+        guard !key.isEmpty else { return (changes, nil) }
+        let changes: [Delta] =
+            values.map { values in
+                self.changes.map { delta in
+                    delta.kept { row in zip(key, values).allSatisfy { RowOrder.equal(delta.columns[$0], row, $1, 0) } }
+                }
+            } ?? self.changes
+        let upsert: UpsertOperator = UpsertOperator(key: key, types: types)
+        var (rows, keys): ([Delta], [UInt8]) = ([], [])
+        for delta in changes where delta.count > 0 {
+            delta.forEachBatch { upsert.process($0, port: 0) { _ in } }
+            DeltaCodec.encode(Delta(columns: key.map { delta.columns[$0] }, count: delta.count), to: &keys)
+        }
+        upsert.flush { rows.append($0) }
+        return (rows, keys.isEmpty || replacesAll ? nil : HiddenKeys(columns: key, keys: keys))
+    }
+}
+
+/// Keys of a table whose committed rows a query does not see.
+package struct HiddenKeys: Hashable, Sendable, Codable {
+    let columns: [Int]
+    /// As ``DeltaCodec`` writes them.
+    fileprivate let keys: [UInt8]
+
+    /// Returns a function that leaves out the rows with these keys.
+    package func filter() throws(QueryError) -> (Delta) -> Delta {
+        let batches: [Delta]
+        do throws(DeltaCodecError) {
+            batches = try DeltaCodec.decodeAll(keys)
+        } catch {
+            throw QueryError(code: .internalError, message: "the keys of a transaction cannot be read: \(error)")
+        }
+        let table: KeyTable = KeyTable(encoder: KeyEncoder(types: batches[0].columns.map(\.type), equality: .sql))
+        for batch in batches {
+            var slots: [Int32] = Array(repeating: 0, count: batch.count)
+            table.findOrInsert(table.encoder.encode(batch.columns, count: batch.count), &slots)
+        }
+        return { [columns] rows in
+            var slots: [Int32] = Array(repeating: 0, count: rows.count)
+            table.find(table.encoder.encode(columns.map { rows.columns[$0] }, count: rows.count), &slots)
+            return rows.kept { slots[$0] < 0 }
+        }
+    }
+}

@@ -1,0 +1,66 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// Statements that change the catalog.
+extension SQLSession {
+    func executeAtOnce(
+        _ statements: ArraySlice<ParsedStatement>, _ first: ParsedStatement
+    ) async throws(SessionError) -> [StatementResult] {
+        if first.isQuery || first.isInsert { return [try await answer(first)] }
+        for _ in 0..<Self.conflictsMax {
+            let (catalog, version) = await platform.catalog()
+            let bound = try await bind(first, catalog)
+            do throws(SessionError) {
+                switch bound {
+                case .create(let deployment, _):
+                    return try await create(deployment, statements.dropFirst(), catalog, version)
+                case .drop(let ids):
+                    try await platform.change([.drop(ids)], after: version)
+                    return [StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))]
+                case .change(let operations, let tag):
+                    try await platform.change(operations, after: version)
+                    return [StatementResult(.session(tag), notice: operations.resyncNotice)]
+                case .action(let action): return [try await platform.run(action, version, isInTransaction: false)]
+                default: break
+                }
+            } catch {
+                guard error.origin == .node(.conflict) else { throw error }
+                continue
+            }
+            return [try await execute(bound, catalog)]
+        }
+        throw SessionError(
+            CoordinationError(.conflict, "other changes came first \(Self.conflictsMax) times in a row; try again"))
+    }
+
+    func create(
+        _ first: Deployment, _ others: ArraySlice<ParsedStatement>, _ catalog: Catalog, _ version: Int64
+    ) async throws(SessionError) -> [StatementResult] {
+        var catalog = catalog
+        var deployments: [Deployment] = []
+        var results: [StatementResult] = []
+        func add(_ deployment: Deployment) {
+            // Changing the catalog copies it, and only later statements need that.
+            if !others.isEmpty { catalog.apply(deployment) }
+            deployments.append(deployment)
+            let notice = catalog.since(deployment.relation).map {
+                "\"\(deployment.relation.name)\" begins with the records after \(TextFormat.string(.timestamp($0))) UTC; older ones were deleted"
+            }
+            results.append(
+                StatementResult(.created(deployment.relation.kind), notice: notice ?? deployment.relation.sinkNotice))
+        }
+        add(first)
+        others: for statement in others.prefix(while: { $0.command == nil }) {
+            switch try await bind(statement, catalog) {
+            case .create(let deployment, _): add(deployment)
+            case .nothing(let notice): results.append(StatementResult(.skipped, notice: notice))
+            default: break others
+            }
+        }
+        try await platform.change(deployments.map(CatalogOperation.create), after: version)
+        return results
+    }
+}

@@ -1,0 +1,72 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// The way from a parsed statement to its meaning.
+extension SQLSession {
+    /// When a statement that begins now must end.
+    var deadline: ContinuousClock.Instant {
+        let own = ContinuousClock.now + settings.statementLimit
+        return settings.deadline.map { min($0, own) } ?? own
+    }
+
+    /// Every statement passes here, and is refused unless the client may run it now.
+    func bind(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
+        rights = try await platform.caller.rights()
+        guard let rights else { return try await compile(statement, catalog) }
+        let bound: BoundStatement
+        do {
+            bound = try await compile(statement, catalog.limited(to: rights))
+        } catch {
+            guard error.code == .insufficientPrivilege else { throw error }
+            let action: String = statement.isQuery ? "query" : statement.isInsert ? "insert" : "statement"
+            throw await platform.caller.refused(error, rights, action)
+        }
+        let (permitted, demands): (BoundStatement, [Demand]) = try await platform.caller.permit(bound, rights, catalog)
+        if let transaction, !demands.isEmpty, demands != transaction.needed.last?.demands {
+            transaction.needed.append((demands, catalog))
+        }
+        return permitted
+    }
+
+    func compile(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
+        let connectors = platform.coordinator.connectors.descriptions
+        let catalog: Catalog = catalog.with(SystemTable.objects)
+        return try await compile(bytes: statement.isPlain ? nil : statement.text.utf8.count) { () throws(SQLError) in
+            try SQLCompiler.bind(
+                statement, catalog: catalog, connectors: connectors,
+                clock: WallClock.microseconds)
+        }
+    }
+
+    /// Compiles a text of this size on one of the compiler's threads, until the statement's time is over. Without a
+    /// text, it compiles at once.
+    func compile<Value: Sendable>(
+        bytes: Int?, _ body: @escaping @Sendable () throws(SQLError) -> Value
+    ) async throws(SessionError) -> Value {
+        guard let bytes else {
+            do throws(SQLError) { return try body() } catch { throw SessionError(error) }
+        }
+        let deadline = deadline
+        let result = await withTaskGroup(of: Result<Value, SessionError>.self) { group in
+            group.addTask {
+                do throws(SQLError) {
+                    return .success(try await SQLCompiler.inBackground(bytes: bytes, body))
+                } catch {
+                    return .failure(error.code == .queryCanceled ? .cancelled : SessionError(error))
+                }
+            }
+            group.addTask {
+                do {
+                    try await Task.sleep(until: deadline)
+                } catch { return .failure(.cancelled) }
+                return .failure(.late)
+            }
+            defer { group.cancelAll() }
+            return await group.next() ?? .failure(.cancelled)
+        }
+        return try result.get()
+    }
+}

@@ -1,0 +1,72 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// Statements that read rows.
+extension SQLSession {
+    /// Runs a query or an INSERT, with the names that have taken effect. If a relation goes between binding and reading, its name may stand for another one by then.
+    func answer(_ query: ParsedStatement) async throws(SessionError) -> StatementResult {
+        let end: ContinuousClock.Instant = min(deadline, .now + Self.switchLimit)
+        while true {
+            let catalog: Catalog = await platform.catalogForQueries()
+            let bound: BoundStatement = try await bind(query, catalog)
+            do throws(SessionError) {
+                return try await execute(bound, catalog)
+            } catch {
+                guard case .node = error.origin, case .query(_, let relations) = bound, .now < end else { throw error }
+                let newest: Catalog = await platform.catalog().0
+                let read: [RelationID] = relations.map { $0.ownerOfDeadLetters.map { RelationID($0) } ?? $0 }
+                guard read.contains(where: { catalog[$0] != nil && newest[$0] == nil }) else { throw error }
+                do { try await Task.sleep(for: .milliseconds(2)) } catch { throw .cancelled }
+            }
+        }
+    }
+
+    /// Runs a query. The parts that look at rows one by one run where the rows are, unless the plan must show every
+    /// operator. It sees tables with the `own` rows of its transaction.
+    func query(
+        _ plan: QueryPlan, _ relations: [RelationID], isExplained: Bool, isLookUp: Bool = false,
+        own: [RelationID: OwnRows] = [:]
+    ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
+        let deadline = deadline
+        let (plan, loan): (QueryPlan, FunctionLoan?) = try await filled(plan)
+        defer { withExtendedLifetime(loan) {} }
+        let place: RoleUse.Share? = isLookUp ? nil : use.share(.queries, rights)
+        defer { place?.release() }
+        if let rights, let reason: String = place?.set(1) {
+            let error: SessionError = SessionError(.overload, .tooManyConnections, reason + "; try again soon")
+            throw await platform.caller.refused(error, rights, "query")
+        }
+        let query = queries.enter(
+            text.isEmpty ? "the rows of " + relations.map(\.label).joined(separator: ", ") : text, before: deadline,
+            within: use.share(.memory, rights))
+        defer { queries.leave(query) }
+        var read: ViewRead
+        do throws(SessionError) {
+            read = try await platform.read(
+                relations.filter { own[$0]?.replacesAll != true }, for: isExplained || !own.isEmpty ? nil : plan,
+                after: settings.after.merging(seen),
+                needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now),
+                watched: isLookUp ? nil : query)
+        } catch {
+            throw error.origin == .node(.timeout) && .now >= deadline ? .late : error
+        }
+        if let failure = read.failure { throw SessionError(failure) }
+        for (table, changes) in own {
+            let (rows, hidden): ([Delta], HiddenKeys?) = changes.resolved()
+            do throws(QueryError) {
+                read.rows[table] = (read.rows[table] ?? []).map(try hidden?.filter() ?? { $0 }) + rows
+            } catch { throw SessionError(error) }
+        }
+        let answer = try await queries.run(query, read.query ?? plan.at(clock: read.clock), read.rows)
+        seen = seen.merging(read.frontier)
+        var result = StatementResult(.rows(answer.rows, of: .select))
+        result.epoch = read.epoch
+        result.frontier = read.frontier
+        result.stoppedTables = read.stoppedTables
+        result.limit(to: rights, reading: relations)
+        return (result, answer.statistics)
+    }
+}

@@ -1,0 +1,159 @@
+internal import Dataflow
+internal import SQL
+
+/// Whether a session is in a transaction, as ReadyForQuery tells it.
+package enum TransactionStatus: Sendable { case idle, open, failed }
+
+/// How transactions begin and end.
+extension SQLSession {
+    /// The most savepoints of a transaction at once.
+    private static let savepointsMax: Int = 10_000
+
+    /// An implicit transaction counts as none.
+    package var transactionStatus: TransactionStatus {
+        guard let transaction, !transaction.isImplicit else { return .idle }
+        return transaction.isFailed ? .failed : .open
+    }
+
+    /// Whether BEGIN has begun a transaction that has not ended yet.
+    package var isInTransaction: Bool { transactionStatus != .idle }
+
+    /// From now on, statements outside of BEGIN and COMMIT are one transaction until ``endImplicitTransaction()``.
+    package func useImplicitTransactions() { beginsImplicitly = true }
+
+    /// Commits the implicit transaction, if there is one. Returns the status afterwards, and what COMMIT has to tell.
+    /// After an error, the status is idle.
+    package func endImplicitTransaction() async throws(SessionError) -> (status: TransactionStatus, notice: String?) {
+        guard let transaction, transaction.isImplicit else { return (transactionStatus, nil) }
+        return (.idle, try await end(transaction, commits: true).notice)
+    }
+
+    /// Call it after each error that the client is told of. An implicit transaction is rolled back, and any other fails.
+    package func failTransaction() {
+        guard let transaction else { return }
+        if transaction.isImplicit { return close(transaction, isCommitted: false) }
+        transaction.isFailed = true
+    }
+
+    /// Rolls back what is open. Call it when the client has gone.
+    package func abandonTransaction() {
+        if let transaction { close(transaction, isCommitted: false) }
+    }
+
+    /// Every statement passes here first, with its command if it is one. It refuses what a failed transaction does not
+    /// accept, and begins an implicit transaction if one is due.
+    func admit(_ command: SessionCommand? = nil) throws(SessionError) {
+        guard let transaction else {
+            if beginsImplicitly { transaction = Transaction(settings.transactionModes, isImplicit: true) }
+            return
+        }
+        guard transaction.isFailed else { return }
+        switch command {
+        case .transaction(.commit), .transaction(.rollback), .transaction(.rollbackTo): break
+        default:
+            throw SessionError(
+                .statement, .inFailedSQLTransaction,
+                "current transaction is aborted, commands ignored until end of transaction block")
+        }
+    }
+
+    func execute(_ command: TransactionCommand) async throws(SessionError) -> StatementResult {
+        switch command {
+        case .begin(let modes, let tag):
+            let notice: String? = isInTransaction ? "there is already a transaction in progress" : nil
+            let begun: Transaction = transaction ?? Transaction(settings.transactionModes, isImplicit: false)
+            (transaction, begun.isImplicit) = (begun, false)
+            try Self.set(modes, of: begun)
+            return StatementResult(.session(tag), notice: notice)
+        case .commit(let isChained): return try await end(commits: true, isChained: isChained)
+        case .rollback(let isChained): return try await end(commits: false, isChained: isChained)
+        case .savepoint(let name):
+            let open: Transaction = try block(for: "SAVEPOINT")
+            guard open.savepoints.count < Self.savepointsMax else {
+                throw SessionError(
+                    .statement, .programLimitExceeded, "the transaction has \(Self.savepointsMax) savepoints already",
+                    hint: "RELEASE those that are no longer needed.")
+            }
+            open.savepoints.append(
+                Transaction.Savepoint(
+                    name: name, work: open.work, isReadOnly: open.isReadOnly, endingCount: open.endings.count))
+            return StatementResult(.session("SAVEPOINT"))
+        case .release(let name):
+            let open: Transaction = try block(for: "RELEASE SAVEPOINT")
+            open.savepoints.removeSubrange(try Self.place(ofSavepoint: name, in: open)...)
+            return StatementResult(.session("RELEASE"))
+        case .rollbackTo(let name):
+            let open: Transaction = try block(for: "ROLLBACK TO SAVEPOINT")
+            let place: Int = try Self.place(ofSavepoint: name, in: open)
+            let savepoint: Transaction.Savepoint = open.savepoints[place]
+            open.savepoints.removeSubrange((place + 1)...)
+            (open.work, open.isReadOnly, open.isFailed) = (savepoint.work, savepoint.isReadOnly, false)
+            while open.endings.count > savepoint.endingCount { open.endings.removeLast()(self, false) }
+            return StatementResult(.session("ROLLBACK"))
+        case .set(let modes):
+            if let transaction { try Self.set(modes, of: transaction) }
+            let notice: String? = isInTransaction ? nil : "SET TRANSACTION can only be used in transaction blocks"
+            return StatementResult(.session("SET"), notice: notice)
+        case .setDefault(let modes):
+            let before: TransactionModes = settings.transactionModes
+            settings.transactionModes = TransactionModes(
+                isolation: modes.isolation ?? before.isolation, isReadOnly: modes.isReadOnly ?? before.isReadOnly)
+            transaction?.endings.append { session, isCommitted in
+                if !isCommitted { session.settings.transactionModes = before }
+            }
+            return StatementResult(.session("SET"))
+        }
+    }
+
+    static func set(_ modes: TransactionModes, of transaction: Transaction) throws(SessionError) {
+        if let isolation: TransactionModes.Isolation = modes.isolation, isolation != transaction.isolation {
+            guard !transaction.hasBegunWork, transaction.savepoints.isEmpty else {
+                throw SessionError(
+                    .statement, .activeSQLTransaction, "SET TRANSACTION ISOLATION LEVEL must be called before any query"
+                )
+            }
+            transaction.isolation = isolation
+        }
+        guard modes.isReadOnly != false || !transaction.isReadOnly || !transaction.hasBegunWork else {
+            throw SessionError(
+                .statement, .activeSQLTransaction, "transaction read-write mode must be set before any query")
+        }
+        transaction.isReadOnly = modes.isReadOnly ?? transaction.isReadOnly
+    }
+
+    /// The transaction that BEGIN has begun.
+    private func block(for statement: String) throws(SessionError) -> Transaction {
+        if let transaction, !transaction.isImplicit { return transaction }
+        throw SessionError(.statement, .noActiveSQLTransaction, "\(statement) can only be used in transaction blocks")
+    }
+
+    private static func place(ofSavepoint name: String, in transaction: Transaction) throws(SessionError) -> Int {
+        if let place: Int = transaction.savepoints.lastIndex(where: { $0.name == name }) { return place }
+        throw SessionError(.statement, .invalidSavepointSpecification, "savepoint \"\(name)\" does not exist")
+    }
+
+    private func end(commits: Bool, isChained: Bool) async throws(SessionError) -> StatementResult {
+        let tag: String = commits ? "COMMIT" : "ROLLBACK"
+        if isChained { _ = try block(for: tag + " AND CHAIN") }
+        let (ended, wasBegun): (Transaction?, Bool) = (transaction, isInTransaction)
+        var result: StatementResult = StatementResult(.session(tag))
+        if let ended { result = try await end(ended, commits: commits) }
+        if !wasBegun { result.notice = result.notice ?? "there is no transaction in progress" }
+        if isChained, let ended { transaction = Transaction(ended.modes, isImplicit: false) }
+        return result
+    }
+
+    func end(_ ended: Transaction, commits: Bool) async throws(SessionError) -> StatementResult {
+        var isCommitted: Bool = false
+        defer { close(ended, isCommitted: isCommitted) }
+        guard commits, !ended.isFailed else { return StatementResult(.session("ROLLBACK")) }
+        let result: StatementResult = try await commit(ended)
+        isCommitted = true
+        return result
+    }
+
+    private func close(_ ended: Transaction, isCommitted: Bool) {
+        transaction = nil
+        while let ending: Transaction.Ending = ended.endings.popLast() { ending(self, isCommitted) }
+    }
+}

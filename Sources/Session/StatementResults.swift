@@ -1,0 +1,32 @@
+internal import SQL
+
+/// The results of a text's statements, in order. A statement runs when its result is asked for.
+package struct StatementResults: AsyncSequence, AsyncIteratorProtocol {
+    let session: SQLSession
+    var rest: ArraySlice<ParsedStatement>
+    private var ready: ArraySlice<StatementResult> = []
+
+    init(session: SQLSession, rest: ArraySlice<ParsedStatement>) {
+        self.session = session
+        self.rest = rest
+    }
+
+    /// Whether the text had no statement, or all results were taken.
+    package var isEmpty: Bool { rest.isEmpty && ready.isEmpty }
+
+    package func makeAsyncIterator() -> StatementResults { self }
+
+    package mutating func next() async throws(SessionError) -> StatementResult? {
+        try await next(isolation: #isolation)
+    }
+
+    package mutating func next(
+        isolation actor: isolated (any Actor)?
+    ) async throws(SessionError) -> StatementResult? {
+        if ready.isEmpty {
+            ready = try await session.execute(rest)[...]
+            rest = rest.dropFirst(ready.count)
+        }
+        return ready.popFirst()
+    }
+}

@@ -1,0 +1,47 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+/// A relation whose rows are made when a query reads it. Every client may read it, so its rows must hold only what the
+/// client's rights allow.
+struct SystemTable: Sendable {
+    /// Makes the rows. Columns that are not `needed` may be NULL.
+    typealias Rows = @Sendable (SystemContext, _ needed: Set<Int>) async throws(SessionError) -> [[Datum]]
+
+    let relation: SystemRelation
+    let rows: Rows
+
+    /// To add one, add it to the list of its schema.
+    static let all: [SystemTable] = []
+
+    static let byID: [RelationID: SystemTable] = Dictionary(uniqueKeysWithValues: all.map { ($0.relation.id, $0) })
+
+    /// What the binder must know of all tables and functions.
+    static let objects: SystemObjects = SystemObjects(relations: all.map(\.relation))
+}
+
+extension SystemTable {
+    /// `rows` gives a value of the column's type, or NULL, for each column.
+    init(
+        _ schema: String, _ name: String, _ columns: KeyValuePairs<String, DataType>,
+        rows: @escaping @Sendable (SystemContext) async throws(SessionError) -> [[Datum]]
+    ) {
+        let columns: [ColumnSchema] = columns.map { ColumnSchema(name: $0.key, type: $0.value) }
+        self.init(relation: SystemRelation(schema: schema, name: name, columns: columns)) {
+            (context, _) async throws(SessionError) -> [[Datum]] in try await rows(context)
+        }
+    }
+}
+
+/// What one run of a query knows about its session and its node.
+struct SystemContext: Sendable {
+    let coordinator: Coordinator
+    let queries: QueryRoom
+    /// nil if no rule holds for the client.
+    let rights: Rights?
+    /// With the changes of the session's transaction. Its `shown` relations are those that the client may see.
+    let catalog: Catalog
+    let settings: SessionSettings
+
+    func allows(_ demand: Demand) -> Bool { rights?.allows(demand, in: catalog) ?? true }
+}

@@ -1,0 +1,44 @@
+"""A server of PostgreSQL 15 itself, on loopback: an oracle, and a client through postgres_fdw."""
+
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import psycopg
+import pytest
+from node import free_port
+from support import PATIENCE_SECONDS, until
+
+PROGRAMS = Path("/usr/lib/postgresql/15/bin")
+
+
+@contextmanager
+def real_postgres() -> Iterator[str]:
+    """The URL of an empty database. Its name and its user are `dataprism`, its zone is UTC, and it compares text by bytes."""
+    if not PROGRAMS.exists():
+        pytest.skip("PostgreSQL 15 is not installed: run scripts/setup test")
+    # Its user cannot enter the test's own folder.
+    with tempfile.TemporaryDirectory(prefix="postgres-", dir="/tmp") as place:
+        user = {"user": "postgres"} if os.geteuid() == 0 else {}
+        if user:
+            shutil.chown(place, "postgres")
+        options = {"cwd": place, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL, **user}
+        subprocess.run([PROGRAMS / "initdb", "-D", "data", "-U", "dataprism", "--no-sync", "--locale=C.UTF-8", "--auth=trust"],
+                       check=True, timeout=PATIENCE_SECONDS, **options)
+        port = free_port()
+        server = subprocess.Popen([PROGRAMS / "postgres", "-D", "data", "-F", "-h", "127.0.0.1", "-p", str(port), "-k", "",
+                                   "-c", "timezone=UTC"], **options)
+        url = f"postgresql://dataprism@127.0.0.1:{port}"
+        try:
+            until("PostgreSQL", lambda: subprocess.run([PROGRAMS / "pg_isready", "-q", "-d", f"{url}/postgres"], check=False).returncode == 0)
+            with psycopg.connect(f"{url}/postgres", autocommit=True) as connection:
+                connection.execute("CREATE DATABASE dataprism")
+            yield f"{url}/dataprism"
+        finally:
+            server.send_signal(signal.SIGQUIT)
+            server.wait()
