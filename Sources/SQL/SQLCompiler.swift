@@ -10,6 +10,8 @@ package struct ParsedStatement: Sendable {
     let map: SourceMap
     /// Whether it was built from values. It is bound in no time, so it needs none of the compiler's threads.
     package var isPlain = false
+    /// Set for the statements of cursors and for COPY.
+    package var transfer: Transfer?
 
     /// Its request to the session. nil for statements that must be bound.
     package var command: SessionCommand? {
@@ -91,12 +93,12 @@ package enum SQLCompiler {
                     counted = range.lowerBound
                     current = SourceMap(original: Array(bytes[range]), charactersBefore: characters)
                     var parser = try StatementParser(current.original, tokens, arguments: arguments)
-                    let syntax = try parser.statement(own)
+                    let (transfer, syntax) = try parser.transfer(own)
                     statements.append(
                         ParsedStatement(
                             text: String(decoding: bytes[range], as: UTF8.self), position: characters + 1,
                             syntax: syntax,
-                            map: current))
+                            map: current, transfer: transfer))
                 }
             }
         } catch {

@@ -1,6 +1,8 @@
 /// A statement about the session, not about relations.
 package enum SessionCommand: Hashable, Sendable {
     case transaction(TransactionCommand)
+    /// All of its work is in ``ParsedStatement/transfer``.
+    case transfer
     /// nil means the default.
     case set(name: String, String?)
     case resetAll

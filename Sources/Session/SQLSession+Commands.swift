@@ -9,6 +9,7 @@ extension SQLSession {
     func execute(_ command: SessionCommand) async throws(SessionError) -> StatementResult {
         switch command {
         case .transaction(let command): return try await execute(command)
+        case .transfer: return StatementResult(.skipped)
         case .set(let name, let text):
             guard let setting = Setting.named(name) else {
                 throw SessionError(

@@ -9,6 +9,7 @@ package struct Sessions: Sendable {
     let coordinator: Coordinator
     let queries: QueryRoom
     package let use: RoleUse = RoleUse()
+    package let connected: OpenSessions = OpenSessions()
 
     /// Calls `measured` for each query that has ended.
     package init(_ coordinator: Coordinator, measured: @escaping @Sendable (QueryMeasure) -> Void = { _ in }) {
@@ -23,6 +24,13 @@ package struct Sessions: Sendable {
         SQLSession(self, settings, client)
     }
 
+    /// A session of a client's connection. It runs on that connection's `executor`, so a statement changes no thread.
+    package func open(
+        _ settings: SessionSettings, for client: Client, as connection: OpenSession, on executor: any SerialExecutor
+    ) -> SQLSession {
+        SQLSession(self, settings, client, connection, executor)
+    }
+
     /// The running queries of all sessions.
     package var running: [QueryLine] { queries.lines }
 
@@ -35,6 +43,13 @@ package actor SQLSession {
     let platform: Platform
     let queries: QueryRoom
     let use: RoleUse
+    /// All sessions of the node that have a connection.
+    let connected: OpenSessions
+    /// This one among them. nil over HTTP, and for the node's own work.
+    let connection: OpenSession?
+    /// Keeps the executor alive.
+    private let executorOwner: any Sendable
+    package nonisolated let unownedExecutor: UnownedSerialExecutor
     /// What the client could do when the running statement was bound. nil if no rule holds for it.
     var rights: Rights?
     package var settings: SessionSettings
@@ -56,7 +71,17 @@ package actor SQLSession {
     /// How long a query waits for the news that a name stands for another relation.
     static let switchLimit: Duration = .seconds(5)
 
-    init(_ shared: Sessions, _ settings: SessionSettings, _ client: Client) {
+    init(
+        _ shared: Sessions, _ settings: SessionSettings, _ client: Client, _ connection: OpenSession? = nil,
+        _ executor: (any SerialExecutor)? = nil
+    ) {
+        if let executor {
+            (executorOwner, unownedExecutor) = (executor, executor.asUnownedSerialExecutor())
+        } else {
+            let own: SessionExecutor = SessionExecutor()
+            (executorOwner, unownedExecutor) = (own, own.unownedExecutor)
+        }
+        (connected, self.connection) = (shared.connected, connection)
         platform = Platform(shared.coordinator, for: client)
         use = shared.use
         queries = shared.queries
@@ -77,6 +102,7 @@ package actor SQLSession {
         let statements = try await compile(bytes: text.utf8.count) { () throws(SQLError) in
             try SQLCompiler.parse(text, arguments: arguments, own: Self.ownStatements)
         }
+        try admitTransfers(statements)
         return StatementResults(session: self, rest: statements[...])
     }
 

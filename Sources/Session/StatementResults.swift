@@ -1,4 +1,4 @@
-internal import SQL
+package import SQL
 
 /// The results of a text's statements, in order. A statement runs when its result is asked for.
 package struct StatementResults: AsyncSequence, AsyncIteratorProtocol {
@@ -13,6 +13,9 @@ package struct StatementResults: AsyncSequence, AsyncIteratorProtocol {
 
     /// Whether the text had no statement, or all results were taken.
     package var isEmpty: Bool { rest.isEmpty && ready.isEmpty }
+
+    /// What the next statement asks of the connection.
+    package var transfer: Transfer? { ready.isEmpty ? rest.first?.transfer : nil }
 
     package func makeAsyncIterator() -> StatementResults { self }
 

@@ -179,7 +179,7 @@ package struct StatementParser {
     }
 
     /// The tokens from the bracket that comes next to the one that closes it.
-    private func bracketCount() throws(Failure) -> Int {
+    func bracketCount() throws(Failure) -> Int {
         guard sees("(") else { throw unexpected() }
         var inside = self
         inside.rest.removeFirst()

@@ -11,7 +11,9 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     /// Whether a value caused the error: class 22.
     package var isDataException: Bool { text.hasPrefix("22") }
 
+    package static var connectionFailure: SQLState { "08006" }
     package static var transactionResolutionUnknown: SQLState { "08007" }
+    package static var protocolViolation: SQLState { "08P01" }
     package static var featureNotSupported: SQLState { "0A000" }
     package static var cardinalityViolation: SQLState { "21000" }
     package static var dataException: SQLState { "22000" }
@@ -43,6 +45,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var nonNumericSQLJSONItem: SQLState { "22036" }
     package static var singletonSQLJSONItemRequired: SQLState { "22038" }
     package static var invalidTextRepresentation: SQLState { "22P02" }
+    package static var invalidBinaryRepresentation: SQLState { "22P03" }
     package static var badCopyFileFormat: SQLState { "22P04" }
     package static var untranslatableCharacter: SQLState { "22P05" }
     package static var nonstandardUseOfEscapeCharacter: SQLState { "22P06" }
@@ -54,11 +57,14 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var readOnlySQLTransaction: SQLState { "25006" }
     package static var noActiveSQLTransaction: SQLState { "25P01" }
     package static var inFailedSQLTransaction: SQLState { "25P02" }
+    package static var idleInTransactionSessionTimeout: SQLState { "25P03" }
     package static var invalidSQLStatementName: SQLState { "26000" }
     package static var invalidAuthorizationSpecification: SQLState { "28000" }
     package static var invalidPassword: SQLState { "28P01" }
     package static var dependentObjectsStillExist: SQLState { "2BP01" }
+    package static var invalidCursorName: SQLState { "34000" }
     package static var invalidSavepointSpecification: SQLState { "3B001" }
+    package static var invalidCatalogName: SQLState { "3D000" }
     package static var serializationFailure: SQLState { "40001" }
     package static var deadlockDetected: SQLState { "40P01" }
     package static var insufficientPrivilege: SQLState { "42501" }
@@ -81,9 +87,11 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var reservedName: SQLState { "42939" }
     package static var undefinedTable: SQLState { "42P01" }
     package static var undefinedParameter: SQLState { "42P02" }
+    package static var duplicateCursor: SQLState { "42P03" }
     package static var duplicatePreparedStatement: SQLState { "42P05" }
     package static var duplicateTable: SQLState { "42P07" }
     package static var invalidColumnReference: SQLState { "42P10" }
+    package static var invalidCursorDefinition: SQLState { "42P11" }
     package static var invalidTableDefinition: SQLState { "42P16" }
     package static var indeterminateDatatype: SQLState { "42P18" }
     package static var invalidRecursion: SQLState { "42P19" }

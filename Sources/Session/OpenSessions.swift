@@ -1,0 +1,119 @@
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Synchronization
+
+/// A session that lives as long as its client's connection, as other sessions see it.
+package final class OpenSession: Sendable {
+    /// As in `pg_stat_activity`.
+    package enum State: String, Sendable {
+        case active, idle
+        case inTransaction = "idle in transaction"
+        case inFailedTransaction = "idle in transaction (aborted)"
+    }
+
+    /// What it does now. Times are microseconds since 1970.
+    package struct Activity: Sendable {
+        package var application: String = ""
+        package var state: State = .idle
+        /// The running statement, or the last one.
+        package var query: String = ""
+        package var queryStart: Int64?
+        package var transactionStart: Int64?
+        package var stateChange: Int64 = WallClock.microseconds
+    }
+
+    /// What is asked of its connection.
+    package enum Request: Sendable {
+        /// Cancel the running statement, if there is one.
+        case cancel
+        /// Tell the client, and close.
+        case terminate
+        /// Send this notice now, while the statement runs.
+        case notice(String)
+    }
+
+    /// No other open session of the node has it.
+    package let pid: Int32
+    package let user: String
+    package let address: String
+    package let port: Int
+    package let isEncrypted: Bool
+    package let start: Int64 = WallClock.microseconds
+    /// Any thread may call it. It does not wait.
+    package let ask: @Sendable (Request) -> Void
+    private let current: Mutex<Activity> = Mutex(Activity())
+
+    package init(
+        pid: Int32, user: String, address: String, port: Int, isEncrypted: Bool,
+        ask: @escaping @Sendable (Request) -> Void
+    ) {
+        (self.pid, self.user, self.address, self.port) = (pid, user, address, port)
+        (self.isEncrypted, self.ask) = (isEncrypted, ask)
+    }
+
+    package var activity: Activity { current.withLock { $0 } }
+
+    package func name(application: String) { current.withLock { $0.application = application } }
+
+    package func begin(_ query: String) {
+        let now: Int64 = WallClock.microseconds
+        current.withLock {
+            ($0.state, $0.query, $0.queryStart, $0.stateChange) = (.active, query, now, now)
+            $0.transactionStart = $0.transactionStart ?? now
+        }
+    }
+
+    package func rest(_ status: TransactionStatus) {
+        let now: Int64 = WallClock.microseconds
+        current.withLock {
+            $0.state = status == .idle ? .idle : status == .open ? .inTransaction : .inFailedTransaction
+            $0.stateChange = now
+            if status == .idle { $0.transactionStart = nil }
+        }
+    }
+}
+
+/// The open sessions of a node.
+package final class OpenSessions: Sendable {
+    private let sessions: Mutex<[Int32: OpenSession]> = Mutex([:])
+
+    /// In the order of their pids.
+    package var all: [OpenSession] { sessions.withLock { Array($0.values) }.sorted { $0.pid < $1.pid } }
+
+    package subscript(pid pid: Int32) -> OpenSession? { sessions.withLock { $0[pid] } }
+
+    package func add(_ session: OpenSession) { sessions.withLock { $0[session.pid] = session } }
+
+    package func remove(_ session: OpenSession) { sessions.withLock { $0[session.pid] = nil } }
+}
+
+extension SQLSession {
+    /// Tells the client at once, while the statement runs. A client without a connection of its own hears nothing.
+    nonisolated func notify(_ notice: String) { connection?.ask(.notice(notice)) }
+
+    /// Calls `ending` when the transaction ends, or is rolled back to a savepoint from before now. It is told whether
+    /// the transaction was committed.
+    package func atEndOfTransaction(_ ending: @escaping @Sendable (Bool) -> Void) {
+        transaction?.endings.append { _, isCommitted in ending(isCommitted) }
+    }
+
+    /// Cursors and COPY need a connection.
+    func admitTransfers(_ statements: [ParsedStatement]) throws(SessionError) {
+        guard connection == nil, let found: ParsedStatement = statements.first(where: { $0.transfer != nil }) else {
+            return
+        }
+        var error: SessionError = SessionError(
+            .statement, .featureNotSupported,
+            "\(found.text.prefix(while: \.isLetter).uppercased()) is not supported here",
+            hint: "Cursors and COPY need PostgreSQL's protocol. Connect with psql or a driver.")
+        error.position = found.position
+        throw error
+    }
+
+    /// Refuses what a failed transaction does not accept, and begins an implicit transaction if one is due.
+    package func admitWork() throws(SessionError) { try admit() }
+}
+
+/// Lends its executor to a session that was given none.
+actor SessionExecutor {}
