@@ -90,7 +90,7 @@ package enum SQLText {
     }
 
     /// A CREATE statement with another name for what it creates.
-    package static func definition(_ statement: String, named name: String) -> String {
+    package static func definition(_ statement: String, named name: String, in schema: String = "public") -> String {
         let text: [UInt8] = Array(statement.utf8)
         var rest: ArraySlice<Token> = Lexer.tokens(text).drop { token in
             !["table", "source", "view", "sink"].contains { token.isWord($0, in: text) }
@@ -98,11 +98,10 @@ package enum SQLText {
         if rest.count > 3, zip(["if", "not", "exists"], rest).allSatisfy({ $1.isWord($0, in: text) }) {
             rest.removeFirst(3)
         }
-        if rest.dropFirst().first?.isSymbol(".") == true { rest = rest.dropFirst(2) }
-        guard let old: Range<Int> = rest.first?.range else { return statement }
-        let isPlain: Bool = self.name(typed: name) == name && !Token.reserved.contains(name)
-        let typed: String = isPlain ? name : identifier(name)
-        return String(decoding: text[..<old.lowerBound] + typed.utf8 + text[old.upperBound...], as: UTF8.self)
+        guard let start: Int = rest.first?.range.lowerBound else { return statement }
+        while rest.count > 2, rest.dropFirst().first?.isSymbol(".") == true { rest = rest.dropFirst(2) }
+        let end: Int = rest.first?.range.upperBound ?? start
+        return String(decoding: text[..<start] + typed(name, in: schema).utf8 + text[end...], as: UTF8.self)
     }
 
     /// A name as a person types it: in quotes it stays as it is, otherwise it becomes lower case. nil if the text is

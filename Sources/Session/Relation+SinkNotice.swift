@@ -1,4 +1,5 @@
 internal import Dataflow
+internal import SQL
 
 extension Relation {
     /// Why a reader of this sink's output may not get the rows back. nil if it will, and for other relations.
@@ -11,6 +12,12 @@ extension Relation {
 }
 
 extension [CatalogOperation] {
+    /// What to tell the client who has made these operations.
+    var notice: String? {
+        let added: [Constraint] = compactMap { if case .addConstraint(_, let new) = $0 { new } else { nil } }
+        return resyncNotice ?? added.notice
+    }
+
     /// What stays in the target of a sink that begins anew with these operations. nil if none does.
     var resyncNotice: String? {
         guard case .create(let new)? = last, new.relation.history?.inputs.isEmpty == true else { return nil }

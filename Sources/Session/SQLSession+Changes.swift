@@ -22,7 +22,7 @@ extension SQLSession {
                     return [StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))]
                 case .change(let operations, let tag):
                     try await platform.change(operations, after: version)
-                    return [StatementResult(.session(tag), notice: operations.resyncNotice)]
+                    return [StatementResult(.session(tag), notice: operations.notice)]
                 case .action(let action): return [try await platform.run(action, version, isInTransaction: false)]
                 default: break
                 }
@@ -50,7 +50,9 @@ extension SQLSession {
                 "\"\(deployment.relation.name)\" begins with the records after \(TextFormat.string(.timestamp($0))) UTC; older ones were deleted"
             }
             results.append(
-                StatementResult(.created(deployment.relation.kind), notice: notice ?? deployment.relation.sinkNotice))
+                StatementResult(
+                    .created(deployment.relation.kind),
+                    notice: notice ?? deployment.notice ?? deployment.relation.sinkNotice))
         }
         add(first)
         others: for statement in others.prefix(while: { $0.command == nil }) {

@@ -12,7 +12,7 @@ package enum Right: String, Hashable, Sendable, Codable, CaseIterable {
 
 package struct Grant: Hashable, Sendable, Codable {
     package var right: Right
-    /// A relation's id, or where a secret is. nil for all.
+    /// The id of a relation or a schema, or where a secret is. nil for all; for `create`, that is `public` and new schemas.
     package var object: String?
 
     package init(_ right: Right, on object: String? = nil) { (self.right, self.object) = (right, object) }
@@ -149,6 +149,13 @@ package struct Access: Hashable, Sendable, Codable {
         }
     }
 
+    /// Rights go with their schemas, too.
+    mutating func forgetSchemas(besides ids: [String]) {
+        for (name, role) in roles {
+            roles[name]?.grants = role.grants.filter { $0.right != .create || $0.object.map(ids.contains) != false }
+        }
+    }
+
     /// It does not repeat what was given, which may be a secret.
     package static let unknownToken: AccessError = AccessError(
         .undefinedObject, "there is no token with this id", hint: "SHOW TOKENS lists the ids.")
@@ -195,7 +202,9 @@ package struct Access: Hashable, Sendable, Codable {
     private mutating func drop(_ name: String, _ catalog: Catalog) throws(AccessError) {
         _ = try role(name)
         try checkOwn(name)
-        let owned: [String] = catalog.ordered.filter { $0.owner == name }.map(\.name)
+        let owned: [String] =
+            catalog.ordered.filter { $0.owner == name }.map(\.name)
+            + catalog.namespaces.values.filter { $0.owner == name }.map { "schema \($0.name)" }.sorted()
         guard owned.isEmpty else {
             throw AccessError(
                 .dependentObjectsStillExist,
@@ -292,7 +301,8 @@ extension Grant {
         switch right {
         case .select, .insert, .update, .delete:
             "\(right.rawValue.uppercased()) ON \(object.map { catalog.name(of: RelationID($0)) } ?? "all relations")"
-        case .create: "CREATE ON SCHEMA public"
+        case .create:
+            "CREATE ON SCHEMA \(catalog.namespaces.values.first { $0.id == object }?.name ?? Namespace.standard)"
         case .files, .addresses, .secrets:
             "USAGE ON " + (object.map { "SECRET '\($0)'" } ?? right.rawValue.uppercased())
         case .monitor: "monitor"

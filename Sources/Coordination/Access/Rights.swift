@@ -16,6 +16,10 @@ package enum Demand: Hashable, Sendable {
     case write(topic: String, deletes: Bool)
     /// To change or drop the relation, and to grant rights on it.
     case own(RelationID)
+    /// To put a relation into the schema with this name.
+    case create(schema: String)
+    /// To change or drop the schema, and to grant rights on it.
+    case ownSchema(String)
     /// To pause or resume it.
     case steer(RelationID)
     /// To give something to this role.
@@ -160,6 +164,21 @@ package struct Rights: Sendable {
             }
             return nil
         case .own(let id): return owns(id, holder, catalog) ? nil : "the ownership of \(catalog.name(of: id))"
+        case .create(let name):
+            let namespace: Namespace? = catalog.namespaces[name]
+            if holder.roles.contains(namespace?.owner ?? Access.admin) { return nil }
+            // A scope that may create does so wherever its user may.
+            if name == Namespace.standard || holder.isScope && holder.canOwn { return need(Grant(.create)) }
+            let grant: Grant = Grant(.create, on: namespace?.id ?? "")
+            let isGranted: Bool = holder.roles.contains {
+                $0 == Access.admin || policy.access[role: $0]?.grants.contains(grant) == true
+            }
+            return isGranted ? nil : "CREATE ON SCHEMA \(name)"
+        case .ownSchema(let name):
+            let owner: String = catalog.namespaces[name]?.owner ?? Access.admin
+            let owns: Bool =
+                holder.roles.contains(owner) || holder.roles.contains(Access.admin) || holder.isScope && holder.canOwn
+            return owns ? nil : "the ownership of schema \(name)"
         case .steer(let id):
             return owns(id, holder, catalog) || holds(Grant(.operate), holder.roles)
                 ? nil : "the ownership of \(catalog.name(of: id)), or the role operator"

@@ -183,6 +183,13 @@ extension CatalogOperation {
             (orders.isPaused ? "pause " : "run ") + catalog.name(of: id)
                 + (orders.skipped.map { " without row \($0)" } ?? "")
         case .own(let id, let owner): "give \(catalog.name(of: id)) to \(owner ?? Access.admin)"
+        case .move(let id, let schema, _, _): "move \(catalog.name(of: id)) to schema \(schema)"
+        case .setSchema(let namespace):
+            "\(catalog.namespaces[namespace.name] == nil ? "create" : "change") schema \(namespace.name)"
+        case .dropSchema(let name): "drop schema \(name)"
+        case .comment(let id, _, _): "comment on \(catalog.name(of: id))"
+        case .addConstraint(let id, let constraint): "add constraint \(constraint.name) to \(catalog.name(of: id))"
+        case .dropConstraint(let id, let name): "drop constraint \(name) of \(catalog.name(of: id))"
         case .limit(let id, let bytes):
             "limit \(catalog.name(of: id)) to \(bytes.map { "\($0) bytes" } ?? "the node's memory")"
         }

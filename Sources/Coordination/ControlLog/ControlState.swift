@@ -330,6 +330,13 @@ package struct ControlState: Sendable {
                 case .bind(let id, let name, _): next.update(id, operation, naming: name)
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
                 case .own(let id, let owner): unfit(owner: owner) ?? next.update(id, operation)
+                case .move(let id, let schema, let name, _):
+                    next.catalog.lack(ofSchema: schema)
+                        ?? next.update(id, operation, naming: Namespace.fullName(name, in: schema))
+                case .setSchema(let namespace): unfit(owner: namespace.owner) ?? next.changeSchemas(operation)
+                case .dropSchema(let name): next.catalog.obstacle(toDropping: name) ?? next.changeSchemas(operation)
+                case .comment(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _):
+                    next.update(id, operation)
                 }
             if let reason { return .rejected(reason) }
         }
@@ -389,6 +396,7 @@ package struct ControlState: Sendable {
             return "\"\(name)\" reads relation \"\(dependency.label)\", which does not exist"
         }
         if let reason = unfit(deployment) ?? unfit(owner: relation.owner) { return reason }
+        if let reason: String = catalog.lack(ofSchema: relation.schemaName) { return reason }
         if case .table(let schema) = relation.kind {
             if let reason = add(schema, of: deployment, change, start: start, offset: offset, appendTime: appendTime) {
                 return reason
@@ -502,6 +510,12 @@ package struct ControlState: Sendable {
         guard catalog[id] != nil else { return "relation \"\(id.label)\" does not exist" }
         if let name, catalog[named: name] != nil { return "relation \"\(name)\" exists already" }
         catalog.apply(operation)
+        return nil
+    }
+
+    private mutating func changeSchemas(_ operation: CatalogOperation) -> String? {
+        catalog.apply(operation)
+        access.forgetSchemas(besides: catalog.namespaces.values.map(\.id))
         return nil
     }
 

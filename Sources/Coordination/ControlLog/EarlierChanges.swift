@@ -57,6 +57,7 @@ extension Deployment {
     /// Earlier builds pass over fields that they do not know, and would run something else.
     fileprivate var fitsEarlierRecords: Bool {
         if case .table(let schema) = relation.kind, schema.hasNullKeys == true { return false }
+        if beginsEmpty == true || relation.constraints != nil || relation.localName != relation.name { return false }
         return !relation.hasNumber && !takesDeadLetters
     }
 

@@ -107,6 +107,8 @@ internal import Log
         if !deployments.isEmpty {
             try tryInstalling(deployments)
             try await checkMembersRead(change)
+        } else if request.operations.needSchemas {
+            try await checkMembersRead(change)
         }
         return try await append(.change(change))
     }
@@ -206,6 +208,16 @@ internal import Log
             } catch {
                 throw CoordinationError(.refused, error.message)
             }
+        }
+        for deployment in deploy.operations.deployments where deployment.beginsEmpty == true {
+            guard let topic: String = deployment.relation.schema?.topic else { continue }
+            let partitions: [TopicPartition] = (0..<deploy.partitions[topic, default: 0]).map {
+                TopicPartition(topic, $0)
+            }
+            let bounds = try await context.once { () async throws(LogError) in
+                try await context.log.bounds(partitions)
+            }
+            for (partition, bounds) in bounds { start[partition] = bounds.end }
         }
         deploy.start = start.token
     }

@@ -8,6 +8,11 @@ package struct Catalog: Sendable {
     package private(set) var relations: [RelationID: Relation] = [:]
     /// By name, as folded by SQL (lower case unless quoted).
     private var bindings: [String: RelationID] = [:]
+    /// The schemas of SQL, by name.
+    package private(set) var namespaces: [String: Namespace] = Catalog.firstNamespaces
+    private static let firstNamespaces: [String: Namespace] = [
+        Namespace.standard: Namespace(name: Namespace.standard, number: 0)
+    ]
     /// The next operator id to assign. Ids are never reused, not even after a drop.
     package private(set) var nextOperator = 1
     /// All deployed nodes in the order of their deployment, which is a topological order. They are not encoded with the
@@ -27,6 +32,11 @@ package struct Catalog: Sendable {
 
     /// The relations and functions of the node itself. A session sets them for binding.
     package var system: SystemObjects = SystemObjects()
+
+    /// The schemas in which names are looked up. A session sets it for binding.
+    package var searchPath: [String] = [Namespace.standard]
+    /// Whether a new table leaves out the records of a former one. A session sets it for binding.
+    package var emptiesNewTables: Bool = false
 
     package enum Use: Sendable { case see, read, readDeadLetters, write }
 
@@ -90,6 +100,17 @@ package struct Catalog: Sendable {
             update(id) { $0.rename(to: name, statement: statement) }
         case .setDeadLetters(let id, let areDropped): update(id) { $0.dropsDeadLetters = areDropped ? true : nil }
         case .order(let id, let orders): update(id) { $0.orders = orders == SinkOrders() ? nil : orders }
+        case .move(let id, let schema, let name, let statement):
+            apply(.bind(id, name: Namespace.fullName(name, in: schema), statement: statement))
+            update(id) { $0.schemaName = schema }
+        case .setSchema(let namespace):
+            namespaces[namespace.name] = namespace
+            nextOperator = max(nextOperator, namespace.number + 1)
+        case .dropSchema(let name): namespaces[name] = nil
+        case .comment(let id, let part, let text): update(id) { $0.set(comment: text, on: part) }
+        case .addConstraint(let id, let constraint):
+            update(id) { $0.constraints = ($0.constraints ?? []) + [constraint] }
+        case .dropConstraint(let id, let name): update(id) { $0.removeConstraints { $0.name == name } }
         }
     }
 
@@ -127,6 +148,10 @@ package struct Catalog: Sendable {
             if let relation: Relation = relations.removeValue(forKey: id) { bindings[relation.name] = nil }
         }
         ordered.removeAll { ids.contains($0.id) }
+        func refersToThem(_ constraint: Constraint) -> Bool { constraint.target.map(ids.contains) == true }
+        for relation in ordered where relation.constraints?.contains(where: refersToThem) == true {
+            update(relation.id) { $0.removeConstraints(where: refersToThem) }
+        }
         index = nil
         var heirs: [OperatorID: RelationID] = [:]
         var kept: [GraphNode] = []
@@ -168,6 +193,7 @@ extension Catalog: Hashable {
     // The rest follows from these.
     package static func == (first: Catalog, second: Catalog) -> Bool {
         first.nextOperator == second.nextOperator && first.relations == second.relations && first.nodes == second.nodes
+            && first.namespaces == second.namespaces
     }
 
     package func hash(into hasher: inout Hasher) {
@@ -178,12 +204,13 @@ extension Catalog: Hashable {
 }
 
 extension Catalog: Codable {
-    private enum CodingKeys: String, CodingKey { case relations, nextOperator }
+    private enum CodingKeys: String, CodingKey { case relations, nextOperator, namespaces }
 
     package init(from decoder: any Decoder) throws {
         let values = try decoder.container(keyedBy: CodingKeys.self)
         relations = try values.decode([RelationID: Relation].self, forKey: .relations)
         nextOperator = try values.decode(Int.self, forKey: .nextOperator)
+        namespaces = try values.decodeIfPresent([String: Namespace].self, forKey: .namespaces) ?? Self.firstNamespaces
         ordered = relations.values.sorted { $0.sequence < $1.sequence }
         for relation in ordered { bindings[relation.name] = relation.id }
     }
@@ -192,6 +219,7 @@ extension Catalog: Codable {
         var values = encoder.container(keyedBy: CodingKeys.self)
         try values.encode(relations, forKey: .relations)
         try values.encode(nextOperator, forKey: .nextOperator)
+        if namespaces != Self.firstNamespaces { try values.encode(namespaces, forKey: .namespaces) }
     }
 }
 
@@ -211,6 +239,16 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case order(RelationID, SinkOrders)
     /// Sets ``Relation/owner``.
     case own(RelationID, owner: String?)
+    /// Like `bind`, into another schema. `name` is the name within it.
+    case move(RelationID, schema: String, name: String, statement: String)
+    /// Creates the schema, or changes the one that has its name.
+    case setSchema(Namespace)
+    /// It must be empty.
+    case dropSchema(String)
+    /// nil removes the comment.
+    case comment(RelationID, RelationPart, text: String?)
+    case addConstraint(RelationID, Constraint)
+    case dropConstraint(RelationID, name: String)
 }
 
 extension [CatalogOperation] {

@@ -3,6 +3,12 @@ package struct Deployment: Hashable, Sendable, Codable {
     package var relation: Relation
     /// The new nodes; empty for an inlined view.
     package var graph: Graph
+    /// Whether a table leaves out the records that its topic has already. nil for no.
+    package var beginsEmpty: Bool?
+    /// What to tell the client of the statement. It is not stored.
+    package var notice: String?
+
+    private enum CodingKeys: String, CodingKey { case relation, graph, beginsEmpty }
 
     package init(relation: Relation, graph: Graph) {
         self.relation = relation
@@ -23,7 +29,10 @@ package struct Relation: Hashable, Sendable, Codable {
 
     /// nil if the id is the name.
     private var ownID: RelationID?
+    /// With its schema, unless that is `public`: see ``Namespace/fullName(_:in:)``.
     package private(set) var name: String
+    /// nil for `public`.
+    private var namespace: String?
     /// The name that it was created with. nil if it was never renamed.
     private var formerName: String?
     package var kind: Kind
@@ -58,6 +67,11 @@ package struct Relation: Hashable, Sendable, Codable {
     package var history: SinkHistory?
     /// For a sink. nil if it has none.
     package var orders: SinkOrders?
+    package var comment: String?
+    /// By the column's name. nil if there are none.
+    package var columnComments: [String: String]?
+    /// nil if there are none. See ``allConstraints``.
+    package var constraints: [Constraint]?
 
     package struct Cut: Hashable, Sendable, Codable {
         /// Operators with lower ids have seen the deleted records.
@@ -72,6 +86,17 @@ package struct Relation: Hashable, Sendable, Codable {
     }
 
     package var id: RelationID { ownID ?? RelationID(name) }
+
+    /// The schema of SQL that it is in. ``name`` must begin with it, unless it is `public`.
+    package var schemaName: String {
+        get { namespace ?? Namespace.standard }
+        set { namespace = newValue == Namespace.standard ? nil : newValue }
+    }
+
+    /// Its name within its schema.
+    package var localName: String {
+        namespace.map { String(decoding: name.utf8.dropFirst($0.utf8.count + 1), as: UTF8.self) } ?? name
+    }
 
     /// nil if it is no table.
     package var schema: TableSchema? { if case .table(let schema) = kind { schema } else { nil } }
@@ -90,6 +115,7 @@ package struct Relation: Hashable, Sendable, Codable {
     /// This new sink goes on where `sink` stops, which the same change drops. If it `beginsAnew`, it writes all its rows.
     package mutating func follow(_ sink: Relation, beginsAnew: Bool, _ catalog: Catalog) {
         (formerName, history, orders) = (sink.formerName, sink.history, sink.orders)
+        (namespace, comment, columnComments) = (sink.namespace, sink.comment, sink.columnComments)
         // One that has no place yet comes from the same change, and never runs.
         if sink.sequence > 0 {
             let inputs: [SinkInput] = SinkInput.all(of: sink, catalog).suffix(SinkHistory.inputsMax)

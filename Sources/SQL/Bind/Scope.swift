@@ -20,9 +20,24 @@ struct Scope {
         var isOptional = false
         /// Whether it is never NULL if its row exists.
         var isFirm = false
+        /// The schema of its relation, which may stand before the table's name. nil if the element has an alias.
+        var schema: String?
+
+        /// Whether `qualifier.column` can mean it.
+        func belongs(to qualifier: String) -> Bool {
+            guard let table else { return false }
+            if table == qualifier { return true }
+            guard qualifier.hasSuffix(".\(table)") else { return false }
+            return schema == Scope.anySchema || qualifier == "\(schema ?? Namespace.standard).\(table)"
+        }
     }
 
+    /// In a stored view, for a name without a schema. The relation may have been moved since.
+    static let anySchema: String = ""
+
     var columns: [Column] = []
+
+    func has(_ qualifier: String) -> Bool { columns.contains { $0.belongs(to: qualifier) } }
 
     var tables: [String] {
         var names: [String] = []
@@ -36,19 +51,19 @@ struct Scope {
         let matches = columns.indices.filter { index in
             let column = columns[index]
             guard column.name == name else { return false }
-            return qualifier.map { column.table == $0 } ?? !column.isMerged
+            return qualifier.map(column.belongs) ?? !column.isMerged
         }
         if matches.count == 1 { return matches[0] }
         let shown = qualifier.map { "\($0).\(name)" } ?? name
         if matches.count > 1 {
             throw Failure(.ambiguousColumn, "column reference \"\(name)\" is ambiguous", at: location)
         }
-        if let qualifier, !columns.contains(where: { $0.table == qualifier }) {
+        if let qualifier, !has(qualifier) {
             throw Failure(
                 .undefinedTable, "missing FROM-clause entry for table \"\(qualifier)\"", at: location,
                 hint: Suggestion.hint(for: qualifier, among: tables))
         }
-        let candidates = columns.filter { qualifier == nil || $0.table == qualifier }
+        let candidates = columns.filter { qualifier.map($0.belongs) ?? true }
         let nearest = Suggestion.nearest(to: name, among: candidates.map(\.name))
         let owner = nearest.flatMap { found in candidates.first { $0.name == found }?.table }
         throw Failure(
@@ -67,7 +82,7 @@ struct Scope {
 
     /// The columns of `*` or `t.*`.
     func star(_ qualifier: String?, at location: Int) throws(Failure) -> [Int] {
-        if let qualifier, !columns.contains(where: { $0.table == qualifier }) {
+        if let qualifier, !has(qualifier) {
             throw Failure(
                 .undefinedTable, "missing FROM-clause entry for table \"\(qualifier)\"", at: location,
                 hint: Suggestion.hint(for: qualifier, among: tables))
@@ -77,7 +92,7 @@ struct Scope {
         }
         return columns.indices.filter { index in
             let column = columns[index]
-            if let qualifier { return column.table == qualifier && (!column.isHidden || column.isMerged) }
+            if let qualifier { return column.belongs(to: qualifier) && (!column.isHidden || column.isMerged) }
             return !column.isHidden
         }
     }

@@ -83,9 +83,7 @@ package struct StatementParser {
         let location = location
         var parts = [try identifier(allowsKeywords: allowsKeywords)]
         while take(".") { parts.append(try identifier(allowsKeywords: true)) }
-        if parts.count > 1, parts[0] == "public" { parts.removeFirst() }
-        let last = parts.removeLast()
-        return NameSyntax(qualifier: parts.isEmpty ? nil : parts.joined(separator: "."), name: last, location: location)
+        return try NameSyntax(parts: parts, location: location)
     }
 
     /// A text in quotes of any kind, or an argument such as `$1`. NULL, or an argument that is not known yet, is "".

@@ -195,11 +195,8 @@ extension TreeReader {
         var names: [NameSyntax] = []
         for node in Self.list(drop.objects, drop.n_objects) {
             guard node.pointee.node_case == PG_QUERY__NODE__NODE_LIST else { continue }
-            var parts = Self.names(node.pointee.list.pointee.items, node.pointee.list.pointee.n_items)
-            if parts.count > 1, parts[0] == "public" { parts.removeFirst() }
-            let name = parts.popLast() ?? ""
-            names.append(
-                NameSyntax(qualifier: parts.isEmpty ? nil : parts.joined(separator: "."), name: name, location: -1))
+            let parts = Self.names(node.pointee.list.pointee.items, node.pointee.list.pointee.n_items)
+            names.append(try NameSyntax(parts: parts, location: -1))
         }
         return .drop(
             DropSyntax(

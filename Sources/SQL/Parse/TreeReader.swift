@@ -72,19 +72,13 @@ struct TreeReader {
 
     func relationName(_ range: PgQuery__RangeVar) throws(Failure) -> NameSyntax {
         let location = Int(range.location)
-        let catalog = Self.string(range.catalogname)
-        if !catalog.isEmpty {
-            throw Failure(
-                .featureNotSupported,
-                "cross-database references are not implemented: \"\(catalog).\(Self.string(range.schemaname)).\(Self.string(range.relname))\"",
-                at: location)
+        if Self.string(range.relpersistence) == "t" {
+            throw .unsupported(
+                "a temporary relation", at: location,
+                hint: "Use WITH in a query, or create a relation in a schema of your own and drop it afterwards.")
         }
-        if Self.string(range.relpersistence) != "p" {
-            throw .unsupported("a temporary or unlogged relation", at: location)
-        }
-        var schema: String? = Self.string(range.schemaname)
-        if schema == "" || schema == "public" { schema = nil }
-        return NameSyntax(qualifier: schema, name: Self.string(range.relname), location: location)
+        let parts: [String] = [range.catalogname, range.schemaname, range.relname].map(Self.string)
+        return try NameSyntax(parts: parts.filter { !$0.isEmpty }, location: location)
     }
 
     /// The alias that the parser gives to a sub-query without one.
@@ -267,8 +261,8 @@ struct TreeReader {
         let fields = Self.list(reference.fields, reference.n_fields)
         let isStar = fields.last?.pointee.node_case == PG_QUERY__NODE__NODE_A_STAR
         var names = fields.compactMap { Self.name($0) }
-        if names.count + (isStar ? 1 : 0) > 2, names[0] == "public" { names.removeFirst() }
-        // In `orders.dead.reason`, the qualifier is the relation's whole name.
+        if names.count + (isStar ? 1 : 0) > 3, names[0] == NameSyntax.database { names.removeFirst() }
+        // In `sales.orders.id`, the qualifier is the relation's whole name.
         let name = isStar ? nil : names.popLast()
         let qualifier = names.isEmpty ? nil : names.joined(separator: ".")
         if names.count > 2 {

@@ -24,11 +24,12 @@ struct AlterSink: OwnStatement {
         if let input, target.deadLetters != nil || RelationID(input.text).ownerOfDeadLetters != nil {
             throw .unsupported("SET FROM with dead letters", at: input.location, hint: "Create another sink.")
         }
-        let ownName: String = own.name + (target.deadLetters == nil ? "" : RelationID.deadSuffix)
-        let read = input ?? NameSyntax(qualifier: nil, name: ownName, location: name.location)
+        var read: NameSyntax = input ?? NameSyntax(own, at: name.location)
+        if target.deadLetters != nil { read.name += RelationID.deadSuffix }
         var new = try CreateSink.deployment(
             old.name, from: read, connector: target.connector, options: target.options,
-            target.deadLetters == nil ? Self.statement(old.statement, from: read.text) : old.statement, catalog
+            target.deadLetters == nil
+                ? Self.statement(old.statement, from: catalog[read]?.name ?? read.text) : old.statement, catalog
         ).0
         if input != nil {
             try check(new.relation, follows: old, format: target.options["format"], at: read)

@@ -20,7 +20,8 @@ struct CreateSink: OwnStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        try binder.create(sinkName, ifNotExists: ifNotExists) { () throws(Failure) in
+        let sinkName: NameSyntax = try binder.catalog.placed(sinkName)
+        return try binder.create(sinkName, ifNotExists: ifNotExists) { () throws(Failure) in
             let (connector, options) = try options(binder.connectors)
             if options["path"] != nil,
                 let other: Relation = binder.catalog.ordered.first(where: {

@@ -11,11 +11,10 @@ struct DeadLetterInput {
 
     /// nil unless the name is that of dead letters.
     init?(_ name: NameSyntax, _ catalog: Catalog) throws(Failure) {
-        guard catalog[named: name.text] == nil, let owner: String = RelationID(name.text).ownerOfDeadLetters else {
-            return nil
-        }
+        guard catalog[name] == nil, let ownerName: NameSyntax = name.ownerOfDeadLetters else { return nil }
+        let owner: String = ownerName.text
         var topic: String = owner
-        switch catalog[named: owner] {
+        switch catalog[ownerName] {
         case let view? where view.kind == .materializedView:
             try catalog.check(.readDeadLetters, view.id, at: name.location)
             (owners, kind) = ([view], .ofView)

@@ -12,13 +12,14 @@ indirect enum StatementSyntax: Sendable {
     case own(any OwnStatement)
 }
 
-/// The name of a relation. `orders.dead` has a qualifier.
+/// The name of a relation. Its qualifier is a schema, or in `orders.dead` another relation.
 package struct NameSyntax: Sendable {
     package var qualifier: String?
     package var name: String
     package var location: Int
 
-    package var text: String { qualifier.map { "\($0).\(name)" } ?? name }
+    /// For messages. With a qualifier, it is also the relation's full name. `catalog[name]` finds the relation.
+    package var text: String { qualifier.map { $0 == "public" ? name : "\($0).\(name)" } ?? name }
 }
 
 package struct OptionSyntax: Sendable {

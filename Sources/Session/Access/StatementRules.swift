@@ -46,6 +46,20 @@ extension Caller {
         case .order(let id, _): return [.steer(id)]
         case .own(let id, let owner): return [.own(id), .member(owner ?? Access.admin)]
         case .bind(let id, _, _), .setDeadLetters(let id, _), .limit(let id, _): return [.own(id)]
+        case .comment(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _): return [.own(id)]
+        case .move(let id, let schema, _, _):
+            // The new name of a schema is not in the catalog yet. Its relations follow it, whoever owns them.
+            return catalog.namespaces[schema] == nil ? [] : [.own(id), .create(schema: schema)]
+        case .dropSchema(let name): return [.ownSchema(name)]
+        case .setSchema(var namespace):
+            if let old: Namespace = catalog.namespaces.values.first(where: { $0.number == namespace.number }) {
+                return [.ownSchema(old.name)]
+                    + (old.owner == namespace.owner ? [] : [.member(namespace.owner ?? Access.admin)])
+            }
+            let owner: String = namespace.owner ?? rights.owner ?? Access.admin
+            namespace.owner = owner == Access.admin ? nil : owner
+            operation = .setSchema(namespace)
+            return [.right(.create), .member(owner)]
         }
     }
 
@@ -59,8 +73,9 @@ extension Caller {
         _ deployment: inout Deployment, _ rights: Rights, _ catalog: Catalog
     ) async throws(SessionError) -> [Demand] {
         deployment.relation.owner = rights.owner
-        var demands: [Demand] = [.right(.create)] + reach(of: deployment)
-        if rights.owner == Access.everybody, rights.allows(.right(.create)) {
+        let create: Demand = .create(schema: deployment.relation.schemaName)
+        var demands: [Demand] = [create] + reach(of: deployment)
+        if rights.owner == Access.everybody, rights.allows(create, in: catalog) {
             let error: SessionError = SessionError(
                 .statement, .insufficientPrivilege,
                 "permission denied: none of the roles of \"\(rights.user)\" could own the relation",
@@ -76,7 +91,7 @@ extension Caller {
         let others: [Demand] = catalog.ordered.filter { $0.schema?.topic == topic }.map { .own($0.id) }
         demands += others
         do throws(CoordinationError) {
-            guard others.isEmpty, rights.allows(.right(.create)), try await coordinator.hasTopic(topic) else {
+            guard others.isEmpty, rights.allows(create, in: catalog), try await coordinator.hasTopic(topic) else {
                 return demands
             }
         } catch {

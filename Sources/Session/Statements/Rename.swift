@@ -17,6 +17,9 @@ struct Rename: OwnStatement {
         name = try parser.name()
         try parser.expect("RENAME TO")
         newName = try parser.name()
+        if newName.qualifier != nil, newName.text != newName.name {
+            throw .unsupported("a schema in a new name", at: newName.location, hint: "ALTER … SET SCHEMA moves it.")
+        }
     }
 
     /// As in PostgreSQL, ALTER TABLE also takes views.
@@ -26,15 +29,17 @@ struct Rename: OwnStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        if ifExists, binder.catalog[named: name.text] == nil {
+        if ifExists, binder.catalog[name] == nil {
             return .nothing(notice: "relation \"\(name.text)\" does not exist, skipping")
         }
         let relation: Relation = try binder.relation(name, kind.lowercased()) { Self.fits(kind, $0) }
+        var newName: NameSyntax = newName
+        newName.qualifier = relation.schemaName
         try StatementBinder.checkName(newName)
         guard binder.catalog[named: newName.text] == nil else {
-            throw Failure(.duplicateTable, "relation \"\(newName.text)\" already exists", at: newName.location)
+            throw Failure(.duplicateTable, "relation \"\(newName.name)\" already exists", at: newName.location)
         }
-        let statement: String = SQLText.definition(relation.statement, named: newName.text)
+        let statement: String = SQLText.definition(relation.statement, named: newName.name, in: relation.schemaName)
         return .change([.bind(relation.id, name: newName.text, statement: statement)], tag: "ALTER \(kind)")
     }
 }

@@ -18,7 +18,7 @@ struct ResumeView: OwnStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        if ifExists, binder.catalog[named: name.text] == nil {
+        if ifExists, binder.catalog[name] == nil {
             return .nothing(notice: "materialized view \"\(name.text)\" does not exist, skipping")
         }
         let view = try binder.relation(name, "materialized view", where: \.isQueryable).id

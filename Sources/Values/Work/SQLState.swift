@@ -65,6 +65,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var invalidCursorName: SQLState { "34000" }
     package static var invalidSavepointSpecification: SQLState { "3B001" }
     package static var invalidCatalogName: SQLState { "3D000" }
+    package static var invalidSchemaName: SQLState { "3F000" }
     package static var serializationFailure: SQLState { "40001" }
     package static var deadlockDetected: SQLState { "40P01" }
     package static var insufficientPrivilege: SQLState { "42501" }
@@ -81,6 +82,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var groupingError: SQLState { "42803" }
     package static var datatypeMismatch: SQLState { "42804" }
     package static var wrongObjectType: SQLState { "42809" }
+    package static var invalidForeignKey: SQLState { "42830" }
     package static var cannotCoerce: SQLState { "42846" }
     package static var undefinedFunction: SQLState { "42883" }
     package static var generatedAlways: SQLState { "428C9" }
@@ -89,6 +91,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var undefinedParameter: SQLState { "42P02" }
     package static var duplicateCursor: SQLState { "42P03" }
     package static var duplicatePreparedStatement: SQLState { "42P05" }
+    package static var duplicateSchema: SQLState { "42P06" }
     package static var duplicateTable: SQLState { "42P07" }
     package static var invalidColumnReference: SQLState { "42P10" }
     package static var invalidCursorDefinition: SQLState { "42P11" }

@@ -15,7 +15,7 @@ struct TableColumns {
 extension ExpressionBinder {
     /// The columns of a table with this name, in this query or an outer one.
     func table(_ name: String) -> TableColumns? {
-        let own = scope.columns.filter { $0.table == name }
+        let own = scope.columns.filter { $0.belongs(to: name) }
         guard !own.isEmpty else { return outer?.table(name) }
         return TableColumns(
             table: name, names: own.filter { !$0.isHidden || $0.isMerged }.map(\.name),

@@ -122,7 +122,7 @@ final class ExpressionBinder {
         do throws(Failure) {
             index = try scope.find(qualifier: qualifier, name: name, at: location)
         } catch {
-            let isMine = error.code == .ambiguousColumn || qualifier.map { scope.tables.contains($0) } ?? false
+            let isMine = error.code == .ambiguousColumn || qualifier.map(scope.has) ?? false
             guard let outer, !isMine else { throw error }
             do throws(Failure) { return try outer.column(qualifier, name, location) } catch let further {
                 throw further.code == .ambiguousColumn ? further : error

@@ -31,7 +31,12 @@ extension QueryBinder {
         switch syntax {
         case .relation(let name, let alias):
             let (plan, columns) = try relation(name)
-            return (plan, try Self.scope(columns, alias, default: name.name, at: name.location))
+            var scope: Scope = try Self.scope(columns, alias, default: name.name, at: name.location)
+            if alias == nil, name.qualifier != nil || commonTable(name.name) == nil {
+                let schema: String? = name.qualifier ?? (viewDepth > 0 ? Scope.anySchema : catalog[name]?.schemaName)
+                for index in scope.columns.indices { scope.columns[index].schema = schema }
+            }
+            return (plan, scope)
         case .subquery(let query, let alias, _):
             let (plan, columns) = try subquery(query)
             return (plan, try Self.scope(columns, alias, default: nil, at: nil))
@@ -152,7 +157,7 @@ extension QueryBinder {
         let table = alias?.name ?? name
         for index in columns.indices {
             (columns[index].table, columns[index].isWhole, columns[index].isOptional) = (table, false, false)
-            columns[index].isFirm = !columns[index].isNullable
+            (columns[index].isFirm, columns[index].schema) = (!columns[index].isNullable, nil)
         }
         if let names = alias?.columns, !names.isEmpty {
             let visible = columns.indices.filter { !columns[$0].isHidden }
@@ -168,9 +173,18 @@ extension QueryBinder {
     }
 
     static func combine(_ left: Scope, _ right: Scope) throws(Failure) -> Scope {
-        if let twice = right.tables.first(where: { left.tables.contains($0) }) {
-            throw Failure(.duplicateAlias, "table name \"\(twice)\" specified more than once")
+        var columns: [Scope.Column] = left.columns + right.columns
+        for twice in right.tables where left.tables.contains(twice) {
+            let schemas: [String] = [left, right].compactMap { $0.columns.first { $0.table == twice }?.schema }
+            guard Set(schemas).count == 2 else {
+                throw Failure(.duplicateAlias, "table name \"\(twice)\" specified more than once")
+            }
+            // Relations of two schemas may have one name. Then only their full names tell them apart.
+            for index in columns.indices where columns[index].table == twice {
+                guard let schema: String = columns[index].schema, schema != Scope.anySchema else { continue }
+                (columns[index].table, columns[index].schema) = ("\(schema).\(twice)", nil)
+            }
         }
-        return Scope(columns: left.columns + right.columns)
+        return Scope(columns: columns)
     }
 }

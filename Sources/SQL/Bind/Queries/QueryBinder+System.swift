@@ -4,7 +4,12 @@ internal import Dataflow
 extension QueryBinder {
     /// nil if no such relation has this name.
     func systemRelation(_ name: NameSyntax) throws(Failure) -> (plan: Plan, columns: [Scope.Column])? {
-        guard let relation: SystemRelation = catalog.system.relation(name.name, in: name.qualifier) else { return nil }
+        // A view is bound again with other search paths, so only a query's own names use it.
+        let path: [String] = name.qualifier == nil && mode == .adHoc && viewDepth == 0 ? catalog.searchPath : []
+        let found: SystemRelation? =
+            catalog.system.relation(name.name, in: name.qualifier)
+            ?? path.compactMap { catalog.system.relation(name.name, in: $0) }.first
+        guard let relation: SystemRelation = found else { return nil }
         try useSystem("\(relation.schema).\(relation.name)", at: name.location)
         let columns: [Scope.Column] = relation.columns.enumerated().map { index, column in
             Scope.Column(

@@ -125,8 +125,7 @@ extension QueryBinder {
     ) {
         switch syntax.kind {
         case .column(let qualifier, let name):
-            let schema = qualifier == "public" ? nil : qualifier
-            let (plan, columns) = try relation(NameSyntax(qualifier: schema, name: name, location: syntax.location))
+            let (plan, columns) = try relation(NameSyntax(qualifier: qualifier, name: name, location: syntax.location))
             return (plan, columns, name)
         case .subquery(let query):
             let (plan, columns) = try subquery(query)

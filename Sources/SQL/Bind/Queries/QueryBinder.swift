@@ -60,6 +60,8 @@ final class QueryBinder {
     /// How many inlined views are being bound. The statement does not itself name the relations inside them.
     var viewDepth: Int { views.count }
     private var views: [Relation] = []
+    /// The names in the query of the outermost of these.
+    private var mentions: [(name: NameSyntax, Relation)] = []
 
     init(catalog: Catalog, mode: Mode) {
         self.catalog = catalog
@@ -260,16 +262,17 @@ final class QueryBinder {
             )
         }
         try count(1, at: name.location)
-        if let relation = relation(named: name.text) {
+        if let relation = relation(named: name) {
             // An inlined view reads with its owner's rights, which the check of the view itself has covered.
             if views.isEmpty {
                 try catalog.check(.read, relation.id, at: name.location)
-                bindings[name.text] = relation.id
+                bindings[bindingKey(name, relation)] = relation.id
             }
+            if views.count == 1 { mentions.append((name, relation)) }
             return try rows(of: relation, at: name.location)
         }
         if let system = try systemRelation(name) { return system }
-        if let dead = RelationID(name.text).ownerOfDeadLetters.flatMap(deadLetters) {
+        if let dead = name.ownerOfDeadLetters.flatMap(deadLetters) {
             try catalog.check(.readDeadLetters, dead.owner, at: name.location)
             guard mode == .adHoc else {
                 throw .unsupported("a view over dead letters", at: name.location, hint: "Query \(name.text) directly.")
@@ -292,9 +295,28 @@ final class QueryBinder {
     }
 
     /// In an inlined view, a name stands for what it did when the view was created.
-    private func relation(named name: String) -> Relation? {
-        guard let view: Relation = views.last else { return catalog[named: name] }
-        return catalog[view.bindings?[name] ?? RelationID(name)]
+    private func relation(named name: NameSyntax) -> Relation? {
+        guard let view: Relation = views.last else { return catalog[name] }
+        let whole: RelationID? = name.qualifier.flatMap { view.bindings?["\($0).\(name.name)"] }
+        let id: RelationID = whole ?? view.bindings?[name.text] ?? RelationID(name.text)
+        if view.dependencies.contains(id) { return catalog[id] }
+        // A materialized view has no bindings if its inputs had their first names.
+        return view.dependencies.first { view.kind != .view && $0.label == name.text }.flatMap { catalog[$0] }
+    }
+
+    /// `public.t` is kept as `t`, unless that stands for another relation.
+    private func bindingKey(_ name: NameSyntax, _ relation: Relation) -> String {
+        guard let schema: String = name.qualifier, catalog.relation(name.name, in: nil)?.id != relation.id else {
+            return name.text
+        }
+        return "\(schema).\(name.name)"
+    }
+
+    /// The relations that a view's own query names, and where.
+    func mentions(in query: QuerySyntax, of view: Relation) throws(Failure) -> [(name: NameSyntax, Relation)] {
+        views = [view]
+        _ = try bind(query, isTop: true)
+        return mentions
     }
 
     private static func scopeColumn(_ column: ColumnSchema) -> Scope.Column {
@@ -373,8 +395,8 @@ final class QueryBinder {
     }
 
     /// The dead letters of a topic, table, view or sink.
-    private func deadLetters(of name: String) -> (id: RelationID, columns: [ColumnSchema], owner: RelationID)? {
-        if let relation = catalog[named: name] {
+    private func deadLetters(of name: NameSyntax) -> (id: RelationID, columns: [ColumnSchema], owner: RelationID)? {
+        if let relation = catalog[name] {
             switch relation.kind {
             case .materializedView, .sink: return (relation.id.deadLetters, TableSchema.rowErrorColumns, relation.id)
             case .table(let schema):
@@ -383,8 +405,8 @@ final class QueryBinder {
             }
         }
         for relation in catalog.ordered {
-            if case .table(let schema) = relation.kind, schema.topic == name {
-                return (.deadLetters(ofTopic: name), TableSchema.deadLetterColumns, relation.id)
+            if case .table(let schema) = relation.kind, schema.topic == name.text {
+                return (.deadLetters(ofTopic: name.text), TableSchema.deadLetterColumns, relation.id)
             }
         }
         return nil

@@ -5,7 +5,7 @@ enum DropBinder {
     static func bind(_ drop: DropSyntax, catalog: Catalog) throws(Failure) -> [RelationID] {
         var named: [Relation] = []
         for name in drop.names {
-            guard let relation = catalog[named: name.text] else {
+            guard let relation = catalog[name] else {
                 if drop.ifExists { continue }
                 throw Failure(
                     .undefinedTable, "\(drop.kind.rawValue) \"\(name.text)\" does not exist", at: nil,

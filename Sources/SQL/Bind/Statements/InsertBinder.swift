@@ -67,7 +67,7 @@ enum InsertBinder {
     private static func table(
         _ name: NameSyntax, _ catalog: Catalog, _ connectors: [ConnectorDescription]
     ) throws(Failure) -> TableSchema {
-        guard let relation = catalog[named: name.text] else {
+        guard let relation = catalog[name] else {
             throw Failure(
                 .undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location,
                 hint: Suggestion.hint(for: name.text, among: catalog.names))

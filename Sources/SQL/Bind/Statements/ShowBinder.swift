@@ -39,7 +39,7 @@ enum ShowBinder {
             }
         default: break
         }
-        guard let relation = catalog[named: name] else {
+        guard let relation = catalog.relation(name, in: nil) else {
             throw Failure(
                 .undefinedObject, "unrecognized configuration parameter \"\(name)\"", at: nil,
                 hint: Suggestion.hint(

@@ -62,7 +62,7 @@ package struct StatementBinder {
     package func relation(
         _ name: NameSyntax, _ kind: String = "relation", where fits: (Relation) -> Bool = { _ in true }
     ) throws(Failure) -> Relation {
-        guard let relation = catalog[named: name.text] else {
+        guard let relation = catalog[name] else {
             throw Failure(
                 .undefinedTable, "\(kind) \"\(name.text)\" does not exist", at: name.location,
                 hint: Suggestion.hint(for: name.text, among: catalog.shown.filter(fits).map(\.name)))
@@ -85,7 +85,9 @@ package struct StatementBinder {
     }
 
     package func create(_ table: CreateTableSyntax) throws(Failure) -> BoundStatement {
-        try create(table.name, ifNotExists: table.ifNotExists) { () throws(Failure) in
+        var table: CreateTableSyntax = table
+        table.name = try catalog.placed(table.name)
+        return try create(table.name, ifNotExists: table.ifNotExists) { () throws(Failure) in
             try TableBinder.bind(table, text, catalog: catalog, connectors)
         }
     }
@@ -96,18 +98,20 @@ package struct StatementBinder {
     }
 
     private func create(_ view: CreateViewSyntax) throws(Failure) -> BoundStatement {
-        try create(view.name, ifNotExists: view.ifNotExists) { () throws(Failure) in
+        var view: CreateViewSyntax = view
+        view.name = try catalog.placed(view.name)
+        return try create(view.name, ifNotExists: view.ifNotExists) { () throws(Failure) in
             try ViewBinder.bind(view, text, catalog: catalog)
         }
     }
 
-    /// Creates what `compile` returns, if a new relation can have this name.
+    /// Creates what `compile` returns, if a new relation can have this name. It comes from `catalog.placed`.
     func create(
         _ name: NameSyntax, ifNotExists: Bool, _ compile: () throws(Failure) -> (Deployment, Lowering)
     ) throws(Failure) -> BoundStatement {
         if !isExplained, catalog[named: name.text] != nil {
-            if ifNotExists { return .nothing(notice: "relation \"\(name.text)\" already exists, skipping") }
-            throw Failure(.duplicateTable, "relation \"\(name.text)\" already exists", at: name.location)
+            if ifNotExists { return .nothing(notice: "relation \"\(name.name)\" already exists, skipping") }
+            throw Failure(.duplicateTable, "relation \"\(name.name)\" already exists", at: name.location)
         }
         guard isExplained || catalog.relations.count < Catalog.relationsMax else {
             throw Failure(
@@ -116,7 +120,8 @@ package struct StatementBinder {
                 at: name.location, hint: "Drop some, or run another node with its own log.")
         }
         try Self.checkName(name)
-        let (deployment, lowering) = try compile()
+        var (deployment, lowering) = try compile()
+        deployment.relation.schemaName = name.qualifier ?? Namespace.standard
         guard isExplained else { return .create(deployment, ifNotExists: ifNotExists) }
         let head = "View \(deployment.relation.name), inlined where it is named"
         guard let root = deployment.graph.nodes.last?.id ?? lowering.root else { return .explain([head]) }
@@ -126,11 +131,7 @@ package struct StatementBinder {
 
     /// Refuses names that new relations cannot have.
     package static func checkName(_ name: NameSyntax) throws(Failure) {
-        if name.qualifier != nil {
-            throw .unsupported(
-                "a schema in the name of a new relation", at: name.location, hint: "Names have one part.")
-        }
-        if name.name.hasPrefix("_dataprism") || name.name.hasSuffix(".dead") {
+        if name.name.hasPrefix("_dataprism") || name.text.hasSuffix(".dead") {
             throw Failure(.reservedName, "relation name \"\(name.name)\" is reserved", at: name.location)
         }
     }

@@ -6,7 +6,7 @@ enum TableBinder {
         _ create: CreateTableSyntax, _ statement: String, catalog: Catalog, _ connectors: [ConnectorDescription]
     ) throws(Failure) -> (Deployment, Lowering) {
         let name = create.name.text
-        let options = try TableOptions(create.options, table: name, connectors)
+        let options = try TableOptions(create.options, table: create.name.name, connectors)
         var columns = try self.columns(create)
         if let fixed = options.source.columns?(options.options) { columns = try check(columns, fixed, create) }
         guard !columns.isEmpty else {
@@ -17,10 +17,11 @@ enum TableBinder {
         // Records without an event time are refused, so only tombstones lack it.
         if let time, primaryKey.isEmpty { columns[time.column].isNullable = false }
         let newRules: Int = catalog.numbersIDs ? ReadingRules.newest : options.rules
+        let topic: String = options.topic ?? TopicName.of(create.name, options, catalog)
         var schema = TableSchema(
-            name: name, topic: options.topic ?? name, columns: columns, primaryKey: primaryKey, eventTime: time,
+            name: name, topic: topic, columns: columns, primaryKey: primaryKey, eventTime: time,
             format: options.logForm, connector: options.connector,
-            options: options.options, rules: rules(ofTopic: options.topic ?? name, catalog) ?? newRules)
+            options: options.options, rules: rules(ofTopic: topic, catalog) ?? newRules)
         schema.id = catalog.newID(for: name)
         if create.hasNullKeys { schema.hasNullKeys = true }
         try checkNewOptions(schema, create, catalog)
@@ -36,6 +37,7 @@ enum TableBinder {
         var (deployment, lowering): (Deployment, Lowering) = lower(
             schema, newestBy: try newestBy(schema, create), statement, catalog)
         deployment.relation.dropsDeadLetters = try dropsDeadLetters(schema, create, catalog) ? true : nil
+        if catalog.emptiesNewTables, options.source.isPushed, options.topic == nil { deployment.beginsEmpty = true }
         return (deployment, lowering)
     }
 

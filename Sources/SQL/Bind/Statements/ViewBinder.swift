@@ -49,6 +49,7 @@ enum ViewBinder {
             id: id, name: name, kind: .materializedView, columns: columns, node: node, key: key,
             isAppendOnly: result.isAppendOnly,
             eventTimes: result.eventTimes, dependencies: dependencies, statement: statement)
+        if binder.bindings.contains(where: { $0.key != $0.value.label }) { relation.bindings = binder.bindings }
         relation.memory = try memory(create.options)
         return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
     }

@@ -1,0 +1,22 @@
+internal import Dataflow
+
+/// Why the fold refuses a change that concerns a schema. nil if it does not.
+extension Catalog {
+    func lack(ofSchema name: String) -> String? { namespaces[name] == nil ? "schema \"\(name)\" does not exist" : nil }
+
+    func obstacle(toDropping schema: String) -> String? {
+        lack(ofSchema: schema) ?? relations(in: schema).first.map { "\"\($0.name)\" is in schema \"\(schema)\"" }
+    }
+}
+
+extension [CatalogOperation] {
+    /// Whether a build without schemas, comments and constraints could not read them.
+    var needSchemas: Bool {
+        contains { operation in
+            switch operation {
+            case .move, .setSchema, .dropSchema, .comment, .addConstraint, .dropConstraint: true
+            default: false
+            }
+        }
+    }
+}

@@ -1,0 +1,45 @@
+/// A schema of SQL: a group of relations whose names differ.
+package struct Namespace: Hashable, Sendable, Codable {
+    /// It is there from the beginning.
+    package static let standard: String = "public"
+    /// Their relations are the node's own.
+    package static let system: [String] = ["pg_catalog", "information_schema", "dataprism"]
+    package static let countMax: Int = 1_000
+
+    package var name: String
+    /// It stays through a rename, and is never used again. The first `public` has 0.
+    package var number: Int
+    /// nil stands for `admin`.
+    package var owner: String?
+    package var comment: String?
+
+    package init(name: String, number: Int, owner: String? = nil) {
+        (self.name, self.number, self.owner) = (name, number, owner)
+    }
+
+    /// What grants know it by.
+    package var id: String { "schema \(number)" }
+
+    /// The name of a relation in all places that take one text: `orders` in `public`, and else `sales.orders`.
+    package static func fullName(_ name: String, in schema: String) -> String {
+        schema == standard ? name : "\(schema).\(name)"
+    }
+}
+
+extension Catalog {
+    /// The schemas of the search path that exist. New relations go into the first.
+    package var schemasInPath: [String] { searchPath.filter { namespaces[$0] != nil } }
+
+    /// What a statement means by a name. A name without a schema is looked up along `path`, or the ``searchPath``.
+    package func relation(_ name: String, in schema: String?, path: [String]? = nil) -> Relation? {
+        if let schema { return self[named: Namespace.fullName(name, in: schema)] }
+        for schema in path ?? searchPath {
+            if let found: Relation = self[named: Namespace.fullName(name, in: schema)] { return found }
+        }
+        // Routes and commands give a full name as one text.
+        return name.utf8.contains(UInt8(ascii: ".")) ? self[named: name] : nil
+    }
+
+    /// The relations of a schema, in order of creation.
+    package func relations(in schema: String) -> [Relation] { ordered.filter { $0.schemaName == schema } }
+}

@@ -1,0 +1,28 @@
+internal import Dataflow
+
+/// The topic of a table that names none.
+enum TopicName {
+    private static let bytesMax: Int = 200
+
+    /// It is the table's full name, if a topic can be called so and no other table has it.
+    static func of(_ table: NameSyntax, _ options: TableOptions, _ catalog: Catalog) -> String {
+        // That topic is in another system, which knows no schemas.
+        if options.connector == "kafka" { return table.name }
+        let name: String = valid(table.text)
+        let wantsOwn: Bool = catalog.emptiesNewTables && options.source.isPushed || name != table.name
+        guard wantsOwn, catalog.ordered.contains(where: { $0.schema?.topic == name }) else { return name }
+        return "\(name)-\(catalog.nextOperator)"
+    }
+
+    /// Other bytes become `_`. A hash then keeps names apart, and gives the same name the same topic again.
+    private static func valid(_ name: String) -> String {
+        let bytes: [UInt8] = name.utf8.map { byte in
+            let isAllowed: Bool =
+                (0x61...0x7A).contains(byte | 0x20) || (0x30...0x39).contains(byte) || "._-".utf8.contains(byte)
+            return isAllowed ? byte : UInt8(ascii: "_")
+        }
+        if bytes.elementsEqual(name.utf8), bytes.count <= bytesMax, name != ".", name != ".." { return name }
+        let hash: UInt32 = name.utf8.reduce(2_166_136_261) { ($0 ^ UInt32($1)) &* 16_777_619 }
+        return "\(String(decoding: bytes.prefix(bytesMax), as: UTF8.self))-\(String(hash, radix: 16))"
+    }
+}

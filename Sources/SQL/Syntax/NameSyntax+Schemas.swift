@@ -1,0 +1,108 @@
+package import Dataflow
+
+extension NameSyntax {
+    /// The only database.
+    static let database: String = "dataprism"
+
+    /// A name that was written with points between these parts.
+    init(parts written: [String], location: Int) throws(Failure) {
+        var parts: ArraySlice<String> = written[...]
+        if parts.count > 2, parts.first == Self.database { parts.removeFirst() }
+        guard parts.count < 3 || parts.count == 3 && parts.last == "dead" else {
+            let text: String = written.joined(separator: ".")
+            throw written.count == 3
+                ? Failure(
+                    .featureNotSupported, "cross-database references are not implemented: \"\(text)\"", at: location)
+                : Failure(.syntaxError, "improper qualified name (too many dotted names): \(text)", at: location)
+        }
+        let schema: String? = parts.count > 1 ? parts.removeFirst() : nil
+        self.init(qualifier: schema, name: parts.joined(separator: "."), location: location)
+    }
+
+    /// A name that finds this relation with any search path.
+    package init(_ relation: Relation, at location: Int = -1) {
+        self.init(qualifier: relation.schemaName, name: relation.localName, location: location)
+    }
+
+    /// For `orders.dead`, the name `orders`. nil if it is no name of dead letters.
+    var ownerOfDeadLetters: NameSyntax? {
+        if name == "dead", let qualifier { return NameSyntax(name: qualifier, location: location) }
+        return RelationID(name).ownerOfDeadLetters.map {
+            NameSyntax(qualifier: qualifier, name: $0, location: location)
+        }
+    }
+}
+
+extension Catalog {
+    /// What a statement means by this name.
+    package subscript(name: NameSyntax) -> Relation? { relation(name.name, in: name.qualifier) }
+
+    /// The name of a new relation, with the schema that it goes into.
+    package func placed(_ name: NameSyntax) throws(Failure) -> NameSyntax {
+        guard let schema: String = name.qualifier ?? schemasInPath.first else {
+            throw Failure(
+                .invalidSchemaName, "no schema has been selected to create in", at: name.location,
+                hint: "Name one before the relation's name, or SET search_path to one that exists.")
+        }
+        _ = try namespace(schema, at: name.location)
+        return NameSyntax(qualifier: schema, name: name.name, location: name.location)
+    }
+
+    /// A schema that users may change.
+    package func namespace(_ name: String, at location: Int?) throws(Failure) -> Namespace {
+        if let found: Namespace = namespaces[name] { return found }
+        if Namespace.system.contains(name) {
+            throw Failure(
+                .insufficientPrivilege, "permission denied: schema \"\(name)\" belongs to the node", at: location)
+        }
+        throw Failure(
+            .invalidSchemaName, "schema \"\(name)\" does not exist", at: location,
+            hint: Suggestion.hint(for: name, among: Array(namespaces.keys)))
+    }
+}
+
+extension SQLText {
+    /// A name as a person would type it: in quotes only if it needs them.
+    package static func typed(_ name: String) -> String {
+        self.name(typed: name) == name && !Token.reserved.contains(name) ? name : identifier(name)
+    }
+
+    /// The same with its schema, unless that is `public`.
+    package static func typed(_ name: String, in schema: String) -> String {
+        schema == Namespace.standard ? typed(name) : "\(typed(schema)).\(typed(name))"
+    }
+
+    package static func typed(_ relation: Relation) -> String { typed(relation.localName, in: relation.schemaName) }
+
+    /// A text in single quotes.
+    package static func literal(_ text: String) -> String {
+        let quote: UInt8 = UInt8(ascii: "'")
+        return "'" + String(decoding: text.utf8.flatMap { $0 == quote ? [$0, $0] : [$0] }, as: UTF8.self) + "'"
+    }
+}
+
+extension Constraint {
+    /// As it stands in CREATE TABLE, behind its name.
+    package func definition(of table: Relation, in catalog: Catalog) -> String {
+        func list(_ places: [Int], _ relation: Relation) -> String {
+            "(" + places.map { SQLText.typed(relation.columns[$0].name) }.joined(separator: ", ") + ")"
+        }
+        if let check { return "CHECK (\(check))" }
+        let hasNulls: Bool = kind == .primaryKey && table.schema?.hasNullKeys == true
+        var words: [String?] = [hasNulls ? "UNIQUE NULLS NOT DISTINCT" : kind.rawValue, list(columns, table)]
+        if let other: Relation = target.flatMap({ catalog[$0] }) {
+            words.append("REFERENCES \(SQLText.typed(other))\(list(targetColumns, other))")
+        }
+        words += [onUpdate.map { "ON UPDATE \($0)" }, onDelete.map { "ON DELETE \($0)" }, deferral]
+        return words.compactMap { $0 }.joined(separator: " ")
+    }
+}
+
+extension [Constraint] {
+    /// Names those that are not enforced. nil if all are.
+    package var notice: String? {
+        let named: [String] = filter { $0.kind != .primaryKey }.map { "\($0.kind.rawValue) \"\($0.name)\"" }
+        guard !named.isEmpty else { return nil }
+        return "\(named.joined(separator: ", ")) \(named.count == 1 ? "is" : "are") recorded, but not enforced"
+    }
+}
