@@ -1,3 +1,4 @@
+package import Dataflow
 package import Log
 internal import SQL
 
@@ -11,70 +12,56 @@ package struct SessionSettings: Sendable {
     package var statementLimit = Duration.seconds(60)
     /// When all statements must end, whatever time each of them may take.
     package var deadline: ContinuousClock.Instant?
+    /// How long a statement waits for its turn on a table, or ``noLimit``.
+    package var lockLimit: Duration = SessionSettings.noLimit
+    /// How long the client may be silent in a transaction, and outside of one, or ``noLimit``.
+    package var idleInTransactionLimit: Duration = SessionSettings.noLimit
+    package var idleLimit: Duration = SessionSettings.noLimit
     /// The name that the client gives itself.
     package var applicationName = ""
+    /// How values are read and printed.
+    package var style: TextStyle = TextStyle.standard
+    /// The schemas in which names are looked up, in order. `$user` stands for the user's name.
+    package var searchPath: [String] = ["$user", "public"]
+    /// Whether a table that is dropped and created again gets its old records back.
+    package var keepsDroppedRecords: Bool = true
     /// The modes with which transactions begin.
     var transactionModes: TransactionModes = TransactionModes()
+    /// Those of the running transaction. Only ``SQLSession/shownSettings`` has them.
+    var runningModes: TransactionModes?
+    var user: String = "dataprism"
+    var isSuperuser: Bool = true
+    /// The values that are kept as text, by the setting's name in lower case.
+    var texts: [String: String] = [:]
+
+    /// Stands for a time limit of 0.
+    package static let noLimit: Duration = .seconds(100 * 365 * 86_400)
+    package static let release: String = "0.3.0"
 
     package init() {}
+
+    /// Whether `client_min_messages` lets notices through, and warnings.
+    package var showsNotices: Bool { !["warning", "error"].contains(texts["client_min_messages"]) }
+    package var showsWarnings: Bool { texts["client_min_messages"] != "error" }
+
+    /// The value as SHOW gives it. nil if there is no such setting.
+    func text(of name: String) -> String? { Setting.named(name)?.text(self) ?? texts[name.lowercased()] }
 }
 
-/// The settings that SET, RESET and SHOW know. Each is a line of ``all``.
-struct Setting: Sendable {
-    let name: String
-    let text: @Sendable (SessionSettings) -> String
-    /// Sets the value. nil stands for the default. Returns false if the value is invalid.
-    let change: @Sendable (inout SessionSettings, String?) -> Bool
-
-    static let all = [
-        Setting(name: "statement_timeout") {
-            milliseconds($0.statementLimit)
-        } change: { settings, text in
-            guard let text else {
-                settings.statementLimit = SessionSettings().statementLimit
-                return true
-            }
-            guard let limit = duration(text), limit > .zero else { return false }
-            settings.statementLimit = limit
-            return true
-        },
-        Setting(name: "application_name") {
-            $0.applicationName
-        } change: { settings, text in
-            settings.applicationName = text ?? ""
-            return true
-        },
-        fixed("client_encoding", "UTF8", also: ["utf-8", "unicode"]),
-        fixed("timezone", "UTC", also: ["gmt", "etc/utc"]),
-        fixed("datestyle", "ISO, MDY", also: ["iso", "iso, mdy"]),
-        fixed("intervalstyle", "postgres"),
-        fixed("standard_conforming_strings", "on", also: ["true", "1"]),
-        fixed("transaction_isolation", "read committed"),
-    ]
-
-    static func named(_ name: String) -> Setting? { all.first { $0.name == name.lowercased() } }
-
-    /// A setting that clients like to set, although it has only one possible value.
-    private static func fixed(_ name: String, _ value: String, also others: [String] = []) -> Setting {
-        Setting(name: name) { _ in
-            value
-        } change: { _, text in
-            text.map { $0.lowercased() == value.lowercased() || others.contains($0.lowercased()) } ?? true
-        }
+extension TextStyle {
+    /// The part that gives a statement its meaning.
+    var forPlans: TextStyle {
+        zone == nil && !readsDayFirst ? .standard : TextStyle(zone: zone, readsDayFirst: readsDayFirst)
     }
 
-    private static func milliseconds(_ duration: Duration) -> String { "\(Int64(duration / .milliseconds(1)))ms" }
-
-    /// `5000` (milliseconds), `5s`, `2min`, as PostgreSQL reads them.
-    private static func duration(_ text: String) -> Duration? {
-        let digits = text.prefix { $0.isNumber }
-        guard let number = Int64(digits), number <= 86_400_000 else { return nil }
-        switch text.dropFirst(digits.count).drop(while: { $0 == " " }) {
-        case "", "ms": return .milliseconds(number)
-        case "s": return .seconds(number)
-        case "min": return .seconds(number * 60)
-        case "h": return .seconds(number * 3600)
-        default: return nil
-        }
+    func with(
+        zone: TimeZone?? = nil, extraFloatDigits: Int? = nil, escapesBytes: Bool? = nil, hasISOIntervals: Bool? = nil,
+        readsDayFirst: Bool? = nil
+    ) -> TextStyle {
+        let style: TextStyle = TextStyle(
+            zone: zone ?? self.zone, extraFloatDigits: min(extraFloatDigits ?? self.extraFloatDigits, 1),
+            escapesBytes: escapesBytes ?? self.escapesBytes, hasISOIntervals: hasISOIntervals ?? self.hasISOIntervals,
+            readsDayFirst: readsDayFirst ?? self.readsDayFirst)
+        return style == .standard ? .standard : style
     }
 }

@@ -1,4 +1,5 @@
 internal import CPgQuery
+internal import Dataflow
 
 extension TreeReader {
     /// A statement about the session. nil for other statements.
@@ -11,39 +12,50 @@ extension TreeReader {
             let name = Self.string(set.name)
             switch set.kind {
             case PG_QUERY__VARIABLE_SET_KIND__VAR_SET_VALUE:
-                let values = try arguments(Self.list(set.args, set.n_args))
-                return .set(name: name, values.map { $0 ?? "" }.joined(separator: ", "))
-            case PG_QUERY__VARIABLE_SET_KIND__VAR_SET_DEFAULT, PG_QUERY__VARIABLE_SET_KIND__VAR_RESET:
-                return .set(name: name, nil)
-            case PG_QUERY__VARIABLE_SET_KIND__VAR_RESET_ALL: return .resetAll
+                var values: [String] = try arguments(Self.list(set.args, set.n_args))
+                if name.lowercased() == "search_path" {
+                    values = values.map { SQLText.name(typed: $0) == $0 ? $0 : SQLText.identifier($0) }
+                }
+                return .set(name: name, values.joined(separator: ", "), isLocal: set.is_local != 0)
+            case PG_QUERY__VARIABLE_SET_KIND__VAR_SET_DEFAULT:
+                return .set(name: name, nil, isLocal: set.is_local != 0)
+            case PG_QUERY__VARIABLE_SET_KIND__VAR_RESET: return .reset(name: name)
+            case PG_QUERY__VARIABLE_SET_KIND__VAR_RESET_ALL: return .reset(name: nil)
             default: throw .unsupported("this form of SET", at: 0, hint: "SET name = value")
             }
         case PG_QUERY__NODE__NODE_EXECUTE_STMT:
             let execute = value.execute_stmt.pointee
             return .execute(
-                name: Self.string(execute.name), try arguments(Self.list(execute.params, execute.n_params)))
+                name: Self.string(execute.name), try expressions(Self.list(execute.params, execute.n_params)))
         case PG_QUERY__NODE__NODE_DEALLOCATE_STMT:
             let name = Self.string(value.deallocate_stmt.pointee.name)
             return .deallocate(name: name.isEmpty ? nil : name)
+        case PG_QUERY__NODE__NODE_DISCARD_STMT:
+            switch value.discard_stmt.pointee.target {
+            case PG_QUERY__DISCARD_MODE__DISCARD_ALL: return .discardAll
+            case PG_QUERY__DISCARD_MODE__DISCARD_PLANS: return .nothing(tag: "DISCARD PLANS")
+            case PG_QUERY__DISCARD_MODE__DISCARD_SEQUENCES: return .nothing(tag: "DISCARD SEQUENCES")
+            default: return .nothing(tag: "DISCARD TEMP")
+            }
+        case PG_QUERY__NODE__NODE_UNLISTEN_STMT: return .nothing(tag: "UNLISTEN")
+        case PG_QUERY__NODE__NODE_CONSTRAINTS_SET_STMT: return .nothing(tag: "SET CONSTRAINTS")
         default: return nil
         }
     }
 
     /// The texts of constants.
-    private mutating func arguments(_ nodes: [Node]) throws(Failure) -> [String?] {
-        var texts: [String?] = []
+    private mutating func arguments(_ nodes: [Node]) throws(Failure) -> [String] {
+        var texts: [String] = []
         for expression in try expressions(nodes) {
             switch expression.kind {
-            case .null: texts.append(nil)
+            case .null: texts.append("")
             case .integer(let value): texts.append("\(value)")
-            case .unary("-", let operand):
-                switch operand.kind {
-                case .integer(let value): texts.append("-\(value)")
-                case .number(let text): texts.append("-" + text)
-                default: throw Self.noConstant(expression)
-                }
             case .string(let text), .number(let text): texts.append(text)
             case .boolean(let value): texts.append(value ? "true" : "false")
+            case .cast(let operand, _):
+                // `SET TIME ZONE INTERVAL '…'`.
+                guard case .string(let text) = operand.kind else { throw Self.noConstant(expression) }
+                texts.append("INTERVAL '\(text)'")
             default: throw Self.noConstant(expression)
             }
         }
@@ -52,5 +64,54 @@ extension TreeReader {
 
     private static func noConstant(_ expression: ExpressionSyntax) -> Failure {
         .unsupported("an argument that is no constant", at: expression.location, hint: "Write its value, in quotes.")
+    }
+}
+
+extension StatementParser {
+    /// The list of types in PREPARE, if there is one.
+    mutating func parameterTypes() throws(Failure) -> [ColumnSchema] {
+        guard sees("(") else { return [] }
+        let count: Int = try bracketCount()
+        let inside: ArraySlice<Token> = rest.prefix(count - 1).dropFirst()
+        let after: ArraySlice<Token> = rest.dropFirst(count - 1)
+        var types: [ColumnSchema] = []
+        rest = inside
+        repeat {
+            let cast: ExpressionSyntax = try postgres(self.count(before: [","]), after: "SELECT WHERE NULL::") {
+                reader, node throws(Failure) in
+                try reader.optional(node.pointee.select_stmt.pointee.where_clause) ?? ExpressionSyntax(kind: .null, location: 0)
+            }
+            guard case .cast(_, let type) = cast.kind else { throw Failure(.syntaxError, "this is no type", at: cast.location) }
+            types.append(ColumnSchema(name: "", type: try TypeNames.resolve(type).type))
+        } while take(",")
+        rest = after
+        try expect(")")
+        return types
+    }
+}
+
+extension SQLText {
+    /// The names in a list such as `"$user", public`. nil if it is no such list.
+    package static func names(listed text: String) -> [String]? {
+        var (names, name): ([String], [UInt8]) = ([], [])
+        var (isQuoted, isGiven, previous): (Bool, Bool, UInt8) = (false, false, 0)
+        for byte in text.utf8 {
+            if byte == UInt8(ascii: "\"") {
+                if !isQuoted, previous == byte { name.append(byte) }
+                (isQuoted, isGiven) = (!isQuoted, true)
+            } else if isQuoted {
+                name.append(byte)
+            } else if byte == UInt8(ascii: ",") {
+                guard isGiven else { return nil }
+                names.append(String(decoding: name, as: UTF8.self))
+                (name, isGiven) = ([], false)
+            } else if byte > 0x20 {
+                name.append((0x41...0x5A).contains(byte) ? byte | 0x20 : byte)
+                isGiven = true
+            }
+            previous = byte
+        }
+        guard !isQuoted, isGiven || names.isEmpty else { return nil }
+        return (names + [String(decoding: name, as: UTF8.self)]).filter { !$0.isEmpty }
     }
 }

@@ -1,0 +1,131 @@
+package import Dataflow
+internal import Synchronization
+
+/// `$1` and so on, for one binding of a statement. It finds their types, and notes what the plan has made of them.
+///
+/// A parameter stays in the plan as a call without operands, so the plan serves all values. Only where the planner needs
+/// a constant, as after LIMIT, is the value used. The plan then holds as long as that parameter has this value.
+package final class Parameters: Sendable {
+    @TaskLocal static var current: Parameters?
+
+    private struct State {
+        var types: [ColumnSchema?]
+        /// The uses that have no type yet, by their place.
+        var open: [Int: Int] = [:]
+        var used: Set<Int> = []
+        var fixed: [Int: Datum] = [:]
+        var isExact: Bool = true
+    }
+
+    private let state: Mutex<State>
+    /// nil if the statement is only described.
+    private let values: [Datum]?
+    /// Whether all values are put in at once, which makes a plan for one run.
+    private let areLiterals: Bool
+
+    /// A type that is nil is taken from the parameter's place.
+    package init(_ types: [ColumnSchema?], values: [Datum]? = nil, areLiterals: Bool = false) {
+        (state, self.values, self.areLiterals) = (Mutex(State(types: types)), values, areLiterals)
+    }
+
+    /// The types after binding. A parameter whose place asks for no type is a text. nil for one that is never used.
+    package var types: [ColumnSchema?] {
+        state.withLock { state in
+            state.types.enumerated().map { $1 ?? (state.used.contains($0) ? ColumnSchema(name: "", type: .text) : nil) }
+        }
+    }
+
+    /// The values that the plan depends on. nil if the plan is only good for describing the statement.
+    package var fixed: [Int: Datum]? {
+        state.withLock { state in
+            let fits: Bool = state.open.values.allSatisfy { (state.types[$0]?.type ?? .text) == .text }
+            return state.isExact && fits ? state.fixed : nil
+        }
+    }
+
+    static func bound(_ number: Int, at location: Int) throws(Failure) -> Bound {
+        guard let bound: Bound = current?.bound(number - 1, at: location) else {
+            throw Failure(.undefinedParameter, "there is no parameter $\(number)", at: location)
+        }
+        return bound
+    }
+
+    private func bound(_ index: Int, at location: Int) -> Bound? {
+        state.withLock { state in
+            guard state.types.indices.contains(index) else { return nil }
+            state.used.insert(index)
+            guard let type: DataType = state.types[index]?.type else {
+                state.open[location] = index
+                return Bound(expression: .parameter(index, type: .text), isUnknown: true, location: location)
+            }
+            if areLiterals, let values { return Bound(expression: .literal(values[index], type: type), location: location) }
+            return Bound(expression: .parameter(index, type: type), location: location)
+        }
+    }
+
+    /// A parameter without a type stands where this one is needed. The first such place decides.
+    func deduce(_ index: Int, at location: Int, as type: DataType, _ modifier: TypeModifier?) -> Expression {
+        state.withLock { state in
+            state.open[location] = nil
+            if state.types[index] == nil { state.types[index] = ColumnSchema(name: "", type: type, modifier: modifier) }
+            if state.types[index]?.type != type { state.isExact = false }
+        }
+        return .parameter(index, type: type)
+    }
+
+    /// The constant that the planner needs. While describing, it is any plausible value.
+    func settled(_ expression: Expression) -> Expression {
+        guard let values else {
+            state.withLock { $0.isExact = false }
+            let type: DataType = expression.type
+            if type == .interval { return .literal(.interval(Interval(microseconds: 1_000_000)), type: type) }
+            return .literal(type.isNumeric ? (try? TextFormat.parse("1", as: type)) ?? .null : .null, type: type)
+        }
+        return expression.rewriting { part in
+            guard let index: Int = part.parameterIndex else { return nil }
+            state.withLock { $0.fixed[index] = values[index] }
+            return .literal(values[index], type: part.type)
+        }
+    }
+}
+
+extension Expression {
+    /// `index` counts from 0.
+    static func parameter(_ index: Int, type: DataType) -> Expression { .call("$\(index + 1)", [], type: type) }
+
+    package var parameterIndex: Int? {
+        guard case .call(let key, let operands, _) = self, operands.isEmpty, key.utf8.first == UInt8(ascii: "$") else {
+            return nil
+        }
+        return Int(key.dropFirst()).map { $0 - 1 }
+    }
+
+    package var readsParameters: Bool { parameterIndex != nil || children.contains(where: \.readsParameters) }
+
+    /// The expression with these values for its parameters. What becomes constant by that is computed.
+    package func given(_ values: [Datum]) -> Expression { changed(by: values) ?? self }
+
+    private func changed(by values: [Datum]) -> Expression? {
+        if let index: Int = parameterIndex { return .literal(values[index], type: type) }
+        var (operands, isChanged): ([Expression], Bool) = (children, false)
+        for place in operands.indices {
+            if let changed: Expression = operands[place].changed(by: values) { (operands[place], isChanged) = (changed, true) }
+        }
+        return isChanged ? ConstantFolding.fold(with(children: operands)) : nil
+    }
+}
+
+extension QueryPlan {
+    /// The plan with these values for its parameters.
+    package func given(_ values: [Datum]) -> QueryPlan {
+        guard !values.isEmpty else { return self }
+        var plan: QueryPlan = self
+        for place in graph.nodes.indices {
+            plan.graph.nodes[place].kind = graph.nodes[place].kind.mapping { $0.given(values) }
+        }
+        plan.recursions = recursions?.map {
+            Recursion(name: $0.name, base: $0.base.given(values), step: $0.step.given(values), isDistinct: $0.isDistinct)
+        }
+        return plan
+    }
+}

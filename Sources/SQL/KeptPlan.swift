@@ -1,0 +1,120 @@
+package import Dataflow
+internal import Synchronization
+
+/// The plan of a prepared statement, between its runs.
+package final class KeptPlan: Sendable {
+    package struct Entry: Sendable {
+        /// nil if the statement must be bound with its values for each run.
+        package var bound: BoundStatement?
+        /// The session's number for all that a plan depends on.
+        package var generation: Int
+        /// See ``Parameters/fixed``.
+        package var fixed: [Int: Datum]
+
+        package init(_ bound: BoundStatement?, generation: Int, fixed: [Int: Datum]) {
+            (self.bound, self.generation, self.fixed) = (bound, generation, fixed)
+        }
+    }
+
+    package let parameters: [ColumnSchema]
+    /// What the client was told. nil if the statement gives no rows.
+    package let columns: [ColumnSchema]?
+    private let kept: Mutex<Entry?> = Mutex(nil)
+
+    package init(parameters: [ColumnSchema], columns: [ColumnSchema]?) {
+        (self.parameters, self.columns) = (parameters, columns)
+    }
+
+    package var entry: Entry? {
+        get { kept.withLock { $0 } }
+        set { kept.withLock { $0 = newValue } }
+    }
+}
+
+extension BoundStatement {
+    /// The statement with these values for its parameters. nil for statements that cannot be kept.
+    package func given(_ values: [Datum]) -> BoundStatement? {
+        switch self {
+        case .query(let plan, let relations): return .query(plan.given(values), relations: relations)
+        default: return nil
+        }
+    }
+}
+
+extension ParsedStatement {
+    /// Whether its parameters get types, and it is bound when it is prepared. In other statements, such as CREATE,
+    /// the values are put in as quoted texts.
+    package var isPlanned: Bool { Self.isPlanned(syntax) }
+
+    private static func isPlanned(_ syntax: StatementSyntax) -> Bool {
+        switch syntax {
+        case .createTable, .createView, .drop, .show, .session, .own: false
+        case .explain(let inner, _): isPlanned(inner)
+        default: true
+        }
+    }
+
+    /// The first words, in lower case.
+    package func words(_ count: Int) -> [String] {
+        Lexer.tokens(map.original).prefix(count).compactMap { $0.identifier(in: map.original) }
+    }
+
+    /// The highest number after a `$`.
+    package var parameterCount: Int {
+        guard map.original.contains(UInt8(ascii: "$")) else { return 0 }
+        let tokens: [Token] = Lexer.tokens(map.original)
+        return zip(tokens, tokens.dropFirst()).reduce(0) { count, pair in
+            guard pair.0.isSymbol("$") else { return count }
+            let number: Int = Int(String(decoding: map.original[pair.1.range], as: UTF8.self)) ?? 0
+            return max(count, min(number, Limits.argumentsMax))
+        }
+    }
+
+    /// Runs `body`, which binds it, with its parameters and its style.
+    func binding(_ body: () throws(Failure) -> BoundStatement) throws(Failure) -> BoundStatement {
+        try style.apply { () throws(Failure) -> BoundStatement in
+            guard let parameters else { return try body() }
+            return try Parameters.$current.withValue(parameters) { () -> Result<BoundStatement, Failure> in
+                do throws(Failure) { return .success(try body()) } catch { return .failure(error) }
+            }.get()
+        }
+    }
+}
+
+extension SQLCompiler {
+    /// The values in `EXECUTE name(…)`. A type that is nil takes any value, and gives its text.
+    package static func values(
+        of arguments: [ExpressionSyntax], as types: [DataType?], style: TextStyle, clock: Int64
+    ) throws(SQLError) -> [Datum] {
+        do throws(Failure) {
+            return try DeepStack.run { () throws(Failure) -> [Datum] in
+                try style.apply { () throws(Failure) -> [Datum] in
+                    var values: [Datum] = []
+                    for (syntax, type) in zip(arguments, types) {
+                        values.append(try value(syntax, number: values.count + 1, as: type, clock))
+                    }
+                    return values
+                }
+            }
+        } catch {
+            throw SQLError(code: error.code, message: error.message, hint: error.hint, detail: error.detail)
+        }
+    }
+
+    private static func value(
+        _ syntax: ExpressionSyntax, number: Int, as wanted: DataType?, _ clock: Int64
+    ) throws(Failure) -> Datum {
+        let type: DataType = wanted ?? .text
+        let bound: Bound = try ExpressionBinder(scope: Scope(), clause: "EXECUTE parameters").bind(syntax, for: type)
+        guard let value: Expression = try Coercion.coerce(bound, to: type, wanted == nil ? .explicit : .assignment) else {
+            throw Failure(
+                .datatypeMismatch,
+                "parameter $\(number) of type \(bound.typeName) cannot be coerced to the expected type \(type.name)",
+                hint: "You will need to rewrite or cast the expression.")
+        }
+        switch ConstantFolding.drawn(value.at(clock: .timestamptz(clock))) {
+        case .success(let datum): return datum
+        case .failure(let error): throw Failure(error.code, error.message)
+        }
+    }
+}

@@ -1,0 +1,46 @@
+package import Dataflow
+package import SQL
+
+/// A statement that was parsed and described once, and can run many times with other values.
+package final class PreparedStatement: Sendable {
+    package let text: String
+    /// The types of `$1` and so on. One that the client has declared has the `oid` that it gave.
+    package let parameters: [ColumnSchema]
+    /// nil if it gives no rows.
+    package let columns: [ColumnSchema]?
+    /// nil for a text without a statement.
+    let statement: ParsedStatement?
+    /// nil if its values are put in as quoted texts.
+    let plan: KeptPlan?
+
+    init(_ text: String, _ statement: ParsedStatement?, parameters: [ColumnSchema], columns: [ColumnSchema]?, plan: KeptPlan?) {
+        (self.text, self.statement, self.plan) = (text, statement, plan)
+        (self.parameters, self.columns) = (parameters, columns)
+    }
+
+    /// Whether the text has no statement. Then there is nothing to execute.
+    package var isEmpty: Bool { statement == nil }
+
+    package var transfer: Transfer? { statement?.transfer }
+
+    package var command: SessionCommand? { statement?.command }
+}
+
+extension BoundStatement {
+    /// The columns of its rows. nil if it gives none, or if only running it shows them.
+    var columns: [ColumnSchema]? {
+        switch self {
+        case .query(let plan, _): plan.columns
+        case .explain, .analyze: SQLSession.explanation([]).rows?.columns
+        case .show(let shown): shown.columns
+        default: nil
+        }
+    }
+}
+
+extension [ColumnSchema] {
+    /// Whether a client that was told these columns can read rows of the others.
+    func describes(_ others: [ColumnSchema]) -> Bool {
+        elementsEqual(others) { $0.type == $1.type && $0.modifier == $1.modifier && $0.alias == $1.alias && $0.name == $1.name }
+    }
+}

@@ -1,0 +1,261 @@
+internal import Actors
+internal import Coordination
+package import Dataflow
+internal import Log
+package import SQL
+
+/// What a session keeps for its prepared statements.
+struct Preparations {
+    var named: [String: PreparedStatement] = [:]
+    /// The size of their texts.
+    var bytes: Int = 0
+    /// Statements without a name that may come again, with the types that were declared, by their text.
+    var recent: [String: (declared: [UInt32], statement: PreparedStatement)] = [:]
+    /// All that plans depend on, and a number that changes with it.
+    var basis: (catalog: Catalog, policy: Policy?, style: TextStyle, searchPath: [String])?
+    var generation: Int = 0
+
+    static let namedMax: Int = 10_000
+    static let bytesMax: Int = 16 << 20
+    static let recentMax: Int = 32
+    static let recentBytesMax: Int = 4096
+}
+
+/// Prepared statements, for the protocol and for PREPARE and EXECUTE.
+extension SQLSession {
+    /// Parses and describes one statement. `parameterOIDs` are the types that the client declares; 0 leaves one open.
+    /// With a `name` that is not empty, the session keeps it until it is deallocated.
+    package func prepare(
+        _ text: String, parameterOIDs: [UInt32] = [], name: String = ""
+    ) async throws(SessionError) -> PreparedStatement {
+        if name.isEmpty, let known = prepared.recent[text], known.declared == parameterOIDs,
+            known.statement.text.utf8.elementsEqual(text.utf8), try await isCurrent(known.statement)
+        {
+            return known.statement
+        }
+        var declared: [ColumnSchema?] = []
+        for oid in parameterOIDs { declared.append(try Self.parameter(oid, number: declared.count + 1)) }
+        let made: PreparedStatement = try await prepare(text, declared: declared)
+        if !name.isEmpty {
+            try keep(made, as: name)
+        } else if text.utf8.count <= Preparations.recentBytesMax, made.plan?.entry != nil {
+            if prepared.recent.count >= Preparations.recentMax { prepared.recent = [:] }
+            prepared.recent[text] = (parameterOIDs, made)
+        }
+        return made
+    }
+
+    package func statement(named name: String) throws(SessionError) -> PreparedStatement {
+        if let found: PreparedStatement = prepared.named[name] { return found }
+        throw SessionError(.statement, .invalidSQLStatementName, "prepared statement \"\(name)\" does not exist")
+    }
+
+    /// Does nothing if no statement has this name.
+    package func deallocate(_ name: String) {
+        prepared.bytes -= prepared.named.removeValue(forKey: name)?.text.utf8.count ?? 0
+    }
+
+    /// Runs a statement that is not empty. Each argument is NULL or has the type of its parameter.
+    package func execute(_ known: PreparedStatement, arguments: [Datum]) async throws(SessionError) -> StatementResult {
+        guard var statement: ParsedStatement = known.statement else { return StatementResult(.skipped) }
+        guard arguments.count == known.parameters.count else { throw Self.wrongCount(arguments.count, known) }
+        if let plan: KeptPlan = known.plan {
+            statement.kept = (plan, arguments)
+        } else if !arguments.isEmpty {
+            let texts: [String?] = arguments.map { $0.isNull ? nil : TextFormat.string($0) }
+            statement = try await statements(known.text, texts).rest.first ?? statement
+        }
+        let results: [StatementResult] = try await execute([statement])
+        guard let result: StatementResult = results.first else { preconditionFailure("a statement without a result") }
+        if known.plan == nil, let columns: [ColumnSchema] = known.columns, let rows: Rows = result.rows,
+            !columns.describes(rows.columns)
+        {
+            throw Self.changedResult
+        }
+        return result
+    }
+
+    // MARK: Describing
+
+    private static func parameter(_ oid: UInt32, number: Int) throws(SessionError) -> ColumnSchema? {
+        // 705 is `unknown`.
+        guard oid != 0, oid != 705 else { return nil }
+        guard let type: DataType = DataType(oid: oid) else {
+            throw SessionError(
+                .statement, .featureNotSupported, "the type with the OID \(oid), of parameter $\(number), is not supported",
+                hint: "Send the value as a text.")
+        }
+        var column: ColumnSchema = ColumnSchema(name: "", type: type)
+        if type.oid != oid { column.alias = PostgresType.all.first { $0.oid == oid || $0.arrayOID == oid }?.oid }
+        return column
+    }
+
+    private func prepare(_ text: String, declared: [ColumnSchema?]) async throws(SessionError) -> PreparedStatement {
+        let all: ArraySlice<ParsedStatement> = try await statements(text, nil).rest
+        guard all.count <= 1 else {
+            throw SessionError(.statement, .syntaxError, "cannot insert multiple commands into a prepared statement")
+        }
+        guard var statement: ParsedStatement = all.first else {
+            return PreparedStatement(text, nil, parameters: declared.map { $0 ?? Self.anyText }, columns: nil, plan: nil)
+        }
+        try admit(statement.command)
+        // The parameters in the text of a PREPARE belong to what it prepares.
+        let count: Int = statement.command == nil ? statement.parameterCount : 0
+        let types: [ColumnSchema?] = declared + repeatElement(nil, count: max(count - declared.count, 0))
+        guard statement.isPlanned else {
+            return PreparedStatement(
+                text, statement, parameters: types.map { $0 ?? Self.anyText }, columns: try await columns(of: statement),
+                plan: nil)
+        }
+        let (catalog, found): (Catalog, Parameters) = (await catalogForDescribing(), Parameters(types))
+        statement.parameters = found
+        let bound: BoundStatement = try await bind(statement, catalog)
+        statement.parameters = nil
+        var parameters: [ColumnSchema] = []
+        for type in found.types {
+            guard let type else {
+                throw SessionError(
+                    .statement, .indeterminateDatatype, "could not determine data type of parameter $\(parameters.count + 1)")
+            }
+            parameters.append(type)
+        }
+        let plan: KeptPlan = KeptPlan(parameters: parameters, columns: bound.columns)
+        if let fixed: [Int: Datum] = found.fixed, bound.given([]) != nil {
+            plan.entry = KeptPlan.Entry(bound, generation: generation(of: catalog), fixed: fixed)
+        }
+        return PreparedStatement(text, statement, parameters: parameters, columns: plan.columns, plan: plan)
+    }
+
+    private static let anyText: ColumnSchema = ColumnSchema(name: "", type: .text)
+
+    private func catalogForDescribing() async -> Catalog {
+        if let own: Catalog = transaction?.work.catalog { return own }
+        return await platform.catalogForQueries()
+    }
+
+    private func isCurrent(_ known: PreparedStatement) async throws(SessionError) -> Bool {
+        try admit()
+        rights = try await platform.caller.rights()
+        return known.plan?.entry?.generation == generation(of: await catalogForDescribing())
+    }
+
+    /// The columns of a statement that is not planned.
+    private func columns(of statement: ParsedStatement) async throws(SessionError) -> [ColumnSchema]? {
+        if case .execute(let name, _)? = statement.command { return try self.statement(named: name).columns }
+        guard statement.command == nil else { return nil }
+        let words: [String] = statement.words(2)
+        switch words.first {
+        // It changes nothing, and its columns may depend on what it finds.
+        case "show": return try await execute([statement]).first?.rows?.columns
+        case "explain": return Self.explanation([]).rows?.columns
+        case "subscribe": return try await bind(statement, await catalogForDescribing()).columns
+        default: return words == ["create", "token"] ? CreateToken.columns : nil
+        }
+    }
+
+    // MARK: Planning once
+
+    /// The meaning of a statement. That of a prepared one is kept, and gets the values of this run.
+    func plan(_ given: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
+        guard let (kept, values) = given.kept else { return try await compile(given, catalog) }
+        let generation: Int = generation(of: catalog)
+        let entry: KeptPlan.Entry? = kept.entry.flatMap { $0.generation == generation ? $0 : nil }
+        if let entry, entry.fixed.allSatisfy({ values[$0.key] == $0.value }), let bound = entry.bound?.given(values) {
+            return bound
+        }
+        var statement: ParsedStatement = given
+        var made: BoundStatement?
+        var general: BoundStatement?
+        let found: Parameters = Parameters(kept.parameters, values: values)
+        if entry == nil || entry?.bound != nil {
+            statement.parameters = found
+            // With the values in their places, the statement may fit after all. If not, that error is the plainer one.
+            general = try? await compile(statement, catalog)
+            made = general?.given(values)
+        }
+        if made == nil {
+            statement.parameters = Parameters(kept.parameters, values: values, areLiterals: true)
+            general = nil
+        }
+        let bound: BoundStatement = if let made { made } else { try await compile(statement, catalog) }
+        guard (kept.columns ?? []).describes(bound.columns ?? []) else { throw Self.changedResult }
+        kept.entry = KeptPlan.Entry(general, generation: generation, fixed: found.fixed ?? [:])
+        return bound
+    }
+
+    /// Catalogs that share their memory are compared in no time.
+    private func generation(of catalog: Catalog) -> Int {
+        let isSame: Bool =
+            prepared.basis.map {
+                $0.policy === rights?.policy && $0.style == settings.style && $0.searchPath == settings.searchPath
+                    && $0.catalog == catalog
+            } ?? false
+        if !isSame { prepared.generation += 1 }
+        prepared.basis = (catalog, rights?.policy, settings.style, settings.searchPath)
+        return prepared.generation
+    }
+
+    /// Drivers prepare the statement again when they see this routine's name.
+    private static var changedResult: SessionError {
+        var error: SessionError = SessionError(.statement, .featureNotSupported, "cached plan must not change result type")
+        error.routine = "RevalidateCachedQuery"
+        return error
+    }
+
+    // MARK: PREPARE and EXECUTE
+
+    func prepare(_ text: String, named name: String, types: [ColumnSchema]) async throws(SessionError) {
+        let made: PreparedStatement
+        do {
+            made = try await prepare(text, declared: types)
+        } catch var error {
+            error.position = nil
+            // Over HTTP, a statement need not fit before it runs.
+            guard !beginsImplicitly, types.isEmpty, let statement = try await statements(text, nil).rest.first else {
+                throw error
+            }
+            let parameters: [ColumnSchema] = Array(repeating: Self.anyText, count: statement.parameterCount)
+            made = PreparedStatement(text, statement, parameters: parameters, columns: nil, plan: nil)
+        }
+        try keep(made, as: name)
+    }
+
+    func execute(named name: String, _ arguments: [ExpressionSyntax]) async throws(SessionError) -> StatementResult {
+        let known: PreparedStatement = try statement(named: name)
+        if beginsImplicitly, !known.parameters.isEmpty, arguments.count != known.parameters.count {
+            var error: SessionError = SessionError(
+                .statement, .syntaxError, "wrong number of parameters for prepared statement \"\(name)\"")
+            error.detail = "Expected \(known.parameters.count) parameters but got \(arguments.count)."
+            throw error
+        }
+        guard arguments.count >= known.parameters.count else { throw Self.wrongCount(arguments.count, known) }
+        let types: [DataType?] = known.parameters.map { known.plan == nil ? nil : $0.type }
+        let style: TextStyle = settings.style.forPlans
+        let values: [Datum] = try await compile(bytes: types.isEmpty ? nil : text.utf8.count) { () throws(SQLError) in
+            try SQLCompiler.values(of: arguments, as: types, style: style, clock: WallClock.microseconds)
+        }
+        do { return try await execute(known, arguments: values) } catch var error {
+            error.position = nil
+            throw error
+        }
+    }
+
+    private static func wrongCount(_ count: Int, _ known: PreparedStatement) -> SessionError {
+        SessionError(
+            .statement, .undefinedParameter, "the statement has \(known.parameters.count) parameters, but \(count) values")
+    }
+
+    private func keep(_ statement: PreparedStatement, as name: String) throws(SessionError) {
+        guard prepared.named[name] == nil else {
+            throw SessionError(.statement, .duplicatePreparedStatement, "prepared statement \"\(name)\" already exists")
+        }
+        let bytes: Int = prepared.bytes + statement.text.utf8.count
+        guard prepared.named.count < Preparations.namedMax, bytes <= Preparations.bytesMax else {
+            throw SessionError(
+                .statement, .programLimitExceeded,
+                "the session has \(prepared.named.count) prepared statements already, with \(prepared.bytes) bytes of text",
+                hint: "DEALLOCATE ALL removes them.")
+        }
+        (prepared.named[name], prepared.bytes) = (statement, bytes)
+    }
+}

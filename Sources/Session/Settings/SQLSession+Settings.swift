@@ -1,0 +1,137 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// What a session keeps beside its present settings.
+struct SettingsHistory {
+    /// What RESET goes back to.
+    var initial: SessionSettings
+    /// What holds after COMMIT, if SET LOCAL has changed something.
+    var lasting: SessionSettings?
+    /// The place among the transaction's endings of the newest one that restores the settings.
+    var ending: Int?
+    /// What the client was told, and whether a setting was changed since.
+    var reported: [String: String] = [:]
+    var isChanged: Bool = true
+}
+
+/// SET, RESET and SHOW.
+extension SQLSession {
+    /// The most bytes of all values, and the most settings that are kept as text.
+    private static let settingBytesMax: Int = 1 << 20
+    private static let settingsMax: Int = 1000
+
+    /// Applies the settings that a client sends when it connects. RESET goes back to them.
+    package func start(with parameters: [(name: String, value: String)]) async throws(SessionError) {
+        if let rights: Rights = try await platform.caller.rights() {
+            (settings.user, settings.isSuperuser) = (rights.user, rights.mayDoAll)
+        }
+        for (name, value) in parameters { try set(name, to: value, isLocal: false) }
+        history.initial = settings
+    }
+
+    /// The settings for ParameterStatus that have changed since the last call. At first, these are all of them.
+    package func reportedSettings() -> [(name: String, value: String)] {
+        guard history.isChanged else { return [] }
+        history.isChanged = false
+        return Setting.reported.compactMap { setting in
+            let value: String = setting.text(settings)
+            return history.reported.updateValue(value, forKey: setting.name) == value ? nil : (setting.name, value)
+        }
+    }
+
+    /// The settings with the modes of the running transaction.
+    var shownSettings: SessionSettings {
+        var shown: SessionSettings = settings
+        shown.runningModes = transaction?.modes
+        return shown
+    }
+
+    /// nil stands for the value at the session's start. With `isLocal`, it holds until the transaction ends.
+    func set(_ name: String, to value: String?, isLocal: Bool) throws(SessionError) {
+        let text: String = value ?? history.initial.text(of: name) ?? ""
+        var changed: SessionSettings = try settings.setting(name, to: text)
+        if let modes: TransactionModes = changed.runningModes {
+            if let transaction { try Self.set(modes, of: transaction) }
+            return
+        }
+        let bytes: Int = changed.texts.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count }
+        guard bytes <= Self.settingBytesMax, changed.texts.count <= Self.settingsMax else {
+            throw SessionError(
+                .statement, .programLimitExceeded, "the session's settings would be \(changed.texts.count), with \(bytes) bytes",
+                hint: "DISCARD ALL removes them.")
+        }
+        guard !isLocal || transaction != nil else { return }
+        willChangeSettings()
+        swap(&settings, &changed)
+        history.lasting = isLocal ? history.lasting ?? changed : try history.lasting?.setting(name, to: text)
+    }
+
+    func resetSettings() {
+        willChangeSettings()
+        restore(history.initial)
+        history.lasting = nil
+    }
+
+    /// Sees to it that the end of the transaction, or ROLLBACK TO, restores what it must.
+    func willChangeSettings() {
+        history.isChanged = true
+        guard let transaction else { return }
+        if let place: Int = history.ending, place >= transaction.savepoints.last?.endingCount ?? 0 { return }
+        let before: (SessionSettings, SessionSettings?, Int?) = (settings, history.lasting, history.ending)
+        history.ending = transaction.endings.count
+        transaction.endings.append { session, isCommitted in
+            if let kept: SessionSettings = isCommitted ? session.history.lasting : before.0 { session.restore(kept) }
+            (session.history.lasting, session.history.ending) = (isCommitted ? nil : before.1, before.2)
+        }
+    }
+
+    private func restore(_ kept: SessionSettings) {
+        var restored: SessionSettings = kept
+        (restored.after, restored.deadline) = (settings.after, settings.deadline)
+        (settings, history.isChanged) = (restored, true)
+    }
+
+    /// The answer to SHOW. nil if no setting has this name. A relation with the name comes first, except for the
+    /// clients of PostgreSQL.
+    func show(setting name: String) async -> StatementResult? {
+        let shown: SessionSettings = shownSettings
+        let (columns, rows): ([String], [[String]])
+        if name == "all" {
+            (columns, rows) = (["name", "setting", "description"], Setting.all.map { [$0.name, $0.text(shown), $0.summary] })
+        } else {
+            guard let value: String = shown.text(of: name) else { return nil }
+            (columns, rows) = ([beginsImplicitly ? Setting.named(name)?.name ?? name : name.lowercased()], [[value]])
+        }
+        if !beginsImplicitly, await platform.catalog().0[named: name] != nil { return nil }
+        return StatementResult(.rows(Rows(columns.map { ColumnSchema(name: $0, type: .text) }, rows.map { $0.map(Datum.text) }), of: .show))
+    }
+}
+
+extension SessionSettings {
+    /// The settings with this change. A name with a point in it is the application's own, and takes any value.
+    func setting(_ name: String, to text: String) throws(SessionError) -> SessionSettings {
+        var changed: SessionSettings = self
+        guard let setting: Setting = Setting.named(name) else {
+            guard name.dropFirst().dropLast().contains(".") else {
+                throw SessionError(
+                    .statement, .undefinedObject, "unrecognized configuration parameter \"\(name.prefix(200))\"",
+                    hint: "SHOW ALL lists the parameters. The name of one of your own has a point, as in app.tenant.")
+            }
+            changed.texts[name.lowercased()] = text
+            return changed
+        }
+        guard let change = setting.change else {
+            throw SessionError(.statement, .cantChangeRuntimeParam, "parameter \"\(setting.name)\" cannot be changed")
+        }
+        guard change(&changed, text) else {
+            throw SessionError(
+                .statement, .invalidParameterValue, "invalid value for parameter \"\(setting.name)\": \"\(text.prefix(200))\"",
+                hint: setting.choices.isEmpty
+                    ? "\(setting.summary) The current value is \(setting.text(self))."
+                    : "Available values: \(setting.choices.joined(separator: "; ")).")
+        }
+        return changed
+    }
+}
