@@ -100,6 +100,7 @@ enum SeriesFunctions {
             "The times from the first to the second, by the third."
         ) { arguments, count, validity, errors in
             let values = ColumnBuilder(type: type)
+            let zone: TimeZone? = TextStyle.current?.zone
             var inputs: [Int32] = []
             for row in 0..<count where validity?.isValid(row) ?? true {
                 let (first, last) = (
@@ -124,7 +125,7 @@ enum SeriesFunctions {
                         break
                     }
                     made.append(time)
-                    current = Calendar.add(step, to: time)
+                    current = if let zone { zone.add(step, to: time) } else { Calendar.add(step, to: time) }
                 }
                 for time in made { values.append(time) }
                 inputs.append(contentsOf: repeatElement(Int32(row), count: made.count))

@@ -82,7 +82,7 @@ package enum TableFunctionRegistry {
     private static let byName: [String: [TableFunction]] = Dictionary(
         grouping: all.dropLast(planned.count), by: \.name)
 
-    package static func function(key: String) -> TableFunction? { byKey[key] }
+    package static func function(key: String) -> TableFunction? { byKey[key] ?? ZonedFunctions.tableFunction(key: key) }
 
     package static func candidates(named name: String) -> [TableFunction] { byName[name] ?? [] }
 

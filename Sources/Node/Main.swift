@@ -25,7 +25,7 @@ struct Dataprism: AsyncParsableCommand {
         ])
 
     /// The text of `--version`.
-    static let build = "dataprism 0.3.0"
+    static let build = "dataprism \(SessionSettings.release)"
 
     /// Parses the arguments and runs the command. A failure prints one clear line and exits with a code other than
     /// zero.

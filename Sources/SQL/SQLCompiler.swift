@@ -10,6 +10,12 @@ package struct ParsedStatement: Sendable {
     let map: SourceMap
     /// Whether it was built from values. It is bound in no time, so it needs none of the compiler's threads.
     package var isPlain = false
+    /// The zone in which its times are read and its functions work.
+    package var style: TextStyle = TextStyle.standard
+    /// For one binding of a prepared statement.
+    package var parameters: Parameters?
+    /// For one run of a prepared statement.
+    package var kept: (plan: KeptPlan, values: [Datum])?
     /// Set for the statements of cursors and for COPY.
     package var transfer: Transfer?
 
@@ -76,9 +82,9 @@ package enum SQLCompiler {
     }
 
     /// Splits the text into statements and parses each. Throws the first error. `arguments` replace `$1` and so on, and
-    /// are never read as SQL. `own` are the statements that are known besides PostgreSQL's.
+    /// are never read as SQL; with nil, the parameters stay. `own` are the statements that are known besides PostgreSQL's.
     package static func parse(
-        _ text: String, arguments: [String?] = [], own: [any OwnStatement.Type] = definitions
+        _ text: String, arguments: [String?]? = [], own: [any OwnStatement.Type] = definitions
     ) throws(SQLError) -> [ParsedStatement] {
         let bytes = Array(text.utf8)
         var statements: [ParsedStatement] = []
@@ -117,8 +123,10 @@ package enum SQLCompiler {
     ) throws(SQLError) -> BoundStatement {
         let binder = StatementBinder(catalog: catalog, connectors: connectors, text: statement.text, clock: clock)
         do throws(Failure) {
-            if statement.isPlain { return try binder.bind(statement.syntax) }
-            return try DeepStack.run { () throws(Failure) in try binder.bind(statement.syntax) }
+            func bind() throws(Failure) -> BoundStatement {
+                try statement.binding { () throws(Failure) in try binder.bind(statement.syntax) }
+            }
+            return statement.isPlain ? try bind() : try DeepStack.run(bind)
         } catch {
             throw statement.map.error(error)
         }

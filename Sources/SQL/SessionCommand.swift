@@ -1,15 +1,20 @@
+package import Dataflow
+
 /// A statement about the session, not about relations.
-package enum SessionCommand: Hashable, Sendable {
+package enum SessionCommand: Sendable {
     case transaction(TransactionCommand)
     /// All of its work is in ``ParsedStatement/transfer``.
     case transfer
     /// nil means the default.
-    case set(name: String, String?)
-    case resetAll
+    case set(name: String, String?, isLocal: Bool)
+    /// nil means all.
+    case reset(name: String?)
+    case discardAll
+    /// It concerns what a session never has here, such as temporary tables.
+    case nothing(tag: String)
     /// The statement's text, with `$1` and so on for its arguments.
-    case prepare(name: String, text: String)
-    /// Arguments are texts, as drivers send them. Their type depends on their place.
-    case execute(name: String, [String?])
+    case prepare(name: String, text: String, types: [ColumnSchema])
+    case execute(name: String, [ExpressionSyntax])
     /// nil means all.
     case deallocate(name: String?)
 }

@@ -10,52 +10,33 @@ extension SQLSession {
         switch command {
         case .transaction(let command): return try await execute(command)
         case .transfer: return StatementResult(.skipped)
-        case .set(let name, let text):
-            guard let setting = Setting.named(name) else {
-                throw SessionError(
-                    .statement, .undefinedObject, "unrecognized configuration parameter \"\(name)\"",
-                    hint: "The parameters are \(Setting.all.map(\.name).joined(separator: ", ")).")
-            }
-            guard setting.change(&settings, text) else {
-                throw SessionError(
-                    .statement, .invalidParameterValue, "invalid value for parameter \"\(name)\": \"\(text ?? "")\"",
-                    hint: "The current value is \(setting.text(settings)).")
-            }
-            return StatementResult(.session(text == nil ? "RESET" : "SET"))
-        case .resetAll:
-            for setting in Setting.all { _ = setting.change(&settings, nil) }
+        case .set(let name, let text, let isLocal):
+            try set(name, to: text, isLocal: isLocal)
+            let isIdle: Bool = isLocal && !isInTransaction
+            return StatementResult(.session("SET"), notice: isIdle ? "SET LOCAL can only be used in transaction blocks" : nil)
+        case .reset(let name):
+            if let name { try set(name, to: nil, isLocal: false) } else { resetSettings() }
             return StatementResult(.session("RESET"))
-        case .prepare(let name, let text):
-            guard prepared[name] == nil else {
-                throw SessionError(
-                    .statement, .duplicatePreparedStatement, "prepared statement \"\(name)\" already exists")
+        case .discardAll:
+            guard !isInTransaction else {
+                throw SessionError(.statement, .activeSQLTransaction, "DISCARD ALL cannot run inside a transaction block")
             }
-            guard prepared.count < Self.preparedMax else {
-                throw SessionError(
-                    .statement, .programLimitExceeded,
-                    "the session has \(Self.preparedMax) prepared statements already",
-                    hint: "DEALLOCATE ALL removes them.")
-            }
-            prepared[name] = text
+            resetSettings()
+            prepared.removeAll()
+            return StatementResult(.session("DISCARD ALL"))
+        case .nothing(let tag): return StatementResult(.session(tag))
+        case .prepare(let name, let text, let types):
+            try await prepare(text, named: name, types: types)
             return StatementResult(.session("PREPARE"))
-        case .execute(let name, let arguments):
-            guard let text = prepared[name] else { throw Self.notPrepared(name) }
-            var statements = try await statements(text, arguments)
-            guard let result = try await statements.next() else {
-                preconditionFailure("a prepared text is a statement")
-            }
-            return result
+        case .execute(let name, let arguments): return try await execute(named: name, arguments)
         case .deallocate(let name):
             guard let name else {
-                prepared = [:]
+                prepared.removeAll()
                 return StatementResult(.session("DEALLOCATE ALL"))
             }
-            guard prepared.removeValue(forKey: name) != nil else { throw Self.notPrepared(name) }
+            _ = try statement(named: name)
+            deallocate(name)
             return StatementResult(.session("DEALLOCATE"))
         }
-    }
-
-    static func notPrepared(_ name: String) -> SessionError {
-        SessionError(.statement, .invalidSQLStatementName, "prepared statement \"\(name)\" does not exist")
     }
 }

@@ -15,10 +15,10 @@ extension SQLSession {
     /// Every statement passes here, and is refused unless the client may run it now.
     func bind(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
         rights = try await platform.caller.rights()
-        guard let rights else { return try await compile(statement, catalog) }
+        guard let rights else { return try await plan(statement, catalog) }
         let bound: BoundStatement
         do {
-            bound = try await compile(statement, catalog.limited(to: rights))
+            bound = try await plan(statement, catalog.limited(to: rights))
         } catch {
             guard error.code == .insufficientPrivilege else { throw error }
             let action: String = statement.isQuery ? "query" : statement.isInsert ? "insert" : "statement"
@@ -31,9 +31,12 @@ extension SQLSession {
         return permitted
     }
 
-    func compile(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
+    func compile(_ given: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
+        var styled: ParsedStatement = given
+        styled.style = settings.style.forPlans
+        let statement: ParsedStatement = styled
         let connectors = platform.coordinator.connectors.descriptions
-        let catalog: Catalog = catalog.with(SystemTable.objects)
+        let catalog: Catalog = settings.applied(to: catalog).with(SystemTable.objects)
         return try await compile(bytes: statement.isPlain ? nil : statement.text.utf8.count) { () throws(SQLError) in
             try SQLCompiler.bind(
                 statement, catalog: catalog, connectors: connectors,

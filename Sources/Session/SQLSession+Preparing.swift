@@ -19,6 +19,8 @@ struct Preparations {
     static let bytesMax: Int = 16 << 20
     static let recentMax: Int = 32
     static let recentBytesMax: Int = 4096
+
+    mutating func removeAll() { (named, bytes, recent) = ([:], 0, [:]) }
 }
 
 /// Prepared statements, for the protocol and for PREPARE and EXECUTE.
@@ -149,7 +151,7 @@ extension SQLSession {
         case "show": return try await execute([statement]).first?.rows?.columns
         case "explain": return Self.explanation([]).rows?.columns
         case "subscribe": return try await bind(statement, await catalogForDescribing()).columns
-        default: return words == ["create", "token"] ? CreateToken.columns : nil
+        default: return words == ["create", "token"] ? CreateToken.columns.map { ColumnSchema(name: $0.name, type: $0.type) } : nil
         }
     }
 

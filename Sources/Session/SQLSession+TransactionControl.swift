@@ -96,11 +96,10 @@ extension SQLSession {
             return StatementResult(.session("SET"), notice: notice)
         case .setDefault(let modes):
             let before: TransactionModes = settings.transactionModes
+            willChangeSettings()
             settings.transactionModes = TransactionModes(
                 isolation: modes.isolation ?? before.isolation, isReadOnly: modes.isReadOnly ?? before.isReadOnly)
-            transaction?.endings.append { session, isCommitted in
-                if !isCommitted { session.settings.transactionModes = before }
-            }
+            history.lasting?.transactionModes = settings.transactionModes
             return StatementResult(.session("SET"))
         }
     }

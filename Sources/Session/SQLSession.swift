@@ -60,12 +60,11 @@ package actor SQLSession {
     var transaction: Transaction?
     /// Whether a statement outside of a transaction begins an implicit one.
     var beginsImplicitly: Bool = false
-    var prepared: [String: String] = [:]
+    var prepared: Preparations = Preparations()
+    var history: SettingsHistory
 
     /// The most bytes of a text.
     package static let textBytesMax = 1 << 20
-    /// The most prepared statements of a session.
-    static let preparedMax = 1000
     /// How often a change is tried again because another one came first.
     static let conflictsMax = 20
     /// How long a query waits for the news that a name stands for another relation.
@@ -86,13 +85,14 @@ package actor SQLSession {
         use = shared.use
         queries = shared.queries
         self.settings = settings
+        history = SettingsHistory(initial: settings)
     }
 
     // MARK: Statements
 
     /// Cuts a text into statements, and puts the arguments in place of `$1` and so on. A statement runs when its result
     /// is asked for.
-    package func statements(_ text: String, _ arguments: [String?] = []) async throws(SessionError) -> StatementResults
+    package func statements(_ text: String, _ arguments: [String?]? = []) async throws(SessionError) -> StatementResults
     {
         guard text.utf8.count <= Self.textBytesMax else {
             throw SessionError(
@@ -143,11 +143,7 @@ package actor SQLSession {
     ) async throws(SessionError) -> [StatementResult] {
         text = first.text
         if let command = first.command { return [try await execute(command)] }
-        if let name = first.shownName, let setting = Setting.named(name), await platform.catalog().0[named: name] == nil
-        {
-            let column = ColumnSchema(name: setting.name, type: .text)
-            return [StatementResult(.rows(Rows([column], [[.text(setting.text(settings))]]), of: .show))]
-        }
+        if let name: String = first.shownName, let shown: StatementResult = await show(setting: name) { return [shown] }
         guard let transaction else { return try await executeAtOnce(statements, first) }
         return [try await execute(first, in: transaction)]
     }

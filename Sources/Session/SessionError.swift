@@ -23,6 +23,16 @@ package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible 
     package var position: Int?
     package var detail: String?
     package var hint: String?
+    /// The objects that it is about.
+    package var schema: String?
+    package var table: String?
+    package var column: String?
+    package var dataType: String?
+    package var constraint: String?
+    /// Where it happened, such as the line of a COPY.
+    package var context: String?
+    /// PostgreSQL's function that reports it. Only set where drivers look at it.
+    package var routine: String?
 
     package init(_ origin: Origin, _ code: SQLState, _ message: String, hint: String? = nil) {
         self.origin = origin

@@ -23,8 +23,8 @@ package struct SessionSettings: Sendable {
     package var style: TextStyle = TextStyle.standard
     /// The schemas in which names are looked up, in order. `$user` stands for the user's name.
     package var searchPath: [String] = ["$user", "public"]
-    /// Whether a table that is dropped and created again gets its old records back.
-    package var keepsDroppedRecords: Bool = true
+    /// Whether a table that is dropped and created again leaves out its old records.
+    package var emptiesNewTables: Bool = false
     /// The modes with which transactions begin.
     var transactionModes: TransactionModes = TransactionModes()
     /// Those of the running transaction. Only ``SQLSession/shownSettings`` has them.
@@ -43,6 +43,16 @@ package struct SessionSettings: Sendable {
     /// Whether `client_min_messages` lets notices through, and warnings.
     package var showsNotices: Bool { !["warning", "error"].contains(texts["client_min_messages"]) }
     package var showsWarnings: Bool { texts["client_min_messages"] != "error" }
+
+    /// The schemas of the search path.
+    var schemas: [String] { searchPath.map { $0 == "$user" ? user : $0 } }
+
+    /// The catalog as the session's statements see it.
+    func applied(to given: Catalog) -> Catalog {
+        var catalog: Catalog = given
+        (catalog.searchPath, catalog.emptiesNewTables) = (schemas, emptiesNewTables)
+        return catalog
+    }
 
     /// The value as SHOW gives it. nil if there is no such setting.
     func text(of name: String) -> String? { Setting.named(name)?.text(self) ?? texts[name.lowercased()] }

@@ -112,7 +112,7 @@ extension OperatorKind {
     /// Whether the result for a row depends neither on other rows nor on which worker computes it.
     fileprivate var looksAtRowsAlone: Bool {
         switch self {
-        case .filter, .project: !expressions.contains(where: \.callsSystem)
+        case .filter, .project: !expressions.contains { $0.callsSystem || $0.sleeps }
         default: false
         }
     }

@@ -6,8 +6,14 @@ enum TemplateFunctions {
         timestamp(.timestamp, "The time by a template of YYYY, MM, DD, HH24, MI, SS, MS, US, Mon, Day and so on.") {
             TemplateFields(timestamp: $0)
         },
-        timestamp(.timestamptz, "The time in UTC by a template, as a timestamp's; TZ is UTC.") {
-            TemplateFields(timestamp: $0, zoneName: "UTC")
+        timestamp(.timestamptz, "The time in the session's zone by a template, as a timestamp's.") { time in
+            guard let zone: TimeZone = TextStyle.current?.zone, let local: Int64 = zone.local(time) else {
+                return TemplateFields(timestamp: time, zoneName: "UTC")
+            }
+            let seconds: Int = Int((local - time) / 1_000_000)
+            var fields: TemplateFields = TemplateFields(timestamp: local, zoneName: zone.abbreviation(ofOffset: seconds))
+            fields.zoneSeconds = seconds
+            return fields
         },
         RowKernels.bytes(
             "to_char", [.interval, .text], "The interval by a template, as a time's.", state: { TemplateCache(.time) }
@@ -32,7 +38,7 @@ enum TemplateFunctions {
         number(.double) { (row, template) throws(RowFailure) in try double(row.double(0), template, digits: 15) },
         RowKernels.value(
             "to_timestamp", [.text, .text], .timestamptz,
-            "The time that a text names, read by a template; a text without a zone is in UTC.",
+            "The time that a text names, read by a template; a text without a zone is in the session's.",
             state: { TemplateCache(.time) }
         ) { (row, cache) throws(RowFailure) -> Int64? in
             let (fields, zone) = try TimeReader.read(row.text(0), cache.nodes(row.text(1)))
@@ -41,7 +47,9 @@ enum TemplateFunctions {
             guard let midnight = Calendar.timestamp(date) else { throw .timestampRange }
             let (sum, overflow) = midnight.addingReportingOverflow(clock + Int64(fields.microsecond))
             guard !overflow, sum >= Calendar.earliest, sum != Timestamp.infinity else { throw .timestampRange }
-            return sum
+            guard zone == nil, let own: TimeZone = TextStyle.current?.zone else { return sum }
+            guard let instant: Int64 = own.instant(sum) else { throw .timestampRange }
+            return instant
         },
         RowKernels.value(
             "to_date", [.text, .text], .date, "The date that a text names, read by a template.",

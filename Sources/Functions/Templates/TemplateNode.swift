@@ -165,6 +165,8 @@ struct TimeTextCache {
         }
         if known.contains(timestamp) { return out.append(text) }
         try TimeFormatter.append(fields(timestamp), templates.parsed, to: &out)
+        // Hours and days begin at other times in a zone.
+        guard TextStyle.current?.zone == nil else { return }
         let rest = timestamp % unit
         let start = timestamp - (rest < 0 ? rest + unit : rest)
         // The end of the last possible day does not fit into 64 bits.

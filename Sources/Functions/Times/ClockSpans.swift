@@ -11,6 +11,9 @@ package struct ClockCondition: Hashable, Sendable {
         case floor(Int64, from: Int64)
         /// Rounds down to the start of so many months: 1, 3 or 12.
         case floorMonths(Int)
+        /// From an instant to the time in the zone with this name, and back.
+        case local(String)
+        case instant(String)
     }
 
     /// How a row's time compares with the computed value: `<`, `<=`, `=`, `>=` or `>`.
@@ -35,6 +38,8 @@ package struct ClockCondition: Hashable, Sendable {
                 case .add(let interval): "add \(interval.months) \(interval.days) \(interval.microseconds)"
                 case .floor(let size, let origin): "floor \(size) \(origin)"
                 case .floorMonths(let count): "months \(count)"
+                case .local(let zone): "local " + zone.map { $0 == "," ? ";" : $0 }
+                case .instant(let zone): "instant " + zone.map { $0 == "," ? ";" : $0 }
                 }
             }).joined(separator: ",")
     }
@@ -57,6 +62,10 @@ package struct ClockCondition: Hashable, Sendable {
                             microseconds: numbers[2])))
             case ("floor", 2) where numbers[0] > 0: steps.append(.floor(numbers[0], from: numbers[1]))
             case ("months", 1) where numbers[0] > 0: steps.append(.floorMonths(Int(numbers[0])))
+            case ("local", _) where words.count == 2, ("instant", _) where words.count == 2:
+                let zone: String = String(words[1].map { $0 == ";" ? "," : $0 })
+                guard TimeZones.setting(zone) != nil else { return nil }
+                steps.append(words[0] == "local" ? .local(zone) : .instant(zone))
             default: return nil
             }
         }
@@ -106,6 +115,13 @@ package struct ClockCondition: Hashable, Sendable {
             let first = Int(TimeFields.floorToMultiple(Int64(months), Int64(count)))
             let isStart = first == months && fields.day == 1 && fields.microsecondsOfDay == 0
             return [(isStart ? time : midnight(ofMonth: first + count, day: 1), .max)]
+        case .local(let zone), .instant(let zone):
+            guard let (at, before, after) = TimeZones.setting(zone)?.change(near: time) else { return [] }
+            let sign: Int64 = step == .local(zone) ? -1 : 1
+            let (first, second): (Int64, Int64) = (moved(time, by: sign * before), moved(time, by: sign * after))
+            let border: Int64 = sign < 0 ? at : moved(at, by: after)
+            if first >= border { return [(max(border, second), .max)] }
+            return second <= border ? [(first, .max)] : [(first, border), (second, .max)]
         case .add(let interval):
             let days = Int64(interval.days) * Timestamp.microsecondsPerDay
             return reached(moved(moved(time, by: -interval.microseconds), by: -days), byMonths: Int(interval.months))

@@ -87,6 +87,7 @@ package enum TimeFields {
                 arguments[0].withText { offsets, bytes in
                     var reader = FieldReader()
                     var nulls: [Int] = []
+                    let zone: TimeZone? = TextStyle.current?.zone
                     func value(_ row: Int) throws(RowFailure) -> Decimal {
                         let name = TextKernels.slice(offsets, bytes, row)
                         let field = try reader.read(name, type)
@@ -101,11 +102,15 @@ package enum TimeFields {
                             nulls.append(row)
                             return Decimal(0)
                         }
+                        let local: Int64 = field == .epoch ? time : zone?.local(time) ?? time
                         if field == .timezone {
-                            if type == .timestamptz { return Decimal(0) }
-                            throw unsupported(name, type)
+                            guard type == .timestamptz else { throw unsupported(name, type) }
+                            // After "timezone_" comes an h or an m.
+                            let seconds: Int64 = (local - time) / 1_000_000
+                            if name.count < 10 { return Decimal(seconds) }
+                            return Decimal(name[name.startIndex + 9] | 0x20 == UInt8(ascii: "h") ? seconds / 3600 : seconds / 60 % 60)
                         }
-                        guard let value = part(field, of: time) else { throw .numericOverflow }
+                        guard let value = part(field, of: local) else { throw .numericOverflow }
                         return value
                     }
                     let column =
@@ -291,11 +296,13 @@ package enum TimeFields {
     private static let zonedTruncation: [ScalarFunction] = [
         RowKernels.value(
             "date_trunc", [.text, .timestamptz], .timestamptz,
-            "The start of the hour, day, month, … in UTC that the time lies in.", state: { FieldReader() }
-        ) { (row, reader) throws(RowFailure) -> Int64? in
+            "The start of the hour, day, month, … in the session's zone that the time lies in.",
+            state: { (fields: FieldReader(), zone: TextStyle.current?.zone) }
+        ) { (row, state) throws(RowFailure) -> Int64? in
             let time = row.bigint(1)
             if !Calendar.isFinite(time) { return time }
-            let field = try reader.read(row.text(0), .timestamptz)
+            let field = try state.fields.read(row.text(0), .timestamptz)
+            if let zone: TimeZone = state.zone { return try truncated(time, field, row.text(0), in: zone) }
             return try truncated(time, field, row.text(0), .timestamptz)
         },
         RowKernels.value(
@@ -307,15 +314,18 @@ package enum TimeFields {
             if !Calendar.isFinite(time) { return time }
             let zone = try readers.zones.zone(row.text(2))
             let field = try readers.fields.read(row.text(0), .timestamptz)
-            guard let local = zone.local(time) else { throw .timestampRange }
-            let start = try truncated(local, field, row.text(0), .timestamptz)
-            // Units shorter than a day use the offset of the time itself, so that an hour that occurs twice stays two
-            // hours.
-            let result = field.isWithinDay ? start - (local - time) : zone.instant(start)
-            guard let result, result >= Calendar.earliest else { throw .timestampRange }
-            return result
+            return try truncated(time, field, row.text(0), in: zone)
         },
     ]
+
+    private static func truncated(_ time: Int64, _ field: Field, _ name: TextKernels.Bytes, in zone: TimeZone) throws(RowFailure) -> Int64 {
+        guard let local = zone.local(time) else { throw .timestampRange }
+        let start = try truncated(local, field, name, .timestamptz)
+        // Units shorter than a day use the offset of the time itself, so that an hour that occurs twice stays two hours.
+        let result = field.isWithinDay ? start - (local - time) : zone.instant(start)
+        guard let result, result >= Calendar.earliest else { throw .timestampRange }
+        return result
+    }
 
     private static let truncation: [ScalarFunction] = [
         ScalarFunction(

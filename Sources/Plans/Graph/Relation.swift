@@ -49,6 +49,10 @@ package struct Relation: Hashable, Sendable, Codable {
     package var dependencies: [RelationID]
     /// For an inlined view, what the names in its statement stood for when it was created. nil if they are the ids.
     package var bindings: [String: RelationID]?
+    /// For a view, the time zone in which it was created. nil for UTC.
+    package var zone: String?
+    /// For a view, whether `01/02/2024` was in February when it was created. nil for no.
+    package var readsDayFirst: Bool?
     /// The statement as the user wrote it. A new name replaces the relation's own.
     package var statement: String
     /// Its place in the order of creation, which the control log's fold sets.

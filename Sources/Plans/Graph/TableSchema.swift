@@ -7,6 +7,8 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     package var isNullable: Bool
     /// The value if a record or an INSERT does not give one. now() is the record's append time.
     package var defaultValue: Expression?
+    /// A default that is random. Only INSERT and COPY use it: they draw the value, and store it in the record.
+    package var drawnDefault: Expression?
     /// For an answer's column of a type of PostgreSQL's catalogue, such as `oid` or `name[]`: the OID of that type, or of
     /// its elements. ``type`` then only holds the values. It is never stored.
     package var alias: UInt32?
@@ -31,7 +33,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     package var typeName: String { TypeModifier.describe(type, modifier) }
 
     private enum CodingKeys: String, CodingKey {
-        case name, type, modifier, isNullable, defaultValue
+        case name, type, modifier, isNullable, defaultValue, drawnDefault
         /// The key that columns of the first releases had instead of a modifier.
         case numeric
     }
@@ -43,6 +45,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
         isNullable = try container.decode(Bool.self, forKey: .isNullable)
         modifier = try container.decodeIfPresent(TypeModifier.self, forKey: .modifier)
         defaultValue = try container.decodeIfPresent(Expression.self, forKey: .defaultValue)
+        drawnDefault = try container.decodeIfPresent(Expression.self, forKey: .drawnDefault)
         if let numeric = try container.decodeIfPresent(NumericModifier.self, forKey: .numeric) {
             modifier = .numeric(numeric)
         }
@@ -55,6 +58,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
         try container.encode(isNullable, forKey: .isNullable)
         try container.encodeIfPresent(modifier, forKey: .modifier)
         try container.encodeIfPresent(defaultValue, forKey: .defaultValue)
+        try container.encodeIfPresent(drawnDefault, forKey: .drawnDefault)
     }
 }
 

@@ -36,13 +36,16 @@ enum Coercion {
         let from = bound.expression.type
         if from == type { return bound.expression }
         guard let cast = FunctionRegistry.cast(from: from, to: type), cast.context <= context else { return nil }
-        return ConstantFolding.fold(.call(cast.functionKey, [bound.expression], type: type))
+        return ConstantFolding.fold(.zoned(cast.functionKey, [bound.expression], type: type))
     }
 
     /// Reads an unknown literal as a type.
     static func literal(
         _ bound: Bound, as type: DataType, _ modifier: TypeModifier? = nil
     ) throws(Failure) -> Expression {
+        if let index: Int = bound.expression.parameterIndex, let parameters: Parameters = Parameters.current {
+            return parameters.deduce(index, at: bound.location, as: type, modifier)
+        }
         guard case .literal(.text(let text), _) = bound.expression else { return .literal(.null, type: type) }
         if type == .text { return .literal(.text(text), type: .text) }
         return .literal(try parse(text, as: type, modifier, at: bound.location), type: type)

@@ -14,6 +14,13 @@ enum ExpressionText {
         case .slot(let slot, let number, _): return "\(slot) #\(number)"
         case .literal(let datum, let type): return literal(datum, type)
         case .call(let key, let operands, let type):
+            if expression.parameterIndex != nil { return key }
+            if let (zone, plain) = ZonedFunctions.split(key) {
+                return bracketed("\(inner(.call(plain, operands, type: type))) IN ZONE \(quoted(zone.name))")
+            }
+            if VolatileFunctions.isVolatile(key: key), let name: Substring = key.functionName.split(separator: " ").last {
+                return "\(name)(\(operands.dropLast().map(inner).joined()))"
+            }
             let name = key.functionName
             if name.hasPrefix("cast_") { return "\(inner(operands[0]))::\(type.name)" }
             let list = { operands.map { text($0, names, isNested: false) }.joined(separator: ", ") }

@@ -46,13 +46,15 @@ enum ConstantFolding {
 
     /// The value of an expression without columns; nil if it fails.
     static func evaluate(_ expression: Expression) -> Expression? {
-        switch value(of: expression) {
+        if expression.readsParameters { return nil }
+        return switch value(of: expression) {
         case .success(let datum): .literal(datum, type: expression.type)
         case .failure: nil
         }
     }
 
-    /// Computes an expression without columns. An expression with columns fails.
+    /// Computes an expression without columns. An expression with columns fails. If it has parameters, the plan then
+    /// depends on their values.
     static func value(of expression: Expression) -> Result<Datum, RowError> {
         if let datum = expression.literalValue { return .success(datum) }
         guard expression.isConstant else {
@@ -61,6 +63,18 @@ enum ConstantFolding {
                     row: 0, code: .featureNotSupported, message: "an expression that is not a constant is not supported"
                 ))
         }
+        return drawn(expression)
+    }
+
+    /// The expression with the values of its parameters, for a place that needs a literal.
+    static func settled(_ expression: Expression) -> Expression {
+        guard expression.readsParameters, expression.isConstant, let parameters = Parameters.current else { return expression }
+        return foldAll(parameters.settled(expression))
+    }
+
+    /// Like ``value(of:)``, but the expression may be volatile.
+    static func drawn(_ given: Expression) -> Result<Datum, RowError> {
+        let expression: Expression = settled(given)
         guard !expression.readsClock else {
             return .failure(
                 RowError(row: 0, code: .featureNotSupported, message: "now() where a constant must be is not supported")
@@ -68,7 +82,9 @@ enum ConstantFolding {
         }
         do throws(GraphError) {
             var errors: [RowError] = []
-            let column = try CompiledExpression(expression).evaluate([], count: 1, errors: &errors)
+            let compiled: CompiledExpression = try CompiledExpression(expression)
+            // A call that depends on a zone names it.
+            let column: Column = TextStyle.standard.apply { compiled.evaluate([], count: 1, errors: &errors) }
             if let error = errors.first { return .failure(error) }
             return .success(column.datum(at: 0))
         } catch {

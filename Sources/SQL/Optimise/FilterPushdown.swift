@@ -11,10 +11,12 @@ enum FilterPushdown {
         switch plan {
         case .leaf, .values: return .filtered(plan, conditions)
         case .filter(let input, let condition):
-            return try push(OrFactoring.apply(condition).conjuncts + conditions, into: input)
+            let (below, above) = split(OrFactoring.apply(condition).conjuncts) { !$0.isVolatile }
+            return .filtered(try push(below + conditions, into: input), above)
         case .project(let input, let expressions):
-            let moved = conditions.flatMap { ConstantFolding.foldAll($0.substituting(expressions)).conjuncts }
-            return .project(try push(moved, into: input), expressions)
+            let (below, above) = split(conditions) { !$0.columnsUsed.contains { expressions[$0].isVolatile } }
+            let moved = below.flatMap { ConstantFolding.foldAll($0.substituting(expressions)).conjuncts }
+            return .filtered(.project(try push(moved, into: input), expressions), above)
         case .cross: return try JoinKeys.join(plan, conditions)
         case .join(let left, let right, let join): return try JoinPushdown.push(conditions, left, right, join)
         case .repeated(let input): return .repeated(try push(conditions, into: input))

@@ -19,7 +19,7 @@ struct LateValues {
 
     /// The condition goes below what waits: a row that it lets go must not fail first.
     private static func filtered(_ input: Plan, _ condition: Expression) -> Plan {
-        guard case .project(let inner, let outputs) = input else { return .filter(input, condition) }
+        guard case .project(let inner, let outputs) = input, !outputs.contains(where: \.isVolatile) else { return .filter(input, condition) }
         return .project(filtered(inner, condition.substituting(outputs)), outputs)
     }
 
@@ -58,7 +58,7 @@ struct LateValues {
             let late = Set(
                 expressions.indices.filter { index in
                     let value = expressions[index]
-                    return !read.contains(index) && value.mayFail
+                    return !read.contains(index) && value.mayFail && !value.isVolatile
                         && (takesDocuments || value.inputs.allSatisfy { !$0.isDocument || expressions.contains($0) })
                 })
             if late.isEmpty { return nil }

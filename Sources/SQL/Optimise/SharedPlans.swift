@@ -30,6 +30,8 @@ extension Plan {
     var keepsState: Bool {
         switch self {
         case .leaf, .values: false
+        // What was drawn once must not be drawn again.
+        case _ where expressions.contains(where: \.isVolatile): true
         case .filter, .project, .unionAll, .repeated, .shared: inputs.contains(where: \.keepsState)
         case .analytic(let input, .expand): input.keepsState
         case .cross, .join, .aggregate, .rowNumber, .topN, .analytic: true

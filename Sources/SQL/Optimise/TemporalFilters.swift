@@ -77,7 +77,8 @@ enum TemporalFilters {
 
     /// The steps that are applied to the clock, starting with now(). nil if one is unknown.
     private static func steps(_ clock: Expression) -> [ClockCondition.Step]? {
-        guard case .call(let key, let operands, _) = clock else { return nil }
+        guard case .call(let key, let operands, let type) = clock else { return nil }
+        if let (zone, plain) = ZonedFunctions.split(key) { return steps(plain, operands, type, in: zone) }
         let name = key.functionName
         if name == "now" { return [] }
         guard let place = operands.firstIndex(where: \.readsClock), let inner = Self.steps(operands[place]) else {
@@ -117,6 +118,22 @@ enum TemporalFilters {
             default: return nil
             }
         default: return nil
+        }
+    }
+
+    /// The steps of a call in a zone: those of the plain call, on the local time.
+    private static func steps(_ key: String, _ operands: [Expression], _ type: DataType, in zone: TimeZone) -> [ClockCondition.Step]? {
+        guard let time: Expression = operands.first(where: \.readsClock), let inner = steps(time),
+            let own = steps(.call(key, operands, type: type))?.dropFirst(inner.count)
+        else { return nil }
+        let (local, instant): (ClockCondition.Step, ClockCondition.Step) = (.local(zone.name), .instant(zone.name))
+        switch own.first {
+        case .add(let length):
+            let parts: [Interval] = [Interval(months: length.months), Interval(days: length.days)]
+            return inner + parts.filter { $0.span != 0 }.flatMap { [local, .add($0), instant] } + [.add(Interval(microseconds: length.microseconds))]
+        // An hour that occurs twice stays two hours.
+        case .floor(3_600_000_000, _): return inner + [.floor(3_600_000_000, from: -Int64(zone.offset(at: 1 << 31) % 3600) * 1_000_000)]
+        default: return inner + (time.type == .timestamptz ? [local] : []) + Array(own) + (type == .timestamptz ? [instant] : [])
         }
     }
 
@@ -279,8 +296,8 @@ extension ClockCondition.Step {
     fileprivate var isOfCalendar: Bool {
         switch self {
         case .add(let interval): interval.months != 0
-        case .floor(let size, _): size != Timestamp.microsecondsPerDay
-        case .floorMonths: true
+        case .floor(let size, let origin): size != Timestamp.microsecondsPerDay || origin != 0
+        case .floorMonths, .local, .instant: true
         }
     }
 }

@@ -6,18 +6,15 @@ extension StatementParser {
         guard rest.count > 3, begins("prepare"), !sees("PREPARE TRANSACTION") else { return try explainable(own) }
         rest.removeFirst()
         let name = try identifier(allowsKeywords: true)
-        guard take("AS") else {
-            throw .unsupported(
-                "a list of types in PREPARE", at: location,
-                hint: "Write the type where the argument is used: $1::integer.")
-        }
+        let types: [ColumnSchema] = try parameterTypes()
+        try expect("AS")
         // The statement is kept as text. But its errors must be reported now, not when it runs.
         let start = location
-        arguments = [String?](repeating: nil, count: Limits.argumentsMax)
+        arguments = nil
         if case .session = try explainable(own) {
             throw .unsupported("PREPARE of a statement about the session", at: start)
         }
-        return .session(.prepare(name: name, text: String(decoding: text[start...], as: UTF8.self)))
+        return .session(.prepare(name: name, text: String(decoding: text[start...], as: UTF8.self), types: types))
     }
 
     /// Parses a statement that was accepted before.

@@ -6,10 +6,10 @@ internal import Dataflow
 package struct StatementParser {
     let text: [UInt8]
     var rest: ArraySlice<Token>
-    /// The values of `$1` and so on.
-    var arguments: [String?]
+    /// The values of `$1` and so on. Without them, the parameters stay.
+    var arguments: [String?]?
 
-    init(_ text: [UInt8], _ tokens: [Token], arguments: [String?] = []) throws(Failure) {
+    init(_ text: [UInt8], _ tokens: [Token], arguments: [String?]? = []) throws(Failure) {
         try Limits.check(tokens, text: text)
         if let zero = text.firstIndex(of: 0) {
             throw Failure(.characterNotInRepertoire, "invalid byte sequence for encoding \"UTF8\": 0x00", at: zero)
@@ -93,7 +93,7 @@ package struct StatementParser {
         let before = self
         switch try expression(token.isString ? quotedCount : 2).kind {
         case .string(let text): return text
-        case .null: return ""
+        case .null, .parameter: return ""
         default: throw before.unexpected()
         }
     }
@@ -184,7 +184,7 @@ package struct StatementParser {
         return inside.count(before: []) + 2
     }
 
-    private func count(before stops: [String]) -> Int {
+    func count(before stops: [String]) -> Int {
         var depth = 0
         for index in rest.indices {
             let token = rest[index]

@@ -5,13 +5,13 @@ internal import Dataflow
 struct TreeReader {
     typealias Node = UnsafeMutablePointer<PgQuery__Node>
 
-    /// The values for `$1` and so on.
-    private let arguments: [String?]
+    /// The values for `$1` and so on. Without them, the parameters stay.
+    private let arguments: [String?]?
     private var depth = 0
     /// The collations that compare by bytes. Dataprism always does this.
     private static let collations: Set<String> = ["C", "POSIX", "ucs_basic", "default"]
 
-    init(arguments: [String?] = []) { self.arguments = arguments }
+    init(arguments: [String?]? = []) { self.arguments = arguments }
 
     // MARK: generic access
 
@@ -198,6 +198,7 @@ struct TreeReader {
         case PG_QUERY__NODE__NODE_SET_TO_DEFAULT: return .defaultValue
         case PG_QUERY__NODE__NODE_PARAM_REF:
             let number = Int(value.param_ref.pointee.number)
+            guard let arguments else { return .parameter(number) }
             guard (1...max(arguments.count, 1)).contains(number), !arguments.isEmpty else {
                 throw Failure(.undefinedParameter, "there is no parameter $\(number)", at: location)
             }

@@ -69,7 +69,7 @@ extension Expression {
         return used
     }
 
-    var isConstant: Bool { readsOnly() }
+    var isConstant: Bool { readsOnly() && !isVolatile }
 
     /// Whether nothing is read but slots of these kinds.
     func readsOnly(_ slots: Slot...) -> Bool {

@@ -15,6 +15,8 @@ package struct ExpressionSyntax: Sendable {
         /// Digits with a point, with an exponent, or too many for an integer.
         case number(String)
         case string(String)
+        /// `$1` and so on, in a prepared statement.
+        case parameter(Int)
         case unary(String, ExpressionSyntax)
         case binary(String, ExpressionSyntax, ExpressionSyntax)
         case and([ExpressionSyntax])

@@ -5,6 +5,7 @@ internal import SQL
 
 /// Its answer is the only place where the token's secret ever is.
 struct CreateToken: OwnStatement {
+    static let columns: [(name: String, type: DataType)] = [("id", .text), ("token", .text), ("expires", .timestamptz)]
     static let form: String = "CREATE TOKEN [name] [FOR user] [WITH (scope = 'role, …', expires = '90 days')]"
     private static let day: Int64 = Timestamp.microsecondsPerDay
     private var name: String = ""
@@ -55,7 +56,7 @@ struct CreateToken: OwnStatement {
             var result: StatementResult = try await context.change(
                 [.createToken(token)], needs: [.be(token.user)], tag: "CREATE TOKEN")
             result.effect = .shown(
-                [("id", .text), ("token", .text), ("expires", .timestamptz)],
+                Self.columns,
                 [[.text(token.id), .text(secret), .timestamptz(token.expires)]])
             if context.caller.client.identity == .anyone {
                 result.notice = "this node lets everybody in without a token, until there is a user: CREATE USER"

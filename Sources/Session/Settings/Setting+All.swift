@@ -31,10 +31,11 @@ extension Setting {
             (settings.searchPath, settings.texts["search_path"]) = (names, text)
             return true
         },
-        flag("keep_dropped_records", "Whether a table that is dropped and created again gets its old records back.") {
-            $0.keepsDroppedRecords
-        } set: {
-            $0.keepsDroppedRecords = $1
+        Setting(name: "recreated_tables", summary: "What a table has that is dropped and created again.", kind: .enum, choices: ["restored", "empty"]) {
+            $0.emptiesNewTables ? "empty" : "restored"
+        } change: { settings, text in
+            settings.emptiesNewTables = text.lowercased() == "empty"
+            return settings.emptiesNewTables || text.lowercased() == "restored"
         },
         choice(
             "client_min_messages", ["notice", "debug5", "debug4", "debug3", "debug2", "debug1", "log", "info", "warning", "error"],
@@ -129,6 +130,7 @@ extension Setting {
         constant("max_index_keys", "32", "The most columns that tools expect in an index."),
         constant("max_function_args", "100", "The most arguments of a function."),
         constant("max_prepared_transactions", "0", "There is no PREPARE TRANSACTION."),
+        constant("max_connections", "1000", "A number that pools can size themselves by."),
         constant("block_size", "8192", "The size of the pages in which tools count."),
         Setting(
             name: "is_superuser", summary: "Whether the user is an administrator.", kind: .bool,

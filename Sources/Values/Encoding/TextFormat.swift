@@ -11,6 +11,11 @@ package enum TextFormat {
     /// Appends the output text of a value in the form of ``Column/withRaw(_:_:)``.
     package static func append(_ type: DataType, _ raw: UnsafeRawBufferPointer, to text: inout [UInt8]) {
         switch type {
+        case .timestamptz, .double, .real, .bytea, .interval:
+            if TextStyle.current?.append(type, raw, to: &text) == true { return }
+        default: break
+        }
+        switch type {
         case .boolean: text.append(UInt8(ascii: ValueBytes.load(raw, as: UInt8.self) != 0 ? "t" : "f"))
         case .smallint: IntegerText.append(Int64(ValueBytes.load(raw, as: Int16.self)), to: &text)
         case .integer: IntegerText.append(Int64(ValueBytes.load(raw, as: Int32.self)), to: &text)

@@ -1,5 +1,5 @@
-/// The text of dates, times, timestamps and intervals, for input and output. It uses DateStyle ISO, IntervalStyle
-/// postgres and TimeZone UTC.
+/// The text of dates, times, timestamps and intervals, for input and output. It uses DateStyle ISO and IntervalStyle
+/// postgres.
 package enum TimeText {
     package static func append(timestamp value: Int64, to text: inout [UInt8]) {
         if value == Timestamp.infinity { return text.append(contentsOf: "infinity".utf8) }
@@ -11,14 +11,21 @@ package enum TimeText {
         if fields.year <= 0 { text.append(contentsOf: " BC".utf8) }
     }
 
-    /// In UTC: `2024-01-02 03:04:05+00`.
-    package static func append(timestamptz value: Int64, to text: inout [UInt8]) {
+    /// `2024-01-02 03:04:05+00`. Without a zone, it is in UTC.
+    package static func append(timestamptz value: Int64, in zone: TimeZone? = nil, to text: inout [UInt8]) {
         guard Calendar.isFinite(value) else { return append(timestamp: value, to: &text) }
-        let fields = Calendar.fields(value)
+        let local: Int64 = zone?.local(value) ?? value
+        let fields = Calendar.fields(local)
         append(year: fields.year, month: fields.month, day: fields.day, to: &text)
         text.append(UInt8(ascii: " "))
         appendClock(fields.microsecondsOfDay, to: &text)
-        text.append(contentsOf: "+00".utf8)
+        let seconds: Int = Int(abs(local - value) / 1_000_000)
+        text.append(UInt8(ascii: local < value ? "-" : "+"))
+        IntegerText.append(seconds / 3600, width: 2, to: &text)
+        for size in [60, 1] where seconds % (size * 60) != 0 {
+            text.append(UInt8(ascii: ":"))
+            IntegerText.append(seconds / size % 60, width: 2, to: &text)
+        }
         if fields.year <= 0 { text.append(contentsOf: " BC".utf8) }
     }
 

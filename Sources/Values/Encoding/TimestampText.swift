@@ -33,14 +33,16 @@ enum TimestampText {
         return try timestamp(date, read.time ?? 0)
     }
 
-    /// A time without a zone is in UTC.
+    /// A time without a zone is in that of ``TextStyle/current``, or else in UTC.
     static func parseZoned(_ text: UnsafeBufferPointer<UInt8>, isRecord: Bool = false) throws(TimeTextError) -> Int64 {
-        if let value = plain(text) { return value }
+        let own: TimeZone? = isRecord ? nil : TextStyle.current?.zone
+        if own == nil, let value = plain(text) { return value }
         let read = try read(text, isRecord: isRecord)
         if let special = read.special { return special }
         guard let date = read.date else { throw .syntax }
         let local = try timestamp(date, read.time ?? 0)
-        let value = read.zone.map { $0.instant(local) } ?? TimeZone.moved(local, by: -read.offset)
+        let zone: TimeZone? = read.zone ?? (read.offset == nil ? own : nil)
+        let value = zone.map { $0.instant(local) } ?? TimeZone.moved(local, by: -(read.offset ?? 0))
         guard let value else { throw .timestampRange }
         return value
     }
@@ -75,7 +77,7 @@ enum TimestampText {
         var date: Calendar.Fields?
         var time: Int64?
         /// Seconds east of Greenwich, unless a zone is named.
-        var offset = 0
+        var offset: Int?
         var zone: TimeZone?
     }
 
@@ -181,6 +183,7 @@ enum TimestampText {
                 // Month, day, year.
                 guard separator == UInt8(ascii: "/"), thirdWidth >= 3 else { throw .syntax }
                 (year, month, day) = (third, first, second)
+                if TextStyle.current?.readsDayFirst == true { swap(&month, &day) }
             }
         } else {
             guard width == 8 else { throw .syntax }
@@ -230,7 +233,7 @@ enum TimestampText {
         var isBC = false
         var isAfternoon: Bool?
         /// Seconds east of Greenwich, unless a zone is named.
-        var offset = 0
+        var offset: Int?
         var zone: TimeZone?
 
         mutating func read(_ scanner: inout TimeScanner, takesZone: Bool) throws(TimeTextError) {
@@ -248,8 +251,7 @@ enum TimestampText {
                     parts[index] = part.value
                 }
                 guard parts[0] <= 15, parts[1] <= 59, parts[2] <= 59 else { throw .zone }
-                offset = (parts[0] * 60 + parts[1]) * 60 + parts[2]
-                if isWest { offset = -offset }
+                offset = ((parts[0] * 60 + parts[1]) * 60 + parts[2]) * (isWest ? -1 : 1)
                 return
             }
             switch scanner.letters() {

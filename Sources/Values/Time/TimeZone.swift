@@ -7,6 +7,8 @@ package final class TimeZone: Sendable {
     private let offsets: [Int32]
     /// Whether the last 400 years of transitions repeat forever.
     private let repeats: Bool
+    /// The newest abbreviation for each offset.
+    private let abbreviations: [Int32: String]
 
     /// The Gregorian calendar's period, in seconds.
     private static let period: Int64 = 146_097 * 86_400
@@ -19,6 +21,7 @@ package final class TimeZone: Sendable {
         transitions = []
         offsets = [Int32(offset)]
         repeats = false
+        abbreviations = [:]
     }
 
     /// A zone that has only a rule. It has no daylight saving time before 1970.
@@ -28,6 +31,7 @@ package final class TimeZone: Sendable {
         transitions = changes.map(\.second)
         offsets = [Int32(rule.standard)] + changes.map(\.offset)
         repeats = !changes.isEmpty
+        abbreviations = [:]
     }
 
     /// The changes that a rule makes in ``ruleYears``, after a given second.
@@ -65,6 +69,36 @@ package final class TimeZone: Sendable {
         self.transitions = transitions
         self.offsets = offsets
         self.repeats = repeats
+        abbreviations = contents.abbreviations
+    }
+
+    package var isUTC: Bool { offsets.allSatisfy { $0 == 0 } }
+
+    /// Such as `CEST`. For a zone that is given by a rule, it is the name at the rule's start.
+    package func abbreviation(ofOffset offset: Int) -> String {
+        if let known: String = abbreviations[Int32(clamping: offset)] { return known }
+        return String(name.first == "<" ? name.dropFirst().prefix { $0 != ">" } : name.prefix { $0.isLetter })
+    }
+
+    /// Months and days move the local time. nil if the result is out of range.
+    package func add(_ interval: Interval, to time: Int64) -> Int64? {
+        var result: Int64? = time
+        for step in [Interval(months: interval.months), Interval(days: interval.days)] where step.months != 0 || step.days != 0 {
+            result = result.flatMap(local).flatMap { Calendar.add(step, to: $0) }.flatMap(instant)
+        }
+        return result.flatMap { Calendar.add(Interval(microseconds: interval.microseconds), to: $0) }
+    }
+
+    /// The offsets two days before and after an instant, and when the one becomes the other. All are microseconds.
+    package func change(near time: Int64) -> (at: Int64, before: Int64, after: Int64) {
+        var (low, high): (Int64, Int64) = (Self.second(time) - 2 * 86_400, Self.second(time) + 2 * 86_400)
+        let (before, after): (Int, Int) = (offset(at: low), offset(at: high))
+        guard before != after, time.magnitude < 1 << 62 else { return (time, Int64(before) * 1_000_000, Int64(before) * 1_000_000) }
+        while high - low > 1 {
+            let middle: Int64 = (low + high) / 2
+            if offset(at: middle) == before { low = middle } else { high = middle }
+        }
+        return (high * 1_000_000, Int64(before) * 1_000_000, Int64(after) * 1_000_000)
     }
 
     /// Moves a second by whole periods into the computed years; also returns by how much.
@@ -132,6 +166,7 @@ private struct TZif {
     /// One more than there are transitions: the first applies before all of them.
     var offsets: [Int32] = []
     var footer = ""
+    var abbreviations: [Int32: String] = [:]
 
     init?(_ bytes: [UInt8]) {
         func word(_ at: Int) -> Int {
@@ -158,9 +193,17 @@ private struct TZif {
         }
         guard let initial = offset(0) else { return nil }
         offsets = [initial]
+        var names: [Int32: String] = [:]
+        defer { abbreviations = names }
+        func note(_ type: Int, _ offset: Int32) {
+            let start: Int = types + second.types * 6 + Int(bytes[types + type * 6 + 5])
+            names[offset] = String(decoding: bytes.dropFirst(start).prefix { $0 != 0 }, as: UTF8.self)
+        }
+        note(0, initial)
         for index in 0..<second.times {
             let high = Int64(word(times + index * 8)) << 32
             guard let value = offset(Int(bytes[indices + index])) else { return nil }
+            note(Int(bytes[indices + index]), value)
             transitions.append(high | Int64(word(times + index * 8 + 4)))
             offsets.append(value)
         }

@@ -46,6 +46,33 @@ package enum TimeZones {
         return TimeZone(name: text, rule: rule)
     }
 
+    /// Reads a zone as `SET TIME ZONE` does: a name, hours east of Greenwich, an interval, or a rule as POSIX writes
+    /// it. The zone's name reads as the same zone.
+    package static func setting(_ text: String) -> TimeZone? {
+        let upper: String = text.uppercased()
+        if upper == "UTC" { return TimeZone(name: upper, offset: 0) }
+        var seconds: Double? = Double(text).map { $0 * 3600 }
+        if upper.hasPrefix("INTERVAL '"), upper.hasSuffix("'"),
+            case .interval(let length)? = try? TextFormat.parse(String(text.dropFirst(10).dropLast()), as: .interval),
+            length.months == 0, length.days == 0
+        {
+            seconds = Double(length.microseconds) / 1e6
+        }
+        if let seconds {
+            guard seconds.magnitude < 168 * 3600 else { return nil }
+            let whole: Int = Int(seconds.magnitude)
+            let parts: [Int] = [whole / 3600] + [60, 1].filter { whole % ($0 * 60) != 0 }.map { whole / $0 % 60 }
+            let clock: String = parts.map { $0 < 10 ? "0\($0)" : "\($0)" }.joined(separator: ":")
+            return TimeZone(name: seconds < 0 ? "<-\(clock)>+\(clock)" : "<+\(clock)>-\(clock)", offset: Int(seconds))
+        }
+        if let zone: TimeZone = named(text) { return zone }
+        // The name becomes a part of the keys of functions.
+        guard text.utf8.count <= 100, abbreviations[text.lowercased()] == nil,
+            text.utf8.allSatisfy({ (0x2B...0x7A).contains($0) && $0 != UInt8(ascii: ";") })
+        else { return nil }
+        return zone(upper)
+    }
+
     /// Abbreviations with a fixed offset, in seconds east of Greenwich: PostgreSQL's default set.
     package static let abbreviations: [String: Int] = {
         let hours: [(String, Double)] = [

@@ -110,6 +110,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var tooManyArguments: SQLState { "54023" }
     package static var objectNotInPrerequisiteState: SQLState { "55000" }
     package static var objectInUse: SQLState { "55006" }
+    package static var cantChangeRuntimeParam: SQLState { "55P02" }
     package static var lockNotAvailable: SQLState { "55P03" }
     package static var queryCanceled: SQLState { "57014" }
     package static var adminShutdown: SQLState { "57P01" }

@@ -9,9 +9,7 @@ extension ExpressionBinder {
     ]
     static func isClock(_ call: CallSyntax) -> Bool { clocks.contains(call.name) && call.arguments.isEmpty }
 
-    private static let volatile: Set<String> = [
-        "random", "gen_random_uuid", "nextval", "pg_sleep", "setseed",
-    ]
+    private static let volatile: Set<String> = ["nextval", "setseed"]
 
     private static let otherClocks: Set<String> = [
         "clock_timestamp", "timeofday",
@@ -44,6 +42,7 @@ extension ExpressionBinder {
             let operand = try bind(call.arguments[0])
             return Bound(expression: .literal(.text(operand.typeName), type: .text), location: location)
         }
+        if let drawn: Bound = try volatileCall(call, location) { return drawn }
         if Self.volatile.contains(call.name) {
             throw .unsupported(
                 "function \(call.name)()", at: location,
@@ -88,7 +87,7 @@ extension ExpressionBinder {
             switch name {
             case "localtimestamp": .timestamp
             case "current_date": .date
-            // There is no time with time zone. This gives the time of day in UTC.
+            // There is no time with time zone. This gives the time of day in the session's zone.
             case "localtime", "current_time": .time
             default: .timestamptz
             }
@@ -135,7 +134,7 @@ extension ExpressionBinder {
             ? FunctionRegistry.candidates(named: name, for: operands.map(\.type)) : []
         switch Resolution.choose(candidates, operands.map(\.type), isOperator: false) {
         case .found(let function):
-            let expression = Expression.call(function.key, try arguments(operands, function), type: function.result)
+            let expression = Expression.zoned(function.key, try arguments(operands, function), type: function.result)
             try checkTemplate(expression, name, location)
             try checkPath(name, operands)
             return expression

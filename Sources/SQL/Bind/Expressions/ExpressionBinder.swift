@@ -80,6 +80,7 @@ final class ExpressionBinder {
         switch syntax.kind {
         case .null: return .unknown(nil, at: location)
         case .string(let text): return .unknown(text, at: location)
+        case .parameter(let number): return try Parameters.bound(number, at: location)
         case .call(let call): return try self.call(call, location)
         case .column(let qualifier, let name): return try column(qualifier, name, location)
         case .cast(let operand, let type): return try cast(operand, type, location)
@@ -250,7 +251,7 @@ final class ExpressionBinder {
         case .defaultValue: throw Failure(.syntaxError, "DEFAULT is not allowed in this context", at: location)
         case .star(let qualifier?): throw Self.refusal(ofWholeRow: qualifier, at: location)
         case .star: throw Failure(.syntaxError, "\"*\" is not allowed here", at: location)
-        case .null, .string, .call, .column, .cast, .nullIf, .field: preconditionFailure("bound by bind(_:)")
+        case .null, .string, .parameter, .call, .column, .cast, .nullIf, .field: preconditionFailure("bound by bind(_:)")
         }
     }
 
@@ -420,7 +421,7 @@ final class ExpressionBinder {
         switch Resolution.choose(candidates, operands.map(\.type), isOperator: true) {
         case .found(let function):
             try checkPath(symbol, operands)
-            return .call(function.key, try arguments(operands, function), type: function.result)
+            return .zoned(function.key, try arguments(operands, function), type: function.result)
         case .ambiguous:
             throw Failure(
                 .ambiguousFunction, "operator is not unique: \(signature(symbol, operands))", at: location,

@@ -7,7 +7,7 @@ extension Expression {
     /// Whether a row's columns are all that it reads.
     var readsRowAlone: Bool {
         if case .slot = self { return false }
-        return children.isEmpty ? !readsClock : children.allSatisfy(\.readsRowAlone)
+        return children.isEmpty ? !readsClock : !isVolatile && children.allSatisfy(\.readsRowAlone)
     }
 
     /// The value where the tests are true. If it may fail, it is NULL elsewhere.

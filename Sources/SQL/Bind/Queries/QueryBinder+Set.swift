@@ -114,9 +114,9 @@ extension QueryBinder {
     private static func open(_ column: Expression, in query: BoundQuery, _ index: Int) -> Bound {
         let location = query.columns[index].location
         if case .project(_, let expressions) = query.plan.unsorted, query.openColumns.contains(index),
-            let datum = expressions[index].literalValue
+            expressions[index].literalValue != nil || expressions[index].parameterIndex != nil
         {
-            return Bound(expression: .literal(datum, type: .text), isUnknown: true, location: location)
+            return Bound(expression: expressions[index], isUnknown: true, location: location)
         }
         return Bound(expression: column, location: location)
     }

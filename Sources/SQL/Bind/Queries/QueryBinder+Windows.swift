@@ -158,7 +158,7 @@ extension QueryBinder {
                 .datatypeMismatch, "the \(what) of a window must be type interval, not type \(bound.typeName)",
                 at: syntax.location)
         }
-        guard case .literal(.interval(let value), _) = size else {
+        guard case .literal(.interval(let value), _) = ConstantFolding.settled(size) else {
             throw Failure(.syntaxError, "the \(what) of a window must be a constant", at: syntax.location)
         }
         return value

@@ -122,6 +122,10 @@ package struct StatementBinder {
         try Self.checkName(name)
         var (deployment, lowering) = try compile()
         deployment.relation.schemaName = name.qualifier ?? Namespace.standard
+        if deployment.relation.schema == nil { deployment.relation.style = TextStyle.current ?? .standard }
+        if deployment.graph.nodes.contains(where: { $0.kind.expressions.contains(where: \.isVolatile) }) {
+            throw .volatile("a volatile function", at: nil)
+        }
         guard isExplained else { return .create(deployment, ifNotExists: ifNotExists) }
         let head = "View \(deployment.relation.name), inlined where it is named"
         guard let root = deployment.graph.nodes.last?.id ?? lowering.root else { return .explain([head]) }

@@ -133,6 +133,9 @@ enum TableBinder {
                     defaultValue: try column.defaultValue.flatMap { (syntax) throws(Failure) in
                         try defaultValue(syntax, of: column.name, type)
                     }))
+            if columns[columns.count - 1].defaultValue?.isVolatile == true {
+                columns[columns.count - 1].drawnDefault = columns[columns.count - 1].defaultValue.take()
+            }
         }
         return columns
     }
@@ -149,6 +152,8 @@ enum TableBinder {
                 at: syntax.location, hint: "You will need to rewrite or cast the expression.")
         }
         let fitted = Coercion.applying(type.modifier, to: assigned, isExplicit: false)
+        if fitted.sleeps { throw .unsupported("pg_sleep() in a default", at: syntax.location) }
+        if fitted.isVolatile { return fitted }
         switch ConstantFolding.value(of: fitted.at(clock: .timestamptz(0))) {
         case .success(let datum) where fitted.readsClock: return datum.isNull ? nil : fitted
         case .success(let datum):

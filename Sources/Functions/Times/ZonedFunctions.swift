@@ -1,0 +1,85 @@
+/// Functions whose values depend on a time zone. In the registry they work in UTC. A plan that was made in another zone
+/// calls them by a key that names that zone, so it gives the same rows wherever and whenever it runs.
+package enum ZonedFunctions {
+    private static let prefix: String = "zone "
+
+    /// `zone Europe/Berlin|date_trunc(text,timestamp with time zone)`.
+    package static func key(_ key: String, in zone: TimeZone) -> String { "\(prefix)\(zone.name)|\(key)" }
+
+    /// nil if the key names no zone that this machine has.
+    package static func split(_ key: String) -> (zone: TimeZone, key: String)? {
+        guard key.hasPrefix(prefix), let bar: String.Index = key.utf8.firstIndex(of: UInt8(ascii: "|")),
+            let zone: TimeZone = TimeZones.setting(String(key[..<bar].dropFirst(prefix.count)))
+        else { return nil }
+        return (zone, String(key[key.utf8.index(after: bar)...]))
+    }
+
+    /// Whether the zone makes a difference to a function.
+    package static func dependsOnZone(_ name: String, _ arguments: [DataType], _ result: DataType) -> Bool {
+        func isZoned(_ type: DataType) -> Bool { type == .timestamptz || (type.element ?? type.bound).map(isZoned) == true }
+        let takesTime: Bool = arguments.contains(where: isZoned)
+        switch name {
+        case "extract", "date_part", "age", "generate_series": return takesTime
+        case "date_trunc": return takesTime && arguments.count == 2
+        case "to_timestamp": return arguments.count == 2
+        case "make_timestamptz": return arguments.count == 6
+        case "+", "-": return result == .timestamptz
+        case "cast_fraction", "timezone": return false
+        default:
+            if name.hasPrefix("cast_") { return takesTime != isZoned(result) }
+            return takesTime && [.text, .json, .jsonb].contains(result)
+        }
+    }
+
+    static func function(key: String) -> ScalarFunction? {
+        guard let (zone, plain) = split(key), let base: ScalarFunction = FunctionRegistry.function(key: plain) else { return nil }
+        let style: TextStyle = TextStyle(zone: zone)
+        let kernel: ScalarFunction.Kernel = kernel(of: base, in: zone)
+        return ScalarFunction(base.name, base.arguments, base.result, isStrict: base.isStrict, base.documentation) {
+            arguments, count, validity, errors in style.apply { kernel(arguments, count, validity, &errors) }
+        }
+    }
+
+    static func tableFunction(key: String) -> TableFunction? {
+        guard let (zone, plain) = split(key), let base: TableFunction = TableFunctionRegistry.function(key: plain) else { return nil }
+        let style: TextStyle = TextStyle(zone: zone)
+        return TableFunction(base.name, base.arguments, base.columns, base.documentation) {
+            arguments, count, validity, errors in style.apply { base.kernel(arguments, count, validity, &errors) }
+        }
+    }
+
+    /// Kernels that are not named here take the zone from ``TextStyle/current``.
+    private static func kernel(of base: ScalarFunction, in zone: TimeZone) -> ScalarFunction.Kernel {
+        switch base.name {
+        case "cast_timestamp", "cast_date", "cast_time", "age":
+            return { arguments, count, validity, errors in
+                let locals: [Column] = arguments.map { moved($0, validity, &errors, by: zone.local) }
+                return base.kernel(locals, count, validity, &errors)
+            }
+        case "make_timestamptz", "cast_timestamptz" where base.arguments[0].storage != .bytes:
+            return { arguments, count, validity, errors in
+                let locals: Column = base.kernel(arguments, count, validity, &errors)
+                return moved(locals, validity, &errors, by: zone.instant)
+            }
+        case "+", "-":
+            let (time, isBack): (Int, Bool) = (base.arguments[0] == .interval ? 1 : 0, base.name == "-")
+            return RowKernels.value(base.name, base.arguments, .timestamptz, "") { (row) throws(RowFailure) -> Int64? in
+                let length: Interval? = isBack ? row.interval(1 - time).negated : row.interval(1 - time)
+                guard let length, let sum: Int64 = zone.add(length, to: row.bigint(time)) else { throw .timestampRange }
+                return sum
+            }.kernel
+        default: return base.kernel
+        }
+    }
+
+    private static func moved(
+        _ column: Column, _ validity: Validity?, _ errors: inout [RowError], by move: (Int64) -> Int64?
+    ) -> Column {
+        column.withValues(as: Int64.self) { times in
+            Kernels.rows(column.type, column.count, validity, &errors) { row throws(RowFailure) -> Int64 in
+                guard let time: Int64 = move(times[row]) else { throw .timestampRange }
+                return time
+            }
+        }
+    }
+}

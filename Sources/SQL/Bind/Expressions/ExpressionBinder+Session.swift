@@ -1,0 +1,61 @@
+internal import Dataflow
+
+/// Calls that depend on more than their operands: on chance, or on the session's time zone.
+extension ExpressionBinder {
+    /// nil if the function is not volatile.
+    func volatileCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
+        guard let function: ScalarFunction = VolatileFunctions.named(call.name) else { return nil }
+        if let queries, queries.mode == .maintained, !queries.allowsSystem {
+            throw .volatile("function \(call.name)()", at: location)
+        }
+        let operands: [Bound] = try bindAll(call.arguments)
+        guard operands.count == function.arguments.count - 1,
+            zip(operands, function.arguments).allSatisfy({ Coercion.isPossible(from: $0.type, to: $1) })
+        else {
+            throw Failure(
+                .undefinedFunction, "function \(callSignature(call.name, operands)) does not exist", at: location,
+                hint: "No function matches the given name and argument types. You might need to add explicit type casts.")
+        }
+        let place: Expression = .literal(.integer(Int32(clamping: location)), type: .integer)
+        return Bound(expression: .call(function.key, try arguments(operands, function) + [place], type: function.result), location: location)
+    }
+}
+
+extension Failure {
+    static func volatile(_ what: String, at location: Int?) -> Failure {
+        .unsupported(
+            "\(what) in a materialized view or a sink", at: location,
+            hint: "Views are functions of the log: what is random comes with the records.")
+    }
+}
+
+extension Expression {
+    /// A call in the zone of the statement, or of the view, that is being bound.
+    static func zoned(_ key: String, _ operands: [Expression], type: DataType) -> Expression {
+        .call(zonedKey(key, operands, type), operands, type: type)
+    }
+
+    static func zonedKey(_ key: String, _ operands: [Expression], _ type: DataType) -> String {
+        guard let zone: TimeZone = TextStyle.current?.zone,
+            ZonedFunctions.dependsOnZone(key.functionName, operands.map(\.type), type)
+        else { return key }
+        // Hours are the same everywhere, and the planner knows more about the plain functions.
+        let isPlain: Bool = operands.contains { operand in
+            switch (key.functionName, operand.literalValue) {
+            case ("+", .interval(let length)), ("-", .interval(let length)): length.months == 0 && length.days == 0
+            case ("date_trunc", .text(let unit)): ["second", "minute"].contains(unit.lowercased())
+            case ("extract", .text(let unit)), ("date_part", .text(let unit)): unit.lowercased() == "epoch"
+            default: false
+            }
+        }
+        return isPlain ? key : ZonedFunctions.key(key, in: zone)
+    }
+}
+
+extension Relation {
+    /// The style in which its statement was read.
+    var style: TextStyle {
+        get { zone == nil && readsDayFirst == nil ? .standard : TextStyle(zone: zone.flatMap(TimeZones.setting), readsDayFirst: readsDayFirst == true) }
+        set { (zone, readsDayFirst) = (newValue.zone?.name, newValue.readsDayFirst ? true : nil) }
+    }
+}
