@@ -15,14 +15,14 @@ package import Logging
     nonisolated let access: AccessControl
     let audit: AuditLog
     let generation: CurrentGeneration
-    let served: Served
+    nonisolated let served: Served
     let ticks: Ticks
     let appends: Appends
     let readers: SnapshotHolds
     let snapshots: Snapshots
     let sources: Sources
     let sourceTasks: SourceTasks
-    let reads: Reads
+    nonisolated let reads: Reads
     let sinks: Sinks
     let changes: CatalogChanges
     let checks: SnapshotChecks

@@ -11,9 +11,16 @@ package final class KeptPlan: Sendable {
         /// See ``Parameters/fixed``.
         package var fixed: [Int: Datum]
 
-        package init(_ bound: BoundStatement?, generation: Int, fixed: [Int: Datum]) {
+        /// Set if the statement is a look-up by key.
+        package var keyQuery: KeyQuery?
+
+        package init(_ bound: BoundStatement?, _ catalog: Catalog, generation: Int, fixed: [Int: Datum]) {
             (self.bound, self.generation, self.fixed) = (bound, generation, fixed)
+            guard case .query(let plan, let read)? = bound, read.count == 1, let relation: Relation = catalog[read[0]] else { return }
+            keyQuery = KeyQuery(plan, of: relation, parameter: \.parameterIndex)
         }
+
+        package func fits(_ values: [Datum]) -> Bool { fixed.allSatisfy { values[$0.key] == $0.value } }
     }
 
     package let parameters: [ColumnSchema]

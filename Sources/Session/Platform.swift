@@ -16,7 +16,7 @@ struct Platform: Sendable {
     func catalog() async -> (Catalog, version: Int64) { await coordinator.catalog() }
 
     /// The relations that queries can name.
-    func catalogForQueries() async -> Catalog { await coordinator.catalogForQueries() }
+    func catalogForQueries() async -> Catalog { await coordinator.currentCatalog() }
 
     func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
         let before: Catalog = await catalog().0

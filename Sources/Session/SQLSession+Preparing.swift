@@ -59,8 +59,9 @@ extension SQLSession {
 
     /// Runs a statement that is not empty. Each argument is NULL or has the type of its parameter.
     package func execute(_ known: PreparedStatement, arguments: [Datum]) async throws(SessionError) -> StatementResult {
-        guard var statement: ParsedStatement = known.statement else { return StatementResult(.skipped) }
         guard arguments.count == known.parameters.count else { throw Self.wrongCount(arguments.count, known) }
+        if let plan: KeptPlan = known.plan, let found: StatementResult = await lookUp(plan, arguments) { return found }
+        guard var statement: ParsedStatement = known.statement else { return StatementResult(.skipped) }
         if let plan: KeptPlan = known.plan {
             statement.kept = (plan, arguments)
         } else if !arguments.isEmpty {
@@ -123,7 +124,7 @@ extension SQLSession {
         }
         let plan: KeptPlan = KeptPlan(parameters: parameters, columns: bound.columns)
         if let fixed: [Int: Datum] = found.fixed, bound.given([]) != nil {
-            plan.entry = KeptPlan.Entry(bound, generation: generation(of: catalog), fixed: fixed)
+            plan.entry = KeptPlan.Entry(bound, catalog, generation: generation(of: catalog), fixed: fixed)
         }
         return PreparedStatement(text, statement, parameters: parameters, columns: plan.columns, plan: plan)
     }
@@ -162,7 +163,7 @@ extension SQLSession {
         guard let (kept, values) = given.kept else { return try await compile(given, catalog) }
         let generation: Int = generation(of: catalog)
         let entry: KeptPlan.Entry? = kept.entry.flatMap { $0.generation == generation ? $0 : nil }
-        if let entry, entry.fixed.allSatisfy({ values[$0.key] == $0.value }), let bound = entry.bound?.given(values) {
+        if let entry, entry.fits(values), let bound = entry.bound?.given(values) {
             return bound
         }
         var statement: ParsedStatement = given
@@ -181,12 +182,12 @@ extension SQLSession {
         }
         let bound: BoundStatement = if let made { made } else { try await compile(statement, catalog) }
         guard (kept.columns ?? []).describes(bound.columns ?? []) else { throw Self.changedResult }
-        kept.entry = KeptPlan.Entry(general, generation: generation, fixed: found.fixed ?? [:])
+        kept.entry = KeptPlan.Entry(general, catalog, generation: generation, fixed: found.fixed ?? [:])
         return bound
     }
 
     /// Catalogs that share their memory are compared in no time.
-    private func generation(of catalog: Catalog) -> Int {
+    func generation(of catalog: Catalog) -> Int {
         let isSame: Bool =
             prepared.basis.map {
                 $0.policy === rights?.policy && $0.style == settings.style && $0.searchPath == settings.searchPath

@@ -20,6 +20,8 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     private let condition: UnsafeMutablePointer<pthread_cond_t>
     private var jobs: [UnownedJob] = []
     private var isWoken = false
+    /// Whether the thread waits for work. It cannot go on without the mutex.
+    private var isAsleep: Bool = false
     private var isStopping = false
     private var isStopped = false
     private var stepper: (@Sendable () -> Bool)?
@@ -79,6 +81,17 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         pthread_mutex_unlock(mutex)
     }
 
+    /// Runs a short `body` in the executor's isolation but on the caller's thread, which spares waking the worker's.
+    /// nil if that is awake.
+    func borrowing<Value>(_ body: () -> Value) -> Value? {
+        pthread_mutex_lock(mutex)
+        defer { pthread_mutex_unlock(mutex) }
+        guard isAsleep else { return nil }
+        let own: UInt = threadID.exchange(UInt(pthread_self()), ordering: .relaxed)
+        defer { threadID.store(own, ordering: .relaxed) }
+        return body()
+    }
+
     /// Lets the dataflow go on, from within a job that takes long.
     func giveTurn() { turn?() }
 
@@ -131,6 +144,8 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     /// Waits until there may be something to do. The mutex must be locked, and is unlocked during the wait. If the wait
     /// is long, it returns free memory.
     private func pause(_ workSinceTrim: inout Int64) {
+        isAsleep = true
+        defer { isAsleep = false }
         guard workSinceTrim >= Self.trimmedWorkMin else {
             pthread_cond_wait(condition, mutex)
             return

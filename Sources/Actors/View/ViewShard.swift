@@ -258,6 +258,17 @@ package actor ViewShard {
         if let index = pinned.firstIndex(of: epoch) { pinned.remove(at: index) }
     }
 
+    /// The same as ``rows(asOf:key:types:)``. It stays on the caller's thread if the worker has nothing to do.
+    package nonisolated func find(asOf epoch: Epoch, key: [Column]) async -> [Delta]? {
+        if let rows: [Delta]? = executor.borrowing({ assumeIsolated { $0.rows(asOf: epoch, key: key) } }) { return rows }
+        return await rows(asOf: epoch, key: key)
+    }
+
+    private func rows(asOf epoch: Epoch, key: [Column]) -> [Delta]? {
+        guard keeps(epoch), table.findsByKey, key.elementsEqual(table.key, by: { $0.type == table.types[$1] }) else { return nil }
+        return table.rows(asOf: epoch.rawValue, key: key)
+    }
+
     /// The rows with a key, and maybe some others. nil if the epoch was forgotten, or if this is not the view's key.
     package func rows(asOf epoch: Epoch, key: [Datum], types: [DataType]) -> [Delta]? {
         guard keeps(epoch), table.findsByKey, key.count == types.count, types == table.key.map({ table.types[$0] })

@@ -59,7 +59,9 @@ internal import Logging
     /// Why the cluster refuses this process. nil if it does not.
     var refusal: String? { seat?.refusal }
     /// Whether an answer may be sent now: the node is alive, and has known the log's end within its lease.
-    var holdsLease: Bool { seat?.node.holdsLease(now: context.now) ?? true }
+    var holdsLease: Bool { holdsLease(at: context.now) }
+
+    func holdsLease(at time: Instant) -> Bool { seat?.node.holdsLease(now: time) ?? true }
 
     /// Why nothing is read, computed or written. nil unless a node of the generation was started with `--safe`.
     var pause: String? {

@@ -23,6 +23,7 @@ internal import Log
     private var stage = PipelineStatus.Phase.idle
     var throughput = Throughput()
     nonisolated let gate = CommitGate()
+    nonisolated let tickets: LookUpTickets = LookUpTickets()
     /// Queries see other relations than before.
     nonisolated let relationsChanged = Events<Void>()
     /// The driver has said what is committed. It need not be a newer epoch.
@@ -36,7 +37,9 @@ internal import Log
         self.control = control
         self.seat = seat
         self.generation = generation
+        control.accepted.listen(self) { served, _ in served.tickets.revoke() }
         seat.events.listen(self) { served, event in
+            served.tickets.revoke()
             if case .ended = event { served.isOutlived = served.serving != nil }
             if case .adopted = event, served.seat.pause != nil { served.forgetRows() }
         }
@@ -57,6 +60,7 @@ internal import Log
         guard seat.pause == nil else { return }
         let isChanged = serving?.activeSince != next.activeSince
         serving = next
+        tickets.revoke()
         isOutlived = false
         let oldest = context.now + -Self.keptTime
         retained = retained.filter { $0.value.since >= oldest }
@@ -148,6 +152,7 @@ internal import Log
     /// The node stops. Nothing more will be committed.
     func close() {
         stage = .stopped
+        tickets.revoke()
         gate.close()
     }
 

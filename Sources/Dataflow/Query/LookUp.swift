@@ -71,9 +71,16 @@ package struct ViewPlaces {
 
     /// The vnode of the row whose columns `key` have these values. nil if it may lie anywhere.
     package func vnode(of node: OperatorID, key: [Int], _ values: [Column]) -> Int? {
-        guard case .columns(let list) = places.place(of: node, column: key.firstIndex) else { return nil }
-        let columns = list.map { values[$0] }
-        return VNode.of(
+        route(of: node, key: key).map { Self.vnode($0.map { values[$0] }) }
+    }
+
+    /// The parts of the key that decide the vnode. nil if a row may lie anywhere.
+    package func route(of node: OperatorID, key: [Int]) -> [Int]? {
+        if case .columns(let list) = places.place(of: node, column: key.firstIndex) { list } else { nil }
+    }
+
+    package static func vnode(_ columns: [Column]) -> Int {
+        VNode.of(
             hash: KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: 1).hash(at: 0))
     }
 }
