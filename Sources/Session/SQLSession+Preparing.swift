@@ -2,7 +2,7 @@ internal import Actors
 internal import Coordination
 package import Dataflow
 internal import Log
-package import SQL
+internal import SQL
 
 /// What a session keeps for its prepared statements.
 struct Preparations {

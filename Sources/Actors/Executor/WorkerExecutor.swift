@@ -83,7 +83,7 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
 
     /// Runs a short `body` in the executor's isolation but on the caller's thread, which spares waking the worker's.
     /// nil if that is awake.
-    func borrowing<Value>(_ body: () -> Value) -> Value? {
+    func whileAsleep<Value>(_ body: () -> Value) -> Value? {
         pthread_mutex_lock(mutex)
         defer { pthread_mutex_unlock(mutex) }
         guard isAsleep else { return nil }

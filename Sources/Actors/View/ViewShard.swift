@@ -260,7 +260,7 @@ package actor ViewShard {
 
     /// The same as ``rows(asOf:key:types:)``. It stays on the caller's thread if the worker has nothing to do.
     package nonisolated func find(asOf epoch: Epoch, key: [Column]) async -> [Delta]? {
-        if let rows: [Delta]? = executor.borrowing({ assumeIsolated { $0.rows(asOf: epoch, key: key) } }) { return rows }
+        if let rows: [Delta]? = executor.whileAsleep({ assumeIsolated { $0.rows(asOf: epoch, key: key) } }) { return rows }
         return await rows(asOf: epoch, key: key)
     }
 

@@ -56,7 +56,8 @@ package enum ZonedFunctions {
                 let locals: [Column] = arguments.map { moved($0, validity, &errors, by: zone.local) }
                 return base.kernel(locals, count, validity, &errors)
             }
-        case "make_timestamptz", "cast_timestamptz" where base.arguments[0].storage != .bytes:
+        case "make_timestamptz",
+            "cast_timestamptz" where base.arguments[0].storage != .bytes:
             return { arguments, count, validity, errors in
                 let locals: Column = base.kernel(arguments, count, validity, &errors)
                 return moved(locals, validity, &errors, by: zone.instant)

@@ -25,7 +25,8 @@ package final class Parameters: Sendable {
 
     /// A type that is nil is taken from the parameter's place.
     package init(_ types: [ColumnSchema?], values: [Datum]? = nil, areLiterals: Bool = false) {
-        (state, self.values, self.areLiterals) = (Mutex(State(types: types)), values, areLiterals)
+        state = Mutex(State(types: types))
+        (self.values, self.areLiterals) = (values, areLiterals)
     }
 
     /// The types after binding. A parameter whose place asks for no type is a text. nil for one that is never used.

@@ -67,7 +67,7 @@ struct Setting: Sendable {
 
     /// A time. 0 stands for no limit.
     static func limit(
-        _ name: String, _ path: WritableKeyPath<SessionSettings, Duration> & Sendable, _ summary: String
+        _ name: String, _ path: any WritableKeyPath<SessionSettings, Duration> & Sendable, _ summary: String
     ) -> Setting {
         Setting(name: name, summary: summary, kind: .integer) { settings in
             guard settings[keyPath: path] < SessionSettings.noLimit else { return "0" }
