@@ -38,7 +38,7 @@ package enum FunctionRegistry {
     /// The function with this key, as deployed graphs name it.
     package static func function(key: String) -> ScalarFunction? {
         byKey[key] ?? templateFunction(key: key) ?? FunctionLoan.function(key: key)
- ?? ZonedFunctions.function(key: key) ?? VolatileFunctions.function(key: key)
+            ?? ZonedFunctions.function(key: key) ?? VolatileFunctions.function(key: key)
     }
 
     /// The function of a template for this key. The key contains the types.

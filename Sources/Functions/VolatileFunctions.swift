@@ -20,9 +20,10 @@ package enum VolatileFunctions {
             (_, entropy) throws(RowFailure) -> UUIDValue? in
             UUIDValue(high: entropy.next() & ~0xF000 | 0x4000, low: entropy.next() >> 2 | 1 << 63)
         },
-        RowKernels.bytes(prefix + "pg_sleep", [.double, .integer], "Waits so many seconds.") { (row, _) throws(RowFailure) in
+        RowKernels.bytes(prefix + "pg_sleep", [.double, .integer], "Waits so many seconds.") {
+            (row, _) throws(RowFailure) in
             let began: ContinuousClock.Instant = .now
-            while case let left: Double = row.double(0) - (ContinuousClock.now - began) / .seconds(1), left > 0 {
+            while case let left:Double = row.double(0) - (ContinuousClock.now - began) / .seconds(1), left > 0 {
                 try LongWork.check()
                 usleep(UInt32(min(left, 0.01) * 1e6) + 1)
             }

@@ -16,7 +16,8 @@ package final class KeptPlan: Sendable {
 
         package init(_ bound: BoundStatement?, _ catalog: Catalog, generation: Int, fixed: [Int: Datum]) {
             (self.bound, self.generation, self.fixed) = (bound, generation, fixed)
-            guard case .query(let plan, let read)? = bound, read.count == 1, let relation: Relation = catalog[read[0]] else { return }
+            guard case .query(let plan, let read)? = bound, read.count == 1, let relation: Relation = catalog[read[0]]
+            else { return }
             keyQuery = KeyQuery(plan, of: relation, parameter: \.parameterIndex)
         }
 
@@ -113,7 +114,8 @@ extension SQLCompiler {
     ) throws(Failure) -> Datum {
         let type: DataType = wanted ?? .text
         let bound: Bound = try ExpressionBinder(scope: Scope(), clause: "EXECUTE parameters").bind(syntax, for: type)
-        guard let value: Expression = try Coercion.coerce(bound, to: type, wanted == nil ? .explicit : .assignment) else {
+        guard let value: Expression = try Coercion.coerce(bound, to: type, wanted == nil ? .explicit : .assignment)
+        else {
             throw Failure(
                 .datatypeMismatch,
                 "parameter $\(number) of type \(bound.typeName) cannot be coerced to the expected type \(type.name)",

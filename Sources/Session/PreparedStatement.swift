@@ -13,7 +13,10 @@ package final class PreparedStatement: Sendable {
     /// nil if its values are put in as quoted texts.
     let plan: KeptPlan?
 
-    init(_ text: String, _ statement: ParsedStatement?, parameters: [ColumnSchema], columns: [ColumnSchema]?, plan: KeptPlan?) {
+    init(
+        _ text: String, _ statement: ParsedStatement?, parameters: [ColumnSchema], columns: [ColumnSchema]?,
+        plan: KeptPlan?
+    ) {
         (self.text, self.statement, self.plan) = (text, statement, plan)
         (self.parameters, self.columns) = (parameters, columns)
     }
@@ -41,6 +44,8 @@ extension BoundStatement {
 extension [ColumnSchema] {
     /// Whether a client that was told these columns can read rows of the others.
     func describes(_ others: [ColumnSchema]) -> Bool {
-        elementsEqual(others) { $0.type == $1.type && $0.modifier == $1.modifier && $0.alias == $1.alias && $0.name == $1.name }
+        elementsEqual(others) {
+            $0.type == $1.type && $0.modifier == $1.modifier && $0.alias == $1.alias && $0.name == $1.name
+        }
     }
 }

@@ -13,13 +13,15 @@ extension SQLSession {
         case .set(let name, let text, let isLocal):
             try set(name, to: text, isLocal: isLocal)
             let isIdle: Bool = isLocal && !isInTransaction
-            return StatementResult(.session("SET"), notice: isIdle ? "SET LOCAL can only be used in transaction blocks" : nil)
+            return StatementResult(
+                .session("SET"), notice: isIdle ? "SET LOCAL can only be used in transaction blocks" : nil)
         case .reset(let name):
             if let name { try set(name, to: nil, isLocal: false) } else { resetSettings() }
             return StatementResult(.session("RESET"))
         case .discardAll:
             guard !isInTransaction else {
-                throw SessionError(.statement, .activeSQLTransaction, "DISCARD ALL cannot run inside a transaction block")
+                throw SessionError(
+                    .statement, .activeSQLTransaction, "DISCARD ALL cannot run inside a transaction block")
             }
             resetSettings()
             prepared.removeAll()

@@ -19,7 +19,8 @@ extension SQLSession {
             let ticket: LookUpTicket = await platform.coordinator.ticket(for: query.relation),
             generation(of: ticket.catalog) == entry.generation, ticket.frontier.covers(settings.after),
             seen == ticket.frontier || ticket.frontier.covers(seen),
-            let rows: [Delta] = await platform.coordinator.rows(key, by: ticket), let answer: QueryResult = query.answer(rows)
+            let rows: [Delta] = await platform.coordinator.rows(key, by: ticket),
+            let answer: QueryResult = query.answer(rows)
         else { return nil }
         seen = ticket.frontier
         transaction?.hasBegunWork = true

@@ -85,7 +85,8 @@ extension SQLSession {
         guard oid != 0, oid != 705 else { return nil }
         guard let type: DataType = DataType(oid: oid) else {
             throw SessionError(
-                .statement, .featureNotSupported, "the type with the OID \(oid), of parameter $\(number), is not supported",
+                .statement, .featureNotSupported,
+                "the type with the OID \(oid), of parameter $\(number), is not supported",
                 hint: "Send the value as a text.")
         }
         var column: ColumnSchema = ColumnSchema(name: "", type: type)
@@ -99,7 +100,8 @@ extension SQLSession {
             throw SessionError(.statement, .syntaxError, "cannot insert multiple commands into a prepared statement")
         }
         guard var statement: ParsedStatement = all.first else {
-            return PreparedStatement(text, nil, parameters: declared.map { $0 ?? Self.anyText }, columns: nil, plan: nil)
+            return PreparedStatement(
+                text, nil, parameters: declared.map { $0 ?? Self.anyText }, columns: nil, plan: nil)
         }
         try admit(statement.command)
         // The parameters in the text of a PREPARE belong to what it prepares.
@@ -107,7 +109,8 @@ extension SQLSession {
         let types: [ColumnSchema?] = declared + repeatElement(nil, count: max(count - declared.count, 0))
         guard statement.isPlanned else {
             return PreparedStatement(
-                text, statement, parameters: types.map { $0 ?? Self.anyText }, columns: try await columns(of: statement),
+                text, statement, parameters: types.map { $0 ?? Self.anyText },
+                columns: try await columns(of: statement),
                 plan: nil)
         }
         let (catalog, found): (Catalog, Parameters) = (await catalogForDescribing(), Parameters(types))
@@ -118,7 +121,8 @@ extension SQLSession {
         for type in found.types {
             guard let type else {
                 throw SessionError(
-                    .statement, .indeterminateDatatype, "could not determine data type of parameter $\(parameters.count + 1)")
+                    .statement, .indeterminateDatatype,
+                    "could not determine data type of parameter $\(parameters.count + 1)")
             }
             parameters.append(type)
         }
@@ -152,7 +156,9 @@ extension SQLSession {
         case "show": return try await execute([statement]).first?.rows?.columns
         case "explain": return Self.explanation([]).rows?.columns
         case "subscribe": return try await bind(statement, await catalogForDescribing()).columns
-        default: return words == ["create", "token"] ? CreateToken.columns.map { ColumnSchema(name: $0.name, type: $0.type) } : nil
+        default:
+            return words == ["create", "token"]
+                ? CreateToken.columns.map { ColumnSchema(name: $0.name, type: $0.type) } : nil
         }
     }
 
@@ -200,7 +206,8 @@ extension SQLSession {
 
     /// Drivers prepare the statement again when they see this routine's name.
     private static var changedResult: SessionError {
-        var error: SessionError = SessionError(.statement, .featureNotSupported, "cached plan must not change result type")
+        var error: SessionError = SessionError(
+            .statement, .featureNotSupported, "cached plan must not change result type")
         error.routine = "RevalidateCachedQuery"
         return error
     }
@@ -245,7 +252,8 @@ extension SQLSession {
 
     private static func wrongCount(_ count: Int, _ known: PreparedStatement) -> SessionError {
         SessionError(
-            .statement, .undefinedParameter, "the statement has \(known.parameters.count) parameters, but \(count) values")
+            .statement, .undefinedParameter,
+            "the statement has \(known.parameters.count) parameters, but \(count) values")
     }
 
     private func keep(_ statement: PreparedStatement, as name: String) throws(SessionError) {

@@ -260,12 +260,16 @@ package actor ViewShard {
 
     /// The same as ``rows(asOf:key:types:)``. It stays on the caller's thread if the worker has nothing to do.
     package nonisolated func find(asOf epoch: Epoch, key: [Column]) async -> [Delta]? {
-        if let rows: [Delta]? = executor.whileAsleep({ assumeIsolated { $0.rows(asOf: epoch, key: key) } }) { return rows }
+        if let rows: [Delta]? = executor.whileAsleep({ assumeIsolated { $0.rows(asOf: epoch, key: key) } }) {
+            return rows
+        }
         return await rows(asOf: epoch, key: key)
     }
 
     private func rows(asOf epoch: Epoch, key: [Column]) -> [Delta]? {
-        guard keeps(epoch), table.findsByKey, key.elementsEqual(table.key, by: { $0.type == table.types[$1] }) else { return nil }
+        guard keeps(epoch), table.findsByKey, key.elementsEqual(table.key, by: { $0.type == table.types[$1] }) else {
+            return nil
+        }
         return table.rows(asOf: epoch.rawValue, key: key)
     }
 

@@ -20,7 +20,9 @@ package final class LookUpTicket: Sendable {
     /// The node holds its lease until then, in the nanoseconds of the monotonic clock.
     private let end: Int64
 
-    fileprivate init(_ relation: Relation, _ catalog: Catalog, _ serving: Serving, route: [Int], shards: [Int: ViewShard], end: Int64) {
+    fileprivate init(
+        _ relation: Relation, _ catalog: Catalog, _ serving: Serving, route: [Int], shards: [Int: ViewShard], end: Int64
+    ) {
         (self.relation, key, types) = (relation.id, relation.key, relation.key.map { relation.columns[$0].type })
         (self.catalog, self.serving, self.route, self.shards, self.end) = (catalog, serving, route, shards, end)
     }
@@ -86,7 +88,9 @@ extension Coordinator {
 extension Served {
     /// Begins another round of tickets, unless one is running.
     fileprivate func renewTickets() -> (catalog: Catalog, end: Int64) {
-        if let state: LookUpTickets.State = tickets.current, let known: Catalog = state.catalog { return (known, state.end) }
+        if let state: LookUpTickets.State = tickets.current, let known: Catalog = state.catalog {
+            return (known, state.end)
+        }
         let (known, end): (Catalog, Int64) = (catalog, MonotonicClock.nanoseconds + LookUpTickets.life * 1000)
         tickets.state.withLock { $0 = LookUpTickets.State(catalog: known, end: end) }
         return (known, end)
@@ -100,13 +104,15 @@ extension Reads {
         let (catalog, end): (Catalog, Int64) = served.renewTickets()
         var ticket: LookUpTicket?
         if let relation: Relation = catalog[id], let output: OperatorID = relation.node, served.phase != .stopped,
-            !served.isOutlived, seat.holdsLease(at: context.now + LookUpTickets.life), let serving: Serving = served.serving,
+            !served.isOutlived, seat.holdsLease(at: context.now + LookUpTickets.life),
+            let serving: Serving = served.serving,
             serving.isActive(id), serving.stale[id] == nil, connectors.staleTables(under: id).isEmpty
         {
             if !places.knows(output) { places = ViewPlaces(control.state.nodes) }
             if places.knows(output), let route: [Int] = places.route(of: output, key: relation.key) {
                 let own: LocalMember? = serving.group.members.lazy.compactMap { $0 as? LocalMember }.first
-                ticket = LookUpTicket(relation, catalog, serving, route: route, shards: await own?.viewShards(of: id) ?? [:], end: end)
+                ticket = LookUpTicket(
+                    relation, catalog, serving, route: route, shards: await own?.viewShards(of: id) ?? [:], end: end)
             }
         }
         let made: LookUpTicket? = ticket

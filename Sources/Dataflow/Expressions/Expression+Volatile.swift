@@ -17,7 +17,9 @@ extension Delta {
     func singly(_ body: (Delta) -> Void) {
         var rows: [Int32] = []
         func flush() {
-            rows.withUnsafeBufferPointer { rows in body(Delta(columns: columns.map { $0.gather(rows) }, count: rows.count)) }
+            rows.withUnsafeBufferPointer { rows in
+                body(Delta(columns: columns.map { $0.gather(rows) }, count: rows.count))
+            }
             rows.removeAll(keepingCapacity: true)
         }
         for row in 0..<count {

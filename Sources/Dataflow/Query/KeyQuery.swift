@@ -14,7 +14,8 @@ package struct KeyQuery: Sendable {
 
     /// nil for any other query. `parameter` gives the number of a parameter, if the expression is one.
     package init?(_ plan: QueryPlan, of relation: Relation, parameter: (Expression) -> Int?) {
-        guard plan.recursions == nil, plan.readsSystem != true, plan.offset == 0, plan.limit != 0, !relation.key.isEmpty,
+        guard plan.recursions == nil, plan.readsSystem != true, plan.offset == 0, plan.limit != 0,
+            !relation.key.isEmpty,
             let scan: GraphNode = plan.graph.nodes.first, case .scan(relation.id) = scan.kind,
             plan.graph.nodes.last?.id == plan.output
         else { return nil }
@@ -38,12 +39,17 @@ package struct KeyQuery: Sendable {
             }
         }
         key = relation.key.compactMap { column in sources[column].map { ($0, scan.types[column]) } }
-        guard key.count == relation.key.count, sources.count == key.count, !key.contains(where: \.type.hasSeveralEncodings)
+        guard key.count == relation.key.count, sources.count == key.count,
+            !key.contains(where: \.type.hasSeveralEncodings)
         else { return nil }
-        (self.relation, columns, types, shown) = (relation.id, plan.columns, scan.types, Array(origins.prefix(plan.columns.count)))
+        (self.relation, columns, types, shown) = (
+            relation.id, plan.columns, scan.types, Array(origins.prefix(plan.columns.count))
+        )
     }
 
-    private static func equality(_ condition: Expression, _ parameter: (Expression) -> Int?) -> (column: Int, source: Source)? {
+    private static func equality(_ condition: Expression, _ parameter: (Expression) -> Int?) -> (
+        column: Int, source: Source
+    )? {
         guard case .call(let name, let operands, _) = condition, name.hasPrefix("=("), operands.count == 2,
             operands[0].type == operands[1].type
         else { return nil }

@@ -77,8 +77,10 @@ enum TextCasts {
         return ScalarFunction(
             Cast.functionName(to: target), [.array(of: from)], target, "Each element as the type."
         ) { arguments, count, validity, errors in
-            let key: String = TextStyle.current?.zone.map { ZonedFunctions.key(key, in: $0) }.flatMap {
-                from == .timestamptz || to == .timestamptz ? $0 : nil } ?? key
+            let key: String =
+                TextStyle.current?.zone.map { ZonedFunctions.key(key, in: $0) }.flatMap {
+                    from == .timestamptz || to == .timestamptz ? $0 : nil
+                } ?? key
             guard let function = FunctionRegistry.function(key: key) else {
                 preconditionFailure("there is no function \(key)")
             }

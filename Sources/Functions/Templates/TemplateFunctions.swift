@@ -11,7 +11,8 @@ enum TemplateFunctions {
                 return TemplateFields(timestamp: time, zoneName: "UTC")
             }
             let seconds: Int = Int((local - time) / 1_000_000)
-            var fields: TemplateFields = TemplateFields(timestamp: local, zoneName: zone.abbreviation(ofOffset: seconds))
+            var fields: TemplateFields = TemplateFields(
+                timestamp: local, zoneName: zone.abbreviation(ofOffset: seconds))
             fields.zoneSeconds = seconds
             return fields
         },

@@ -108,7 +108,9 @@ package enum TimeFields {
                             // After "timezone_" comes an h or an m.
                             let seconds: Int64 = (local - time) / 1_000_000
                             if name.count < 10 { return Decimal(seconds) }
-                            return Decimal(name[name.startIndex + 9] | 0x20 == UInt8(ascii: "h") ? seconds / 3600 : seconds / 60 % 60)
+                            return Decimal(
+                                name[name.startIndex + 9] | 0x20 == UInt8(ascii: "h")
+                                    ? seconds / 3600 : seconds / 60 % 60)
                         }
                         guard let value = part(field, of: local) else { throw .numericOverflow }
                         return value
@@ -318,7 +320,9 @@ package enum TimeFields {
         },
     ]
 
-    private static func truncated(_ time: Int64, _ field: Field, _ name: TextKernels.Bytes, in zone: TimeZone) throws(RowFailure) -> Int64 {
+    private static func truncated(_ time: Int64, _ field: Field, _ name: TextKernels.Bytes, in zone: TimeZone)
+        throws(RowFailure) -> Int64
+    {
         guard let local = zone.local(time) else { throw .timestampRange }
         let start = try truncated(local, field, name, .timestamptz)
         // Units shorter than a day use the offset of the time itself, so that an hour that occurs twice stays two hours.

@@ -16,7 +16,9 @@ package enum ZonedFunctions {
 
     /// Whether the zone makes a difference to a function.
     package static func dependsOnZone(_ name: String, _ arguments: [DataType], _ result: DataType) -> Bool {
-        func isZoned(_ type: DataType) -> Bool { type == .timestamptz || (type.element ?? type.bound).map(isZoned) == true }
+        func isZoned(_ type: DataType) -> Bool {
+            type == .timestamptz || (type.element ?? type.bound).map(isZoned) == true
+        }
         let takesTime: Bool = arguments.contains(where: isZoned)
         switch name {
         case "extract", "date_part", "age", "generate_series": return takesTime
@@ -32,7 +34,9 @@ package enum ZonedFunctions {
     }
 
     static func function(key: String) -> ScalarFunction? {
-        guard let (zone, plain) = split(key), let base: ScalarFunction = FunctionRegistry.function(key: plain) else { return nil }
+        guard let (zone, plain) = split(key), let base: ScalarFunction = FunctionRegistry.function(key: plain) else {
+            return nil
+        }
         let style: TextStyle = TextStyle(zone: zone)
         let kernel: ScalarFunction.Kernel = kernel(of: base, in: zone)
         return ScalarFunction(base.name, base.arguments, base.result, isStrict: base.isStrict, base.documentation) {
@@ -41,7 +45,8 @@ package enum ZonedFunctions {
     }
 
     static func tableFunction(key: String) -> TableFunction? {
-        guard let (zone, plain) = split(key), let base: TableFunction = TableFunctionRegistry.function(key: plain) else { return nil }
+        guard let (zone, plain) = split(key), let base: TableFunction = TableFunctionRegistry.function(key: plain)
+        else { return nil }
         let style: TextStyle = TextStyle(zone: zone)
         return TableFunction(base.name, base.arguments, base.columns, base.documentation) {
             arguments, count, validity, errors in style.apply { base.kernel(arguments, count, validity, &errors) }

@@ -59,7 +59,9 @@ package final class Parameters: Sendable {
                 state.open[location] = index
                 return Bound(expression: .parameter(index, type: .text), isUnknown: true, location: location)
             }
-            if areLiterals, let values { return Bound(expression: .literal(values[index], type: type), location: location) }
+            if areLiterals, let values {
+                return Bound(expression: .literal(values[index], type: type), location: location)
+            }
             return Bound(expression: .parameter(index, type: type), location: location)
         }
     }
@@ -110,7 +112,9 @@ extension Expression {
         if let index: Int = parameterIndex { return .literal(values[index], type: type) }
         var (operands, isChanged): ([Expression], Bool) = (children, false)
         for place in operands.indices {
-            if let changed: Expression = operands[place].changed(by: values) { (operands[place], isChanged) = (changed, true) }
+            if let changed: Expression = operands[place].changed(by: values) {
+                (operands[place], isChanged) = (changed, true)
+            }
         }
         return isChanged ? ConstantFolding.fold(with(children: operands)) : nil
     }
@@ -125,7 +129,8 @@ extension QueryPlan {
             plan.graph.nodes[place].kind = graph.nodes[place].kind.mapping { $0.given(values) }
         }
         plan.recursions = recursions?.map {
-            Recursion(name: $0.name, base: $0.base.given(values), step: $0.step.given(values), isDistinct: $0.isDistinct)
+            Recursion(
+                name: $0.name, base: $0.base.given(values), step: $0.step.given(values), isDistinct: $0.isDistinct)
         }
         return plan
     }

@@ -18,7 +18,8 @@ enum ExpressionText {
             if let (zone, plain) = ZonedFunctions.split(key) {
                 return bracketed("\(inner(.call(plain, operands, type: type))) IN ZONE \(quoted(zone.name))")
             }
-            if VolatileFunctions.isVolatile(key: key), let name: Substring = key.functionName.split(separator: " ").last {
+            if VolatileFunctions.isVolatile(key: key), let name: Substring = key.functionName.split(separator: " ").last
+            {
                 return "\(name)(\(operands.dropLast().map(inner).joined()))"
             }
             let name = key.functionName

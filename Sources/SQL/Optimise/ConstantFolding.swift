@@ -68,7 +68,9 @@ enum ConstantFolding {
 
     /// The expression with the values of its parameters, for a place that needs a literal.
     static func settled(_ expression: Expression) -> Expression {
-        guard expression.readsParameters, expression.isConstant, let parameters = Parameters.current else { return expression }
+        guard expression.readsParameters, expression.isConstant, let parameters = Parameters.current else {
+            return expression
+        }
         return foldAll(parameters.settled(expression))
     }
 

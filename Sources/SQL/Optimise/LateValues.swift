@@ -19,7 +19,9 @@ struct LateValues {
 
     /// The condition goes below what waits: a row that it lets go must not fail first.
     private static func filtered(_ input: Plan, _ condition: Expression) -> Plan {
-        guard case .project(let inner, let outputs) = input, !outputs.contains(where: \.isVolatile) else { return .filter(input, condition) }
+        guard case .project(let inner, let outputs) = input, !outputs.contains(where: \.isVolatile) else {
+            return .filter(input, condition)
+        }
         return .project(filtered(inner, condition.substituting(outputs)), outputs)
     }
 

@@ -122,7 +122,9 @@ enum TemporalFilters {
     }
 
     /// The steps of a call in a zone: those of the plain call, on the local time.
-    private static func steps(_ key: String, _ operands: [Expression], _ type: DataType, in zone: TimeZone) -> [ClockCondition.Step]? {
+    private static func steps(_ key: String, _ operands: [Expression], _ type: DataType, in zone: TimeZone)
+        -> [ClockCondition.Step]?
+    {
         guard let time: Expression = operands.first(where: \.readsClock), let inner = steps(time),
             let own = steps(.call(key, operands, type: type))?.dropFirst(inner.count)
         else { return nil }
@@ -130,10 +132,15 @@ enum TemporalFilters {
         switch own.first {
         case .add(let length):
             let parts: [Interval] = [Interval(months: length.months), Interval(days: length.days)]
-            return inner + parts.filter { $0.span != 0 }.flatMap { [local, .add($0), instant] } + [.add(Interval(microseconds: length.microseconds))]
+            return inner + parts.filter { $0.span != 0 }.flatMap { [local, .add($0), instant] } + [
+                .add(Interval(microseconds: length.microseconds))
+            ]
         // An hour that occurs twice stays two hours.
-        case .floor(3_600_000_000, _): return inner + [.floor(3_600_000_000, from: -Int64(zone.offset(at: 1 << 31) % 3600) * 1_000_000)]
-        default: return inner + (time.type == .timestamptz ? [local] : []) + Array(own) + (type == .timestamptz ? [instant] : [])
+        case .floor(3_600_000_000, _):
+            return inner + [.floor(3_600_000_000, from: -Int64(zone.offset(at: 1 << 31) % 3600) * 1_000_000)]
+        default:
+            return inner + (time.type == .timestamptz ? [local] : []) + Array(own)
+                + (type == .timestamptz ? [instant] : [])
         }
     }
 

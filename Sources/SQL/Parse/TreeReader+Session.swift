@@ -79,9 +79,12 @@ extension StatementParser {
         repeat {
             let cast: ExpressionSyntax = try postgres(self.count(before: [","]), after: "SELECT WHERE NULL::") {
                 reader, node throws(Failure) in
-                try reader.optional(node.pointee.select_stmt.pointee.where_clause) ?? ExpressionSyntax(kind: .null, location: 0)
+                try reader.optional(node.pointee.select_stmt.pointee.where_clause)
+                    ?? ExpressionSyntax(kind: .null, location: 0)
             }
-            guard case .cast(_, let type) = cast.kind else { throw Failure(.syntaxError, "this is no type", at: cast.location) }
+            guard case .cast(_, let type) = cast.kind else {
+                throw Failure(.syntaxError, "this is no type", at: cast.location)
+            }
             types.append(ColumnSchema(name: "", type: try TypeNames.resolve(type).type))
         } while take(",")
         rest = after

@@ -59,7 +59,8 @@ extension SQLSession {
         let bytes: Int = changed.texts.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count }
         guard bytes <= Self.settingBytesMax, changed.texts.count <= Self.settingsMax else {
             throw SessionError(
-                .statement, .programLimitExceeded, "the session's settings would be \(changed.texts.count), with \(bytes) bytes",
+                .statement, .programLimitExceeded,
+                "the session's settings would be \(changed.texts.count), with \(bytes) bytes",
                 hint: "DISCARD ALL removes them.")
         }
         guard !isLocal || transaction != nil else { return }
@@ -99,13 +100,17 @@ extension SQLSession {
         let shown: SessionSettings = shownSettings
         let (columns, rows): ([String], [[String]])
         if name == "all" {
-            (columns, rows) = (["name", "setting", "description"], Setting.all.map { [$0.name, $0.text(shown), $0.summary] })
+            (columns, rows) = (
+                ["name", "setting", "description"], Setting.all.map { [$0.name, $0.text(shown), $0.summary] }
+            )
         } else {
             guard let value: String = shown.text(of: name) else { return nil }
             (columns, rows) = ([beginsImplicitly ? Setting.named(name)?.name ?? name : name.lowercased()], [[value]])
         }
         if !beginsImplicitly, await platform.catalog().0[named: name] != nil { return nil }
-        return StatementResult(.rows(Rows(columns.map { ColumnSchema(name: $0, type: .text) }, rows.map { $0.map(Datum.text) }), of: .show))
+        return StatementResult(
+            .rows(Rows(columns.map { ColumnSchema(name: $0, type: .text) }, rows.map { $0.map(Datum.text) }), of: .show)
+        )
     }
 }
 
@@ -127,7 +132,8 @@ extension SessionSettings {
         }
         guard change(&changed, text) else {
             throw SessionError(
-                .statement, .invalidParameterValue, "invalid value for parameter \"\(setting.name)\": \"\(text.prefix(200))\"",
+                .statement, .invalidParameterValue,
+                "invalid value for parameter \"\(setting.name)\": \"\(text.prefix(200))\"",
                 hint: setting.choices.isEmpty
                     ? "\(setting.summary) The current value is \(setting.text(self))."
                     : "Available values: \(setting.choices.joined(separator: "; ")).")

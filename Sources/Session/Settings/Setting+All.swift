@@ -16,7 +16,9 @@ extension Setting {
     private static let effective: [Setting] = [
         limit("statement_timeout", \.statementLimit, "How long a statement may run."),
         limit("lock_timeout", \.lockLimit, "How long a statement waits for its turn on a table."),
-        limit("idle_in_transaction_session_timeout", \.idleInTransactionLimit, "How long a client may be silent in a transaction."),
+        limit(
+            "idle_in_transaction_session_timeout", \.idleInTransactionLimit,
+            "How long a client may be silent in a transaction."),
         limit("idle_session_timeout", \.idleLimit, "How long a client may be silent outside of a transaction."),
         Setting(name: "application_name", summary: "The name that the client gives itself.") {
             $0.applicationName
@@ -31,14 +33,18 @@ extension Setting {
             (settings.searchPath, settings.texts["search_path"]) = (names, text)
             return true
         },
-        Setting(name: "recreated_tables", summary: "What a table has that is dropped and created again.", kind: .enum, choices: ["restored", "empty"]) {
+        Setting(
+            name: "recreated_tables", summary: "What a table has that is dropped and created again.", kind: .enum,
+            choices: ["restored", "empty"]
+        ) {
             $0.emptiesNewTables ? "empty" : "restored"
         } change: { settings, text in
             settings.emptiesNewTables = text.lowercased() == "empty"
             return settings.emptiesNewTables || text.lowercased() == "restored"
         },
         choice(
-            "client_min_messages", ["notice", "debug5", "debug4", "debug3", "debug2", "debug1", "log", "info", "warning", "error"],
+            "client_min_messages",
+            ["notice", "debug5", "debug4", "debug3", "debug2", "debug1", "log", "info", "warning", "error"],
             "The least level of the notices that are sent.", also: ["debug": "debug2"]),
         Setting(name: "session_authorization", summary: "The user who has logged in.") {
             $0.user
@@ -61,11 +67,15 @@ extension Setting {
             settings.texts["timezone"] = zone.name
             return true
         },
-        Setting(name: "DateStyle", summary: "Dates print as ISO. The order says how 01/02/2024 is read.", choices: ["ISO, MDY", "ISO, DMY", "ISO, YMD"]) {
+        Setting(
+            name: "DateStyle", summary: "Dates print as ISO. The order says how 01/02/2024 is read.",
+            choices: ["ISO, MDY", "ISO, DMY", "ISO, YMD"]
+        ) {
             $0.texts["datestyle"] ?? "ISO, MDY"
         } change: { settings, text in
             let orders: [String: String] = [
-                "mdy": "MDY", "us": "MDY", "noneuropean": "MDY", "dmy": "DMY", "euro": "DMY", "european": "DMY", "ymd": "YMD",
+                "mdy": "MDY", "us": "MDY", "noneuropean": "MDY", "dmy": "DMY", "euro": "DMY", "european": "DMY",
+                "ymd": "YMD",
             ]
             for word in text.lowercased().split(whereSeparator: { $0 == "," || $0 == " " }) where word != "iso" {
                 guard let order: String = orders[String(word)] else { return false }
@@ -77,7 +87,9 @@ extension Setting {
         choice("IntervalStyle", ["postgres", "iso_8601"], "How intervals print.") {
             $0.style = $0.style.with(hasISOIntervals: $1 == "iso_8601")
         },
-        choice("bytea_output", ["hex", "escape"], "How bytes print.") { $0.style = $0.style.with(escapesBytes: $1 == "escape") },
+        choice("bytea_output", ["hex", "escape"], "How bytes print.") {
+            $0.style = $0.style.with(escapesBytes: $1 == "escape")
+        },
         Setting(name: "extra_float_digits", summary: "Below 1, floating-point numbers print rounded.", kind: .integer) {
             $0.texts["extra_float_digits"] ?? "1"
         } change: { settings, text in
@@ -96,20 +108,27 @@ extension Setting {
     private static let levels: [String] = ["read committed", "read uncommitted", "repeatable read", "serializable"]
 
     private static let transactions: [Setting] = [
-        Setting(name: "default_transaction_isolation", summary: "The level with which transactions begin.", kind: .enum, choices: levels) {
+        Setting(
+            name: "default_transaction_isolation", summary: "The level with which transactions begin.", kind: .enum,
+            choices: levels
+        ) {
             ($0.transactionModes.isolation ?? .readCommitted).rawValue
         } change: { settings, text in
-            TransactionModes.Isolation(rawValue: text.lowercased()).map { settings.transactionModes.isolation = $0 } != nil
+            TransactionModes.Isolation(rawValue: text.lowercased()).map { settings.transactionModes.isolation = $0 }
+                != nil
         },
         flag("default_transaction_read_only", "Whether transactions begin as READ ONLY.") {
             $0.transactionModes.isReadOnly == true
         } set: {
             $0.transactionModes.isReadOnly = $1
         },
-        Setting(name: "transaction_isolation", summary: "The level of this transaction.", kind: .enum, choices: levels) {
+        Setting(name: "transaction_isolation", summary: "The level of this transaction.", kind: .enum, choices: levels)
+        {
             (($0.runningModes ?? $0.transactionModes).isolation ?? .readCommitted).rawValue
         } change: { settings, text in
-            TransactionModes.Isolation(rawValue: text.lowercased()).map { settings.runningModes = TransactionModes(isolation: $0) } != nil
+            TransactionModes.Isolation(rawValue: text.lowercased()).map {
+                settings.runningModes = TransactionModes(isolation: $0)
+            } != nil
         },
         flag("transaction_read_only", "Whether this transaction is READ ONLY.") {
             ($0.runningModes ?? $0.transactionModes).isReadOnly == true
@@ -119,7 +138,9 @@ extension Setting {
     ]
 
     private static let facts: [Setting] = [
-        constant("server_version", "15.0 (Dataprism \(SessionSettings.release))", "The release of PostgreSQL that Dataprism follows, and its own."),
+        constant(
+            "server_version", "15.0 (Dataprism \(SessionSettings.release))",
+            "The release of PostgreSQL that Dataprism follows, and its own."),
         constant("server_version_num", "150000", "The release of PostgreSQL that Dataprism follows."),
         constant("server_encoding", "UTF8", "The encoding of all texts."),
         constant("lc_collate", "C", "Texts compare by their bytes."),
@@ -144,16 +165,21 @@ extension Setting {
             "enable_indexscan", "enable_indexonlyscan", "enable_bitmapscan", "enable_hashjoin", "enable_mergejoin",
             "enable_nestloop", "enable_hashagg", "enable_sort", "enable_material", "geqo",
         ].map { choice($0, ["on", "off"], "Has no effect.") }
-        + ["jit", "default_transaction_deferrable", "transaction_deferrable"].map { choice($0, ["off", "on"], "Has no effect.") }
+        + ["jit", "default_transaction_deferrable", "transaction_deferrable"].map {
+            choice($0, ["off", "on"], "Has no effect.")
+        }
         + [
-            choice("synchronous_commit", ["on", "off", "local", "remote_write", "remote_apply"], "Has no effect: a commit is always durable."),
+            choice(
+                "synchronous_commit", ["on", "off", "local", "remote_write", "remote_apply"],
+                "Has no effect: a commit is always durable."),
             choice("default_with_oids", ["off"], "Rows have no OIDs."),
             choice("transform_null_equals", ["off"], "A comparison with NULL is never true."),
             choice("array_nulls", ["on"], "NULL in the text of an array is no value."),
             choice("password_encryption", ["scram-sha-256"], "How passwords are kept."),
         ]
         + [
-            ("work_mem", "4MB"), ("maintenance_work_mem", "64MB"), ("temp_buffers", "8MB"), ("effective_cache_size", "4GB"),
+            ("work_mem", "4MB"), ("maintenance_work_mem", "64MB"), ("temp_buffers", "8MB"),
+            ("effective_cache_size", "4GB"),
             ("random_page_cost", "4"), ("cursor_tuple_fraction", "0.1"), ("max_parallel_workers_per_gather", "2"),
             ("plan_cache_mode", "auto"), ("default_tablespace", ""), ("default_table_access_method", "heap"),
             ("xmloption", "content"), ("lc_messages", "C"), ("lc_monetary", "C"), ("lc_numeric", "C"), ("lc_time", "C"),

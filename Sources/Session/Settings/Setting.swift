@@ -16,7 +16,8 @@ struct Setting: Sendable {
     /// Sets the value, and returns false if it is invalid. nil if the setting cannot be changed.
     let change: (@Sendable (inout SessionSettings, String) -> Bool)?
 
-    private static let byName: [String: Setting] = Dictionary(uniqueKeysWithValues: all.map { ($0.name.lowercased(), $0) })
+    private static let byName: [String: Setting] = Dictionary(
+        uniqueKeysWithValues: all.map { ($0.name.lowercased(), $0) })
 
     static func named(_ name: String) -> Setting? { byName[name.lowercased()] }
 
@@ -37,7 +38,9 @@ struct Setting: Sendable {
             $0.texts[key] ?? words[0]
         } change: { settings, text in
             let found: String? = words.first { $0.lowercased() == text.lowercased() } ?? others[text.lowercased()]
-            guard let word: String = found ?? truth(text).map({ $0 ? "on" : "off" }), words.contains(word) else { return false }
+            guard let word: String = found ?? truth(text).map({ $0 ? "on" : "off" }), words.contains(word) else {
+                return false
+            }
             settings.texts[key] = word
             effect(&settings, word)
             return true
@@ -92,7 +95,8 @@ struct Setting: Sendable {
         let rest: Substring = text.drop { $0 == " " }
         let digits: Substring = rest.prefix { $0.isNumber || $0 == "." }
         let word: String = rest.dropFirst(digits.count).filter { $0 != " " }
-        guard let number: Double = Double(digits), let size: Int64 = word.isEmpty ? 1 : units.first(where: { $0.name == word })?.size,
+        guard let number: Double = Double(digits),
+            let size: Int64 = word.isEmpty ? 1 : units.first(where: { $0.name == word })?.size,
             number * Double(size) < Double(SessionSettings.noLimit.components.seconds) * 1000
         else { return nil }
         return Int64((number * Double(size)).rounded())

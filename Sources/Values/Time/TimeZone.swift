@@ -83,7 +83,8 @@ package final class TimeZone: Sendable {
     /// Months and days move the local time. nil if the result is out of range.
     package func add(_ interval: Interval, to time: Int64) -> Int64? {
         var result: Int64? = time
-        for step in [Interval(months: interval.months), Interval(days: interval.days)] where step.months != 0 || step.days != 0 {
+        for step in [Interval(months: interval.months), Interval(days: interval.days)]
+        where step.months != 0 || step.days != 0 {
             result = result.flatMap(local).flatMap { Calendar.add(step, to: $0) }.flatMap(instant)
         }
         return result.flatMap { Calendar.add(Interval(microseconds: interval.microseconds), to: $0) }
@@ -93,7 +94,9 @@ package final class TimeZone: Sendable {
     package func change(near time: Int64) -> (at: Int64, before: Int64, after: Int64) {
         var (low, high): (Int64, Int64) = (Self.second(time) - 2 * 86_400, Self.second(time) + 2 * 86_400)
         let (before, after): (Int, Int) = (offset(at: low), offset(at: high))
-        guard before != after, time.magnitude < 1 << 62 else { return (time, Int64(before) * 1_000_000, Int64(before) * 1_000_000) }
+        guard before != after, time.magnitude < 1 << 62 else {
+            return (time, Int64(before) * 1_000_000, Int64(before) * 1_000_000)
+        }
         while high - low > 1 {
             let middle: Int64 = (low + high) / 2
             if offset(at: middle) == before { low = middle } else { high = middle }

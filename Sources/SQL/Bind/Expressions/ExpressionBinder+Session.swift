@@ -14,10 +14,13 @@ extension ExpressionBinder {
         else {
             throw Failure(
                 .undefinedFunction, "function \(callSignature(call.name, operands)) does not exist", at: location,
-                hint: "No function matches the given name and argument types. You might need to add explicit type casts.")
+                hint:
+                    "No function matches the given name and argument types. You might need to add explicit type casts.")
         }
         let place: Expression = .literal(.integer(Int32(clamping: location)), type: .integer)
-        return Bound(expression: .call(function.key, try arguments(operands, function) + [place], type: function.result), location: location)
+        return Bound(
+            expression: .call(function.key, try arguments(operands, function) + [place], type: function.result),
+            location: location)
     }
 }
 
@@ -55,7 +58,10 @@ extension Expression {
 extension Relation {
     /// The style in which its statement was read.
     var style: TextStyle {
-        get { zone == nil && readsDayFirst == nil ? .standard : TextStyle(zone: zone.flatMap(TimeZones.setting), readsDayFirst: readsDayFirst == true) }
+        get {
+            zone == nil && readsDayFirst == nil
+                ? .standard : TextStyle(zone: zone.flatMap(TimeZones.setting), readsDayFirst: readsDayFirst == true)
+        }
         set { (zone, readsDayFirst) = (newValue.zone?.name, newValue.readsDayFirst ? true : nil) }
     }
 }

@@ -24,7 +24,9 @@ extension ExpressionBinder {
                 hint: "Move the function into FROM, as a LATERAL item.")
         }
         return add(
-            OperatorKind.Expand.Call(key: Expression.zonedKey(function.key, arguments, function.columns[0].type), arguments: arguments, types: function.columns.map(\.type)))
+            OperatorKind.Expand.Call(
+                key: Expression.zonedKey(function.key, arguments, function.columns[0].type), arguments: arguments,
+                types: function.columns.map(\.type)))
     }
 
     /// Functions that give an object's members, and those that give the value of a key.

@@ -251,7 +251,8 @@ final class ExpressionBinder {
         case .defaultValue: throw Failure(.syntaxError, "DEFAULT is not allowed in this context", at: location)
         case .star(let qualifier?): throw Self.refusal(ofWholeRow: qualifier, at: location)
         case .star: throw Failure(.syntaxError, "\"*\" is not allowed here", at: location)
-        case .null, .string, .parameter, .call, .column, .cast, .nullIf, .field: preconditionFailure("bound by bind(_:)")
+        case .null, .string, .parameter, .call, .column, .cast, .nullIf, .field:
+            preconditionFailure("bound by bind(_:)")
         }
     }
 

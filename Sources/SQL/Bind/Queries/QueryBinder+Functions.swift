@@ -91,7 +91,8 @@ extension QueryBinder {
             let (function, arguments) = try binder.tableFunction(call, location)
             calls.append(
                 OperatorKind.Expand.Call(
-                    key: Expression.zonedKey(function.key, arguments, function.columns[0].type), arguments: arguments, types: function.columns.map(\.type)))
+                    key: Expression.zonedKey(function.key, arguments, function.columns[0].type), arguments: arguments,
+                    types: function.columns.map(\.type)))
             for column in function.columns {
                 // If a function's only column has no name of its own, the function's alias names it, too.
                 let isOnly = function.columns.count == 1 && column.name == function.name
