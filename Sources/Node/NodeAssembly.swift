@@ -26,6 +26,8 @@ struct NodeAssembly {
     private let isHeld: Bool
     /// The port, once the server takes requests.
     private let port = AsyncStream.makeStream(of: Int.self, bufferingPolicy: .bufferingNewest(1))
+    /// Where PostgreSQL's clients connect, as host and port. It is known before the HTTP port is.
+    let postgresAddress: Mutexed<String?> = Mutexed(nil)
 
     init(_ settings: NodeSettings, logger: Logger) async throws {
         self.settings = settings
@@ -81,13 +83,22 @@ struct NodeAssembly {
             CoordinatorService(coordinator: coordinator, link: link, failure: failure, mayBegin: bound.stream)
         ]
         if serving {
+            var api: HTTPAPI = HTTPAPI(
+                sessions: sessions, coordinator: coordinator, settings: settings, link: link, queries: queries,
+                logger: logger)
+            let postgres: PostgresService?
+            do {
+                postgres = try await PostgresService(sessions, coordinator, api.gate, settings)
+            } catch {
+                await log.close()
+                throw error
+            }
+            api.postgres = postgres?.address
+            postgresAddress.with { $0 = postgres?.address }
             services.append(
                 HTTPService(
-                    api: HTTPAPI(
-                        sessions: sessions, coordinator: coordinator, settings: settings, link: link, queries: queries,
-                        logger: logger),
-                    logger: logger, failure: failure,
-                    port: port.continuation, bound: bound.continuation))
+                    api: api, logger: logger, failure: failure, port: port.continuation, bound: bound.continuation))
+            if let postgres { services.append(postgres) }
         }
         let assembly = self
         if let certificates: NodeCertificates = NodeCertificates(settings) {
@@ -217,17 +228,20 @@ private struct HTTPService: Service {
             try await application.runService(gracefulShutdownSignals: [])
         } catch {
             let settings = api.settings
-            let message = "cannot serve on \(settings.host):\(settings.port): \(Self.reason(error))"
+            let message = "cannot serve on \(settings.host):\(settings.port): \(error.whyNotBound(flag: "--http"))"
             failure.with { $0 = $0 ?? message }
         }
     }
+}
 
-    private static func reason(_ error: any Error) -> String {
-        let text = "\(error)"
+extension Error {
+    /// Why a server cannot listen at the address that this flag gives.
+    func whyNotBound(flag: String) -> String {
+        let text = "\(self)"
         if text.contains("Address already in use") || text.contains("errno: 98") {
-            return "the port is in use; stop the other process, or use another --http"
+            return "the port is in use; stop the other process, or use another \(flag)"
         }
-        if let error = error as? IOError { return String(cString: strerror(error.errnoCode)).lowercased() }
+        if let error = self as? IOError { return String(cString: strerror(error.errnoCode)).lowercased() }
         return text
     }
 }

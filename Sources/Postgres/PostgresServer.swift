@@ -1,4 +1,154 @@
+package import Dataflow
+internal import Glibc
+internal import NIOCore
+internal import NIOPosix
+package import Session
+internal import Synchronization
+
 /// Serves PostgreSQL's protocol 3.0.
-package enum PostgresServer {
+package final class PostgresServer: Sendable {
     package static let defaultPort: Int = 5433
+    /// The name of the only database, and of the user of a node that asks for no log-in.
+    package static let name: String = "dataprism"
+    /// How many wrong keys for one connection are looked at in a second.
+    private static let guessesMax: Int = 20
+    /// How long a stop waits for the connections to end.
+    private static let stopLimit: Duration = .seconds(3)
+
+    /// Statements run on these threads, so they are not the ones that HTTP and the cluster use.
+    private static let loops: MultiThreadedEventLoopGroup = MultiThreadedEventLoopGroup(
+        numberOfThreads: max(2, System.coreCount))
+
+    private struct Known {
+        let connection: Connection
+        let secret: Int32
+        /// When it came. nil once it has logged in.
+        var arrival: ContinuousClock.Instant? = .now
+        var guesses: (count: Int, end: ContinuousClock.Instant) = (0, .now)
+    }
+
+    private struct State {
+        var listener: (any Channel)?
+        var isStopping: Bool = false
+        var known: [Int32: Known] = [:]
+        /// The connections that have not logged in.
+        var starting: Set<Int32> = []
+        var sessionCount: Int = 0
+    }
+
+    let sessions: Sessions
+    let memory: MemoryBudget
+    let door: any Door
+    private let sessionsMax: Int
+    private let startingMax: Int
+    private let state: Mutex<State> = Mutex(State())
+
+    package init(_ sessions: Sessions, memory: MemoryBudget, door: any Door) {
+        (self.sessions, self.memory, self.door) = (sessions, memory, door)
+        // The log and the other ports need files, too.
+        let files: Int = sysconf(Int32(_SC_OPEN_MAX))
+        (sessionsMax, startingMax) = (min(4096, files / 2), min(1024, files / 8))
+    }
+
+    /// Begins to take connections, and returns the port. It takes the first of `ports` that is free.
+    package func listen(host: String, ports: ClosedRange<Int>) async throws -> Int {
+        let bootstrap: ServerBootstrap = ServerBootstrap(group: Self.loops)
+            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+            .serverChannelOption(.backlog, value: 1024)
+            .childChannelOption(.autoRead, value: false)
+            .childChannelOption(.socketOption(.so_keepalive), value: 1)
+            .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .childChannelInitializer { channel in
+                self.accept(channel)
+                return channel.eventLoop.makeSucceededVoidFuture()
+            }
+        var port: Int = ports.lowerBound
+        while true {
+            do {
+                let listener: any Channel = try await bootstrap.bind(host: host, port: port).get()
+                state.withLock { $0.listener = listener }
+                return listener.localAddress?.port ?? port
+            } catch let error as IOError where error.errnoCode == EADDRINUSE && port < ports.upperBound {
+                port += 1
+            }
+        }
+    }
+
+    /// Takes no more connections, and tells the clients that theirs end.
+    package func stop() async {
+        let (listener, known): ((any Channel)?, [Known]) = state.withLock { state in
+            state.isStopping = true
+            return (exchange(&state.listener, with: nil), Array(state.known.values))
+        }
+        listener?.close(promise: nil)
+        for one in known { one.connection.end(.stopping) }
+        let end: ContinuousClock.Instant = .now + Self.stopLimit
+        while state.withLock({ !$0.known.isEmpty }), .now < end {
+            do { try await Task.sleep(for: .milliseconds(5)) } catch { return }
+        }
+    }
+
+    private func accept(_ channel: any Channel) {
+        let (connection, ended, reason): (Connection, Connection?, SessionError) = state.withLock { state in
+            var pid: Int32
+            repeat { pid = .random(in: 1 ... .max) } while state.known[pid] != nil
+            let secret: Int32 = .random(in: .min ... .max)
+            let connection: Connection = Connection(channel, of: self, pid: pid, secret: secret)
+            state.known[pid] = Known(connection: connection, secret: secret)
+            state.starting.insert(pid)
+            if state.isStopping { return (connection, connection, .stopping) }
+            // Connections that never log in must not keep others out, so the oldest makes room.
+            guard state.starting.count > startingMax else { return (connection, nil, .gone) }
+            let oldest: (pid: Int32, arrival: ContinuousClock.Instant)? = state.starting
+                .compactMap { pid in state.known[pid]?.arrival.map { (pid, $0) } }.min { $0.1 < $1.1 }
+            guard let oldest else { return (connection, nil, .gone) }
+            state.starting.remove(oldest.pid)
+            let reason: SessionError = SessionError(.overload, .tooManyConnections, "too many clients are logging in")
+            return (connection, state.known[oldest.pid]?.connection, reason)
+        }
+        ended?.end(reason)
+        Task { await connection.run() }
+    }
+
+    /// Counts a connection that has logged in.
+    func seat(_ pid: Int32) throws(SessionError) {
+        let hasRoom: Bool = state.withLock { state in
+            guard state.sessionCount < sessionsMax else { return false }
+            state.sessionCount += 1
+            state.starting.remove(pid)
+            state.known[pid]?.arrival = nil
+            return true
+        }
+        guard hasRoom else {
+            throw SessionError(
+                .overload, .tooManyConnections, "sorry, too many clients already",
+                hint: "This node takes \(sessionsMax) connections. Close some, or use a pool.")
+        }
+    }
+
+    func forget(_ pid: Int32) {
+        state.withLock { state in
+            state.starting.remove(pid)
+            if let known: Known = state.known.removeValue(forKey: pid), known.arrival == nil { state.sessionCount -= 1 }
+        }
+    }
+
+    /// Cancels the statement of the connection with this key. It returns when that connection has taken note.
+    func cancel(pid: Int32, secret: Int32) async {
+        let target: Connection? = state.withLock { state in
+            guard var known: Known = state.known[pid] else { return nil }
+            if known.guesses.end < .now { known.guesses = (0, .now + .seconds(1)) }
+            guard known.guesses.count < Self.guessesMax else { return nil }
+            if known.secret == secret { return known.connection }
+            known.guesses.count += 1
+            state.known[pid] = known
+            return nil
+        }
+        await target?.cancel()
+    }
+}
+
+extension SessionError {
+    fileprivate static let stopping: SessionError = SessionError(
+        .execution, .adminShutdown, "terminating connection because the node is stopping")
 }

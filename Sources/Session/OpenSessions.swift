@@ -92,6 +92,14 @@ extension SQLSession {
     /// Tells the client at once, while the statement runs. A client without a connection of its own hears nothing.
     nonisolated func notify(_ notice: String) { connection?.ask(.notice(notice)) }
 
+    /// The session begins to wait for its client. Returns how long it may, or nil for ever.
+    package func rest() -> (status: TransactionStatus, limit: Duration?) {
+        let status: TransactionStatus = transactionStatus
+        connection?.rest(status)
+        let limit: Duration = status == .idle ? settings.idleLimit : settings.idleInTransactionLimit
+        return (status, limit == SessionSettings.noLimit ? nil : limit)
+    }
+
     /// Calls `ending` when the transaction ends, or is rolled back to a savepoint from before now. It is told whether
     /// the transaction was committed.
     package func atEndOfTransaction(_ ending: @escaping @Sendable (Bool) -> Void) {

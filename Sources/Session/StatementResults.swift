@@ -17,6 +17,9 @@ package struct StatementResults: AsyncSequence, AsyncIteratorProtocol {
     /// What the next statement asks of the connection.
     package var transfer: Transfer? { ready.isEmpty ? rest.first?.transfer : nil }
 
+    /// The text of the next statement.
+    package var text: String { rest.first?.text ?? "" }
+
     package func makeAsyncIterator() -> StatementResults { self }
 
     package mutating func next() async throws(SessionError) -> StatementResult? {

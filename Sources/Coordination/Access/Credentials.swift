@@ -44,8 +44,8 @@ package struct PasswordVerifier: Hashable, Sendable {
     /// A verifier that a client has made must be neither weak nor a way to keep the node busy.
     private static let allowedRounds: ClosedRange<Int> = 4_096...100_000
 
-    private let rounds: Int
-    private let salt: [UInt8]
+    package let rounds: Int
+    package let salt: [UInt8]
     private let storedKey: [UInt8]
     private let serverKey: [UInt8]
 
@@ -86,6 +86,19 @@ package struct PasswordVerifier: Hashable, Sendable {
         }
         let given: PasswordVerifier = PasswordVerifier(password, salt: known.salt, rounds: known.rounds)
         return CRYPTO_memcmp(given.storedKey, known.storedKey, known.storedKey.count) == 0
+    }
+
+    /// One that no password fits, for a name without one. The same `secret` and name give the same salt.
+    package init(madeUpFor user: String, secret: String) {
+        (rounds, salt) = (Self.rounds, Array(Self.hmac(Array(secret.utf8), "Salt of " + user).prefix(16)))
+        (storedKey, serverKey) = (randomBytes(32), randomBytes(32))
+    }
+
+    /// The server's signature of a SCRAM exchange. nil unless `proof` shows that the client knows the password.
+    package func signature(of exchange: String, ifProvenBy proof: [UInt8]) -> [UInt8]? {
+        let clientKey: [UInt8] = zip(proof, Self.hmac(storedKey, exchange)).map { $0 ^ $1 }
+        guard proof.count == 32, CRYPTO_memcmp(sha256(clientKey), storedKey, 32) == 0 else { return nil }
+        return Self.hmac(serverKey, exchange)
     }
 
     /// As SASLprep, so that the same letters are the same password on every keyboard.

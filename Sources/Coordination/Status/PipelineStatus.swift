@@ -39,6 +39,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
     package var appended: [String: Int64]?
     /// What operators should see to, a sentence each; nil for nothing.
     package var warnings: [String]?
+    /// Where PostgreSQL's clients reach this node, as host and port.
+    package var postgres: String?
     /// Refused control records, newest last.
     package var rejections: [ControlState.Rejection]
     /// The log's problem. nil while it works.

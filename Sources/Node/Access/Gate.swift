@@ -16,7 +16,7 @@ struct Admission: Sendable {
     fileprivate var verifier: String?
     /// Microseconds since 1970.
     fileprivate var expires: Int64 = .max
-    fileprivate var connection: RoleUse.Share?
+    fileprivate(set) var connection: RoleUse.Share?
 
     func release() { connection?.release() }
 }
@@ -28,8 +28,8 @@ extension Admission {
 /// Finds out who a client is. What it may do is for ``Rights`` to say.
 final class Gate: Sendable {
     /// How long a connection goes on with the token of the node's file, before that is read again.
-    private static let keeperTime: Int64 = 2_000_000
-    private static let hint: String =
+    static let keeperTime: Int64 = 2_000_000
+    static let hint: String =
         "Log in with `dataprism login URL`, or send the header Authorization: Bearer TOKEN."
 
     private let coordinator: Coordinator
@@ -38,6 +38,8 @@ final class Gate: Sendable {
     private let keeper: KeeperToken
     private let providers: OpenIDVerifier
     private let passwords: PasswordCheck = PasswordCheck()
+    /// Makes the salts of unknown names, if the node's file cannot.
+    private let ownSecret: String = Token.make()
 
     init(_ coordinator: Coordinator, _ use: RoleUse, _ settings: NodeSettings, _ logger: Logger) {
         (self.coordinator, self.use, needsLogIn) = (coordinator, use, settings.needsLogIn)
@@ -76,9 +78,26 @@ final class Gate: Sendable {
                 peer, "", "a password or token from another machine needs TLS",
                 hint: "Others may have read this one, so replace it. Use https, or name your proxy with --proxy.")
         }
-        let proof: [String?] = [header, peer.certificateName]
+        return try await admit(
+            Credential(header, certificate: peer.certificateName), peer, connection,
+            proof: [header, peer.certificateName], acceptsOldRights: acceptsOldRights)
+    }
+
+    /// What a client must prove that it knows, to log in as this user by SCRAM.
+    func verifier(of name: String) async throws(Failure) -> PasswordVerifier {
+        let role: Role? = await newest(try await policy(false), false).access[role: name]
+        let madeUp: PasswordVerifier = PasswordVerifier(madeUpFor: name, secret: keeper.hash ?? ownSecret)
+        return role?.verifier.flatMap { role?.canLogIn == true ? PasswordVerifier(text: $0) : nil } ?? madeUp
+    }
+
+    /// Whether this is still the token in the node's file.
+    func isKeeper(_ secret: String) -> Bool { keeper.accepts(secret) }
+
+    func admit(
+        _ credential: Credential, _ peer: ClientPeer, _ connection: ClientConnection? = nil, proof: [String?] = [nil],
+        acceptsOldRights: Bool = false
+    ) async throws(Failure) -> Admission {
         let before: Admission? = connection?.admission.with { $0 }
-        let credential: Credential = Credential(header, certificate: peer.certificateName)
         var admission: Admission = try await identify(
             credential, peer, verified: before?.proof == proof ? before?.verifier : nil, acceptsOldRights)
         let user: String = admission.rights?.user ?? Access.admin
@@ -111,7 +130,7 @@ final class Gate: Sendable {
         case .unreadable: reason = "the header Authorization must begin with Bearer or Basic"
         case .certificate(let name):
             (identity, user, reason) = (.user(name), name, "the certificate's name is not a user who may log in")
-        case .password(let name, let password):
+        case .password(let name, let fits):
             reason = "the user or the password is wrong"
             if verified == nil || verified != policy.access[role: name]?.verifier {
                 policy = await newest(policy, acceptsOldRights)
@@ -120,7 +139,7 @@ final class Gate: Sendable {
             // People type passwords in place of names, so an unknown name is not written down.
             (user, verifier) = (role == nil ? "" : name, role?.canLogIn == true ? role?.verifier : nil)
             var isRight: Bool = verified != nil && verified == verifier
-            if !isRight { isRight = try await passwords.accepts(password, of: name, verifier, from: peer.address) }
+            if !isRight { isRight = try await passwords.accepts(name, from: peer.address) { [verifier] in fits(verifier) } }
             if isRight { identity = .user(name) }
         case .bearer(let secret) where secret.hasPrefix(Token.prefix) || policy.access.providers.isEmpty:
             if policy.identity(ofToken: secret, now: WallClock.microseconds) == nil {
@@ -156,7 +175,7 @@ final class Gate: Sendable {
         return coordinator.lastPolicy ?? known
     }
 
-    private func refusal(_ peer: ClientPeer, _ user: String, _ reason: String, hint: String = hint) async -> Failure {
+    func refusal(_ peer: ClientPeer, _ user: String, _ reason: String, hint: String = hint) async -> Failure {
         await coordinator.audit(
             often: AuditEntry(
                 Client(.user(user), address: peer.address), user: user, "log in", outcome: AuditEntry.refused,
@@ -166,9 +185,10 @@ final class Gate: Sendable {
 }
 
 /// What a client has shown. A header counts before a certificate.
-private enum Credential {
+enum Credential {
     case bearer(String)
-    case password(user: String, String)
+    /// `fits` tells whether the password belongs to a verifier.
+    case password(user: String, fits: @Sendable (String?) -> Bool)
     case certificate(String)
     case unreadable
 
@@ -180,8 +200,9 @@ private enum Credential {
         guard words[0].lowercased() == "basic", let bytes: Data = Data(base64Encoded: String(words[1])),
             let colon: Int = bytes.firstIndex(of: UInt8(ascii: ":"))
         else { return }
-        self = .password(
-            user: String(decoding: bytes[..<colon], as: UTF8.self),
-            String(decoding: bytes[(colon + 1)...], as: UTF8.self))
+        let password: String = String(decoding: bytes[(colon + 1)...], as: UTF8.self)
+        self = .password(user: String(decoding: bytes[..<colon], as: UTF8.self)) {
+            PasswordVerifier.accepts(password, $0)
+        }
     }
 }

@@ -35,14 +35,17 @@ struct KeeperToken: Sendable {
         logger.notice("clients must log in; the token of the user admin is in a file", metadata: ["file": "\(path)"])
     }
 
-    func accepts(_ secret: String) -> Bool {
+    /// Comparing hashes takes no time that tells of the token.
+    func accepts(_ secret: String) -> Bool { hash == Token.hash(of: secret) }
+
+    /// nil if the file is of no use.
+    var hash: String? {
         provide()
         do throws(ConfigurationFailure) {
-            // Comparing hashes takes no time that tells of the token.
-            return Token.hash(of: try Self.read(path)) == Token.hash(of: secret)
+            return Token.hash(of: try Self.read(path))
         } catch {
             tell(error.description)
-            return false
+            return nil
         }
     }
 

@@ -1,5 +1,3 @@
-internal import Coordination
-
 /// Checks passwords, one at a time, and slows down those who guess. Parallel attempts gain nothing.
 ///
 /// Failures count for a name from one address, and for the address. So nobody can lock out a user elsewhere.
@@ -21,9 +19,7 @@ actor PasswordCheck {
     /// By the address, or by the address and the name.
     private var failures: [[String]: Failures] = [:]
 
-    func accepts(_ password: String, of user: String, _ verifier: String?, from address: String) async throws(Failure)
-        -> Bool
-    {
+    func accepts(_ user: String, from address: String, _ isRight: @Sendable () -> Bool) async throws(Failure) -> Bool {
         let (ofAddress, ofUser): ([String], [String]) = (
             [address], [address, String(decoding: user.utf8.prefix(64), as: UTF8.self)]
         )
@@ -37,7 +33,7 @@ actor PasswordCheck {
         }
         // The delay includes the check, whose time would tell of the verifier.
         let began: ContinuousClock.Instant = .now
-        if PasswordVerifier.accepts(password, verifier) {
+        if isRight() {
             failures[ofUser] = nil
             return true
         }

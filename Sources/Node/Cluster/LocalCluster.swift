@@ -8,6 +8,8 @@ final class LocalCluster: Sendable {
         var pid: Int32
         var http: String
         var listen: String
+        /// Where PostgreSQL's clients connect. It is known once the node is ready.
+        var postgres: String?
     }
 
     /// How a child process ended.
@@ -74,7 +76,7 @@ final class LocalCluster: Sendable {
     }
 
     /// Starts the nodes one after the other, until all run or the task is cancelled.
-    func start(_ names: [String], http: Int) throws {
+    func start(_ names: [String], http: Int, postgres: Int?) throws {
         for (index, name) in names.enumerated() {
             try Task.checkCancellation()
             let port = try FreePort.find("127.0.0.1", preferring: http + index)
@@ -86,6 +88,9 @@ final class LocalCluster: Sendable {
                 "--data", "\(directory.path)/\(name)", "--workers", "\(workers)",
                 "--memory", "\(max((MemoryLimit.standard / names.count) >> 20, 64))MB", "--json",
             ]
+            if let postgres {
+                arguments += ["--postgres", "127.0.0.1:\(try FreePort.find("127.0.0.1", preferring: postgres + index))"]
+            }
             if let log {
                 // The options may be secrets, and everybody can see a process's arguments.
                 process.environment = ProcessInfo.processInfo.environment.merging(["DATAPRISM_LOG": log]) { $1 }
@@ -116,7 +121,7 @@ final class LocalCluster: Sendable {
     /// Waits until every node is ready in the same generation, and that generation has all nodes.
     func waitUntilReady() async throws {
         let limit = ContinuousClock.now + .seconds(60)
-        for child in children {
+        for (index, child) in children.enumerated() {
             while try await !isReady(child) {
                 if let dead = started.with({ $0.first { !$0.process.isRunning }?.child.name }) {
                     throw CommandFailure("node \(dead) ended before the cluster was ready: \(lastWords(dead))")
@@ -126,6 +131,10 @@ final class LocalCluster: Sendable {
                 }
                 try await Task.sleep(for: .milliseconds(25))
             }
+            struct Status: Decodable { let postgres: String? }
+            let answer: String = try await client(of: child).request("GET", "/status").body
+            let status: Status = try JSONDecoder().decode(Status.self, from: Data(answer.utf8))
+            started.with { $0[index].child.postgres = status.postgres }
         }
     }
 

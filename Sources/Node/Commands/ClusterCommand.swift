@@ -40,12 +40,22 @@ struct ClusterCommand: AsyncParsableCommand {
             help: ArgumentHelp("The first node's HTTP port; the others take the next free ones.", valueName: "port")
         )
         var http = 7070
+        @Option(
+            parsing: .unconditional,
+            help: ArgumentHelp("The same for PostgreSQL's clients (default: 5433).", valueName: "port"))
+        var postgres: Int?
         @Flag(help: "Print one line of JSON when the cluster is ready.") var json = false
         @OptionGroup var change: ReplaceFlags
         @Argument(help: "A pipeline to deploy: a file of CREATE statements.") var file: String?
 
         func run() async throws {
             try LocalCluster.check(nodes: nodes, workers: workers, http: http)
+            // The nodes read the variable themselves.
+            let isSet: Bool = ProcessInfo.processInfo.environment["DATAPRISM_POSTGRES"] != nil
+            let postgres: Int? = postgres ?? (isSet ? nil : 5433)
+            if let postgres, !(1...65_536 - nodes).contains(postgres) {
+                throw ConfigurationFailure("postgres: \(postgres); the first port can be 1 to \(65_536 - nodes)")
+            }
             if let log { _ = try LogLocation.given(log) }
             let pipeline = try file.map { try Pipeline(path: $0) }
             let directory = ClusterDirectory(path: data)
@@ -62,7 +72,7 @@ struct ClusterCommand: AsyncParsableCommand {
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     group.addTask { for await _ in signals { break } }
                     group.addTask {
-                        try cluster.start(names, http: http)
+                        try cluster.start(names, http: http, postgres: postgres)
                         try await cluster.waitUntilReady()
                         if let pipeline, let first = cluster.children.first {
                             try await pipeline.deploy(to: cluster.client(of: first), replacing: replace, force: force)
@@ -86,12 +96,12 @@ struct ClusterCommand: AsyncParsableCommand {
         private static func report(_ children: [LocalCluster.Child], json: Bool) {
             if json {
                 let nodes = children.map {
-                    "{\"name\":\"\($0.name)\",\"pid\":\($0.pid),\"http\":\"\($0.http)\",\"listen\":\"\($0.listen)\"}"
+                    "{\"name\":\"\($0.name)\",\"pid\":\($0.pid),\"http\":\"\($0.http)\",\"listen\":\"\($0.listen)\",\"postgres\":\(JSON($0.postgres).text)}"
                 }
                 print("{\"nodes\":[\(nodes.joined(separator: ","))]}")
             } else {
                 TableText.show(
-                    ["node", "pid", "http", "listen"], children.map { [$0.name, "\($0.pid)", $0.http, $0.listen] },
+                    ["node", "pid", "http", "listen", "postgres"], children.map { [$0.name, "\($0.pid)", $0.http, $0.listen, $0.postgres ?? "off"] },
                     numbers: [1])
                 print("ready; Ctrl-C stops all nodes")
             }

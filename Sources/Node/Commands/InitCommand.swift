@@ -46,6 +46,9 @@ struct InitCommand: ParsableCommand {
     @Option(parsing: .unconditional, help: ArgumentHelp("The port for clients.", valueName: "port"))
     var httpPort: Int = 7070
 
+    @Option(parsing: .unconditional, help: ArgumentHelp("The port for PostgreSQL's clients.", valueName: "port"))
+    var postgresPort: Int = 5433
+
     @Option(parsing: .unconditional, help: ArgumentHelp("The port for other nodes.", valueName: "port"))
     var listenPort: Int = 7701
 
@@ -97,12 +100,15 @@ struct InitCommand: ParsableCommand {
     }
 
     private func check(_ hosts: [String]) throws(ConfigurationFailure) {
-        for (option, port) in [("http-port", httpPort), ("listen-port", listenPort)] where !(1...65_535).contains(port)
+        for (option, port) in [("http-port", httpPort), ("postgres-port", postgresPort), ("listen-port", listenPort)] where !(1...65_535).contains(port)
         {
             throw ConfigurationFailure("\(option): \(port); it must be 1 to 65535")
         }
         guard httpPort != listenPort else {
             throw ConfigurationFailure("listen-port: \(listenPort) is the port for clients; use another one")
+        }
+        guard postgresPort != httpPort, postgresPort != listenPort else {
+            throw ConfigurationFailure("postgres-port: \(postgresPort) is one of the node's other ports; use another one")
         }
         guard (1...KeyFolder.authorityDays).contains(days) else {
             throw ConfigurationFailure("days: \(days); it must be 1 to \(KeyFolder.authorityDays)")
@@ -150,7 +156,7 @@ struct InitCommand: ParsableCommand {
     private func settings(_ host: String, isCluster: Bool) -> KeyFolder.Settings {
         // On its own machine, a name often stands for a loopback address.
         let bound: String = IPAddress(host) != nil || host == "localhost" ? host : "0.0.0.0"
-        var values: [(key: String, value: String)] = [("http", Self.address(bound, httpPort))]
+        var values: [(key: String, value: String)] = [("http", Self.address(bound, httpPort)), ("postgres", Self.address(bound, postgresPort))]
         // Without the log of the others, a node must not start with one of its own.
         if isCluster { values.append(("log", log ?? "")) }
         if let snapshots { values.append(("snapshots", snapshots)) }

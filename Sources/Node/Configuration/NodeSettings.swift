@@ -15,6 +15,8 @@ struct NodeSettings: Sendable {
     var host: String
     var port: Int
     var workers: Int
+    /// Where it speaks PostgreSQL's protocol. nil if it does not.
+    var postgres: PostgresAddress? = PostgresAddress()
     /// The most bytes of memory that the node uses.
     var memory = MemoryLimit.standard
     /// nil if all state stays in memory.
@@ -63,6 +65,7 @@ struct NodeSettings: Sendable {
         var data: String?
         var log: String?
         var http: String?
+        var postgres: String?
         var workers: Int?
         var memory: String?
         var stateMemory: String?
@@ -85,7 +88,7 @@ struct NodeSettings: Sendable {
     }
 
     static let keys = [
-        "data", "log", "http", "workers", "memory", "insecure", "allow-origin", "files", "post-to", "snapshots",
+        "data", "log", "http", "postgres", "workers", "memory", "insecure", "allow-origin", "files", "post-to", "snapshots",
         "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk", "safe",
         "admin-token-file", "proxy", "http-cert", "http-key", "http-client-ca", "name", "listen", "advertise", "join",
         "zone",
@@ -126,11 +129,15 @@ struct NodeSettings: Sendable {
             }
             return range
         }
-        let servesOthers: Bool = !["127.0.0.1", "localhost", "::1"].contains(host) || !proxies.isEmpty
+        let postgres: PostgresAddress? = try PostgresAddress(given: try await places.text("postgres", flags.postgres))
+        let exposed: (key: String, host: String)? = [("http", host), ("postgres", postgres?.host ?? host)].first {
+            !["127.0.0.1", "localhost", "::1"].contains($0.1)
+        }
+        let servesOthers: Bool = exposed != nil || !proxies.isEmpty
         let https: HTTPSFiles.Paths? = try await HTTPSFiles.Paths(flags, places)
-        if servesOthers, !insecure, proxies.isEmpty, https == nil {
+        if let exposed, !insecure, proxies.isEmpty, https == nil {
             throw ConfigurationFailure(
-                "http: \(host) is not a loopback address that it knows (127.0.0.1, ::1, localhost), and there is no TLS; run dataprism init, give --http-cert or --proxy, "
+                "\(exposed.key): \(exposed.host) is not a loopback address that it knows (127.0.0.1, ::1, localhost), and there is no TLS; run dataprism init, give --http-cert or --proxy, "
                     + "or add --insecure to let everybody do everything")
         }
         let origins = try await places.list("allow-origin", flags.allowOrigin, ",").map(OriginCheck.origin)
@@ -163,6 +170,7 @@ struct NodeSettings: Sendable {
             },
             hasDefaultAddress: http == nil)
         settings.proxies = proxies
+        settings.postgres = postgres
         settings.adminTokenFile =
             try await places.file("admin-token-file", flags.adminTokenFile)
         settings.httpsPaths = https
@@ -249,11 +257,11 @@ struct NodeSettings: Sendable {
         min(processors, allowed ?? processors, workersMax)
     }
 
-    static func address(_ text: String) throws -> (String, Int) {
+    static func address(_ text: String, key: String = "http", example: Int = 7070) throws -> (String, Int) {
         guard let colon = text.lastIndex(of: ":"), let port = Int(text[text.index(after: colon)...]),
             (0...65_535).contains(port),
             colon != text.startIndex
-        else { throw ConfigurationFailure("http: \"\(text)\" is not HOST:PORT, such as 127.0.0.1:7070") }
+        else { throw ConfigurationFailure("\(key): \"\(text)\" is not HOST:PORT, such as 127.0.0.1:\(example)") }
         let host = text[..<colon].trimmingCharacters(in: CharacterSet(charactersIn: "[]"))
         return (host, port)
     }
@@ -297,6 +305,12 @@ struct ServeFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
+            "Where to serve PostgreSQL's clients, or off (default: 127.0.0.1:5433, or the next free port).",
+            valueName: "host:port"))
+    var postgres: String?
+
+    @Option(
+        help: ArgumentHelp(
             "A PEM file with the certificate that clients see. The node then serves https only.", valueName: "file"))
     var httpCert: String?
 
@@ -332,6 +346,7 @@ struct ServeFlags: ParsableArguments {
 
     func add(to flags: inout NodeSettings.Flags) {
         flags.http = http
+        flags.postgres = postgres
         flags.insecure = insecure
         flags.adminTokenFile = adminTokenFile
         flags.proxy = proxy

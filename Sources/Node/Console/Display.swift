@@ -13,6 +13,8 @@ struct Display: Sendable {
     private let isTerminal: Bool
     /// The port, once it is known.
     private var port: Int
+    /// The URL for PostgreSQL's clients, once it is known.
+    private var postgres: String?
     /// The first refused record of each table that has one.
     private var firstRefusals: [String: Refusal.First] = [:]
     /// The last line printed about each table and source.
@@ -82,11 +84,12 @@ struct Display: Sendable {
     /// Shows the node until it is stopped.
     mutating func run(_ assembly: NodeAssembly) async throws {
         port = try await assembly.listening()
+        postgres = assembly.postgresAddress.with { $0 }.map { "postgresql://dataprism@\($0)/dataprism" }
         let event = settings.isSafe ? "paused" : "ready"
         if json {
-            print(json: ["event": JSON(event), "http": JSON(url), "pid": JSON(getpid())])
+            print(json: ["event": JSON(event), "http": JSON(url), "postgres": JSON(postgres), "pid": JSON(getpid())])
         } else if !isTerminal {
-            print("\(event): \(url) (pid \(getpid()))")
+            print("\(event): \(url) (pid \(getpid()))" + (postgres.map { ", \($0)" } ?? ""))
         }
         var round = 0
         while !Task.isCancelled {
@@ -262,8 +265,8 @@ struct Display: Sendable {
     }
 
     private func help(_ example: String, _ dim: (String) -> String) -> [String] {
-        [
-            "", dim("query it from another terminal:"),
+        let psql: [String] = postgres.map { ["  psql \($0) -c 'SELECT * FROM \(example) LIMIT 5'"] } ?? []
+        return ["", dim("query it from another terminal:")] + psql + [
             "  curl -s \(url)/sql --data 'SELECT * FROM \(example) LIMIT 5'",
             "  curl -s '\(url)/views/\(example)?limit=5'",
             "  \(CommandLine.arguments[0]) sql --url \(url) -c 'SELECT * FROM \(example) LIMIT 5'",

@@ -17,6 +17,8 @@ struct HTTPAPI {
     var connections = ConnectionWatch.Limits()
     let requests: RequestMetrics = RequestMetrics()
     let gate: Gate
+    /// Where PostgreSQL's clients connect, as host and port.
+    var postgres: String?
 
     init(
         sessions: Sessions, coordinator: Coordinator, settings: NodeSettings, link: ClusterLink? = nil,
@@ -41,7 +43,7 @@ struct HTTPAPI {
         AdminRoutes(coordinator: coordinator, sessions: sessions).add(to: router)
         StatusRoutes(
             coordinator: coordinator, link: link, logDirectory: settings.log.directory, requests: requests,
-            queries: queries, sessions: sessions, certificates: NodeCertificates(settings)
+            queries: queries, sessions: sessions, certificates: NodeCertificates(settings), postgres: postgres
         ).add(to: router)
         router.get("/openapi.json") { _, _ in Response(json: OpenAPIDocument.text) }
         return router

@@ -2,6 +2,7 @@ internal import Glibc
 internal import Logging
 internal import NIOCore
 internal import NIOSSL
+internal import Postgres
 internal import Synchronization
 
 /// The certificate and key that a node shows to clients, and the authority of theirs. The files may change while the node
@@ -30,6 +31,7 @@ final class HTTPSFiles: Sendable {
     private struct Loaded {
         let content: Content
         let context: NIOSSLContext
+        let postgres: ServerTLS
         let lives: [CertificateLife]
     }
 
@@ -45,6 +47,7 @@ final class HTTPSFiles: Sendable {
     }
 
     var context: NIOSSLContext { loaded.withLock { $0.context } }
+    var postgres: ServerTLS { loaded.withLock { $0.postgres } }
     var lives: [CertificateLife] { loaded.withLock { $0.lives } }
     /// Set while the files hold something that the node cannot use.
     var warning: String? { refusal.withLock { $0 } }
@@ -70,7 +73,12 @@ final class HTTPSFiles: Sendable {
             throw ConfigurationFailure(problem)
         }
         do {
-            return Loaded(content: content, context: try NIOSSLContext(configuration: configuration), lives: lives)
+            let context: NIOSSLContext = try NIOSSLContext(configuration: configuration)
+            configuration.applicationProtocols = ["postgresql"]
+            let shown: [UInt8] = try content.certificate.certificates().first?.toDERBytes() ?? []
+            let postgres: ServerTLS = ServerTLS(
+                context: try NIOSSLContext(configuration: configuration), binding: Certificate(der: shown)?.bindingHash)
+            return Loaded(content: content, context: context, postgres: postgres, lives: lives)
         } catch {
             throw ConfigurationFailure(
                 "http-key: \(content.key.path) is not the key of the certificate in \(content.certificate.path)")

@@ -11,6 +11,8 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     /// Whether a value caused the error: class 22.
     package var isDataException: Bool { text.hasPrefix("22") }
 
+    package static var successfulCompletion: SQLState { "00000" }
+    package static var warning: SQLState { "01000" }
     package static var connectionFailure: SQLState { "08006" }
     package static var transactionResolutionUnknown: SQLState { "08007" }
     package static var protocolViolation: SQLState { "08P01" }
@@ -115,6 +117,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var queryCanceled: SQLState { "57014" }
     package static var adminShutdown: SQLState { "57P01" }
     package static var cannotConnectNow: SQLState { "57P03" }
+    package static var idleSessionTimeout: SQLState { "57P05" }
     package static var ioError: SQLState { "58030" }
     package static var undefinedFile: SQLState { "58P01" }
     package static var internalError: SQLState { "XX000" }

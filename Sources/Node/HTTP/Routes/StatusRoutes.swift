@@ -14,6 +14,7 @@ struct StatusRoutes {
     let queries: QueryMetrics
     let sessions: Sessions
     let certificates: NodeCertificates?
+    let postgres: String?
 
     func add(to router: Router<NodeRequestContext>) {
         router.get("/status") { _, _ in try await status() }
@@ -27,6 +28,7 @@ struct StatusRoutes {
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         var status: PipelineStatus = await coordinator.status()
         for warning in certificates?.warnings ?? [] { status.warnings = (status.warnings ?? []) + [warning] }
+        status.postgres = postgres
         let data = try encoder.encode(status)
         return Response(
             status: .ok, headers: [.contentType: "application/json"],

@@ -1,0 +1,105 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import NIOSSL
+internal import Postgres
+internal import Session
+
+/// Leads PostgreSQL's clients through the same ``Gate`` as HTTP's.
+struct PostgresDoor: Door {
+    /// Whoever logs in under this name gives a token as the password.
+    private static let tokenUser: String = "token"
+    static let hint: String =
+        "Log in with a user's name and password, or as the user \"\(tokenUser)\" with a token as the password."
+
+    let gate: Gate
+    let coordinator: Coordinator
+    let settings: NodeSettings
+
+    var tls: ServerTLS? { settings.https?.postgres }
+
+    func challenge(_ visitor: Visitor) async throws(SessionError) -> Challenge {
+        guard await coordinator.knowsCatalog, coordinator.lastPolicy != nil, await !coordinator.awaitsPipeline else {
+            throw SessionError(.node(.notReady), .cannotConnectNow, "the node is starting up; try again soon")
+        }
+        let peer: ClientPeer = peer(visitor)
+        guard !gate.isOpen else {
+            let entry: Entry = Entry(Client(.anyone, address: peer.address), user: PostgresServer.name, share: nil) {
+                [gate] in gate.isOpen ? nil : Self.refusal("this node asks for a log-in now")
+            }
+            return .nothing(entry)
+        }
+        guard peer.isPrivate else {
+            let reason: String = "a log-in from another machine needs TLS"
+            _ = await gate.refusal(peer, "", reason)
+            throw Self.refusal(reason, hint: "Connect with sslmode=verify-full. `dataprism init` makes certificates.")
+        }
+        if peer.certificateName == visitor.user { return .nothing(try await admit(.certificate(visitor.user), visitor)) }
+        if visitor.user == Self.tokenUser { return .token }
+        do throws(Failure) { return .password(try await gate.verifier(of: visitor.user)) } catch { throw Self.error(error) }
+    }
+
+    func admit(_ visitor: Visitor, _ proof: Proof) async throws(SessionError) -> Entry {
+        switch proof {
+        case .token(let secret): return try await admit(.bearer(secret), visitor)
+        case .password(let fitted):
+            let credential: Credential = .password(user: visitor.user) {
+                fitted != nil && fitted == $0.flatMap { PasswordVerifier(text: $0) }
+            }
+            return try await admit(credential, visitor)
+        }
+    }
+
+    private func admit(_ credential: Credential, _ visitor: Visitor) async throws(SessionError) -> Entry {
+        let admission: Admission
+        do throws(Failure) {
+            admission = try await gate.admit(credential, peer(visitor))
+        } catch {
+            guard error.kind == .unauthenticated else { throw Self.error(error) }
+            if case .certificate = credential { throw Self.refusal(error.message) }
+            var refusal: SessionError = SessionError(
+                .statement, .invalidPassword, "password authentication failed for user \"\(visitor.user)\"", hint: Self.hint)
+            if case .bearer = credential { refusal.detail = error.message }
+            throw refusal
+        }
+        return Entry(
+            admission.client, user: admission.rights?.user ?? Access.admin, share: admission.connection,
+            lapse: lapse(of: credential, admission, visitor))
+    }
+
+    /// A connection may outlive its certificate or the token in the node's file, but its log-in does not.
+    private func lapse(of credential: Credential, _ admission: Admission, _ visitor: Visitor) -> @Sendable () -> SessionError? {
+        if case .certificate = credential, let end: Int = visitor.certificate?.notValidAfter {
+            return { WallClock.microseconds / 1_000_000 <= end ? nil : Self.refusal("the certificate has expired") }
+        }
+        guard case .bearer(let secret) = credential, admission.client.identity == .keeper else { return { nil } }
+        let checked: Mutexed<Int64> = Mutexed(WallClock.microseconds)
+        return { [gate] in
+            guard WallClock.microseconds - checked.with({ $0 }) > Gate.keeperTime else { return nil }
+            checked.with { $0 = WallClock.microseconds }
+            return gate.isKeeper(secret) ? nil : Self.refusal("the token in the node's file was replaced")
+        }
+    }
+
+    private func peer(_ visitor: Visitor) -> ClientPeer {
+        let connection: ClientConnection = ClientConnection(
+            from: visitor.address, isEncrypted: visitor.isEncrypted, proxies: settings.proxies)
+        guard let shown: NIOSSLCertificate = visitor.certificate else { return connection.peer }
+        do {
+            if let name: String = Certificate(der: try shown.toDERBytes())?.commonName {
+                connection.accept(certificateOf: name, expires: shown.notValidAfter)
+            }
+        } catch { return connection.peer }
+        return connection.peer
+    }
+
+    private static func refusal(_ reason: String, hint: String = hint) -> SessionError {
+        SessionError(.statement, .invalidAuthorizationSpecification, reason, hint: hint)
+    }
+
+    private static func error(_ failure: Failure) -> SessionError {
+        failure.kind == .overloaded
+            ? SessionError(.overload, .tooManyConnections, failure.message)
+            : SessionError(.node(.notReady), .cannotConnectNow, failure.message + "; try again soon")
+    }
+}

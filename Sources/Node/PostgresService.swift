@@ -1,0 +1,50 @@
+internal import Coordination
+internal import Postgres
+internal import ServiceLifecycle
+internal import Session
+
+/// Where a node speaks PostgreSQL's protocol.
+struct PostgresAddress: Sendable {
+    var host: String = "127.0.0.1"
+    /// The first free one is taken. A port that the user gave is never replaced.
+    var ports: ClosedRange<Int> = PostgresServer.defaultPort...PostgresServer.defaultPort + 1000
+
+    func text(port: Int) -> String { "\(host.contains(":") ? "[\(host)]" : host):\(port)" }
+}
+
+extension PostgresAddress {
+    /// nil for `off`. YAML reads that word as `false`.
+    init?(given text: String?) throws {
+        self.init()
+        guard let text else { return }
+        if text == "off" || text == "false" { return nil }
+        let (host, port): (String, Int) = try NodeSettings.address(
+            text, key: "postgres", example: PostgresServer.defaultPort)
+        (self.host, ports) = (host, port...port)
+    }
+}
+
+/// Serves PostgreSQL's clients until the node stops.
+struct PostgresService: Service {
+    private let server: PostgresServer
+    /// Its host and port.
+    let address: String
+
+    /// Takes the port at once, so that a node that cannot serve does not join its cluster. nil if the port is off.
+    init?(_ sessions: Sessions, _ coordinator: Coordinator, _ gate: Gate, _ settings: NodeSettings) async throws {
+        guard let wanted: PostgresAddress = settings.postgres else { return nil }
+        let door: PostgresDoor = PostgresDoor(gate: gate, coordinator: coordinator, settings: settings)
+        server = PostgresServer(sessions, memory: coordinator.memory, door: door)
+        do {
+            address = wanted.text(port: try await server.listen(host: wanted.host, ports: wanted.ports))
+        } catch {
+            throw CommandFailure(
+                "cannot serve on \(wanted.text(port: wanted.ports.lowerBound)): \(error.whyNotBound(flag: "--postgres"))")
+        }
+    }
+
+    func run() async throws {
+        do { try await gracefulShutdown() } catch { return await server.stop() }
+        await server.stop()
+    }
+}

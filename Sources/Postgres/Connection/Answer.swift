@@ -1,0 +1,87 @@
+internal import Dataflow
+internal import Session
+
+/// What is left to send of a statement that has run: its rows, and then its tag.
+final class Answer {
+    let tag: String
+    /// Whether the number of rows that were sent follows the tag.
+    let showsCount: Bool
+    let cursor: Cursor?
+    /// How many more rows it takes from the cursor. A negative count goes back.
+    var left: Int = .max
+    /// Whether it ends, once it has a row, rather than wait for a later epoch.
+    var isFetch: Bool = false
+    /// Whether a simple query sends its rows in the binary format.
+    var isBinary: Bool = false
+
+    init(_ tag: String, counting cursor: Cursor? = nil) {
+        (self.tag, showsCount, self.cursor) = (tag, cursor != nil, cursor)
+    }
+
+    init(to statement: String, _ result: StatementResult) {
+        cursor = result.rows.map { Cursor($0) }
+        showsCount = if case .rows(_, of: .select) = result.effect { true } else { false }
+        tag =
+            switch result.effect {
+            case .rows(_, let query): query.rawValue
+            case .inserted(let count): "INSERT 0 \(count)"
+            case .wrote(let name, let count): "\(name) \(count)"
+            case .session(let name): name
+            case .created, .dropped, .skipped: Self.name(of: statement)
+            }
+    }
+
+    /// The verb of a statement and the kind of its object, such as `DROP MATERIALIZED VIEW`.
+    private static func name(of statement: String) -> String {
+        let words: [String] = statement.prefix(200).split { !$0.isLetter }.map { $0.uppercased() }
+        guard let verb: String = words.first, ["CREATE", "DROP", "ALTER"].contains(verb) else { return words.first ?? "" }
+        let adjectives: Set<String> = ["OR", "REPLACE", "UNIQUE", "TEMP", "TEMPORARY", "UNLOGGED", "RECURSIVE"]
+        let object: ArraySlice<String> = words.dropFirst().drop(while: adjectives.contains)
+        let isLong: Bool = object.first == "MATERIALIZED" || object.first == "IDENTITY"
+        return ([verb] + object.prefix(isLong ? 2 : 1)).joined(separator: " ")
+    }
+
+    /// The next rows, at most `limit`. nil at its end.
+    func next(_ limit: Int) async throws(SessionError) -> Cursor.Slice? {
+        guard let cursor, left != 0 else { return nil }
+        guard let slice: Cursor.Slice = left > 0 ? try await cursor.forward(min(left, limit)) : cursor.backward() else {
+            left = 0
+            return nil
+        }
+        left -= left.signum() * slice.rows.count
+        return slice
+    }
+}
+
+extension Conversation {
+    /// Sends up to `limit` rows. If the answer is suspended, it may have more.
+    func send(
+        _ answer: Answer, _ layout: RowLayout, _ formats: Formats, limit: Int
+    ) async throws(SessionError) -> (count: Int, isSuspended: Bool) {
+        try await send(answer, limit: limit) { layout.append($0, &$1, formats, to: &$2) }
+    }
+
+    /// `write` appends rows until the output is full, and takes them from the range. A client that reads slowly holds
+    /// up the query, so rows never pile up here.
+    func send(
+        _ answer: Answer, limit: Int, _ write: (Delta, inout Range<Int>, inout Output) -> Void
+    ) async throws(SessionError) -> (count: Int, isSuspended: Bool) {
+        let style: TextStyle = style
+        var count: Int = 0
+        while count < limit {
+            if answer.cursor?.wouldWait == true {
+                if count > 0, answer.isFetch || limit != .max { return (count, !answer.isFetch) }
+                await link.drain()
+            }
+            guard var slice: Cursor.Slice = try await answer.next(limit - count) else { return (count, false) }
+            count += slice.rows.count
+            while !slice.rows.isEmpty {
+                style.apply { write(slice.batch, &slice.rows, &link.out) }
+                guard link.out.isFull else { continue }
+                await link.drain()
+                if Task.isCancelled { throw .cancelledByUser }
+            }
+        }
+        return (count, true)
+    }
+}

@@ -1,0 +1,91 @@
+internal import Dataflow
+internal import NIOCore
+internal import SQL
+internal import Session
+
+/// One client's connection, from its first byte to its last. It runs on its channel's event loop, and so does its session.
+actor Connection {
+    nonisolated let channel: any Channel
+    private let server: PostgresServer
+    private let pid: Int32
+    private let secret: Int32
+    private let executor: any SerialExecutor
+    private lazy var link: Link = Link(channel, server.memory)
+    private var conversation: Conversation?
+    /// Handles messages until it is cancelled. Then a new one goes on, so a statement needs no task of its own.
+    private var worker: Task<Void, Never>?
+
+    init(_ channel: any Channel, of server: PostgresServer, pid: Int32, secret: Int32) {
+        (self.channel, self.server, self.pid, self.secret) = (channel, server, pid, secret)
+        executor = channel.eventLoop.executor
+    }
+
+    nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
+
+    func run() async {
+        defer { server.forget(pid) }
+        do throws(SessionError) {
+            guard let greeting: Greeting = try await StartUp(link, server).run() else { return link.close() }
+            defer { greeting.entry.share?.release() }
+            try server.seat(pid)
+            try await converse(greeting)
+        } catch {
+            link.end(error)
+        }
+        link.close()
+    }
+
+    private func converse(_ greeting: Greeting) async throws(SessionError) {
+        let open: OpenSession = OpenSession(
+            pid: pid, user: greeting.entry.user, address: greeting.entry.client.address,
+            port: channel.remoteAddress?.port ?? 0, isEncrypted: link.isEncrypted
+        ) { [weak self] in self?.take($0) }
+        var settings: SessionSettings = SessionSettings()
+        (settings.replacesRows, settings.keepsDroppedRecords) = (false, false)
+        let session: SQLSession = server.sessions.open(settings, for: greeting.entry.client, as: open, on: executor)
+        await session.useImplicitTransactions()
+        try await session.start(with: greeting.settings)
+        server.sessions.connected.add(open)
+        let talk: Conversation = Conversation(link, session, open, greeting.entry, server.memory) { [weak self] in
+            let (scope, isCommitted): (Int, Bool) = ($0, $1)
+            self?.assumeIsolated { $0.conversation?.close(scope: scope, isCommitted: isCommitted) }
+        }
+        conversation = talk
+        await talk.greet(pid: pid, secret: secret)
+        while link.ending == nil {
+            let task: Task<Void, Never> = Task { await self.conversation?.serve() ?? () }
+            (worker, link.whenEnding) = (task, { task.cancel() })
+            await task.value
+        }
+        conversation = nil
+        await session.abandonTransaction()
+        server.sessions.connected.remove(open)
+    }
+
+    /// Cancels the running statement, if there is one.
+    func cancel() {
+        guard conversation?.isBusy == true else { return }
+        worker?.cancel()
+        link.wake()
+    }
+
+    nonisolated func end(_ reason: SessionError) { soon { $0.link.end(reason) } }
+
+    private nonisolated func take(_ request: OpenSession.Request) {
+        switch request {
+        case .cancel: soon { $0.cancel() }
+        case .terminate:
+            end(SessionError(.execution, .adminShutdown, "terminating connection due to administrator command"))
+        case .notice(let text):
+            soon { connection in
+                connection.conversation?.tell(text)
+                connection.link.flush()
+            }
+        }
+    }
+
+    private nonisolated func soon(_ body: @escaping @Sendable (isolated Connection) -> Void) {
+        if channel.eventLoop.inEventLoop { return assumeIsolated(body) }
+        channel.eventLoop.execute { self.assumeIsolated(body) }
+    }
+}

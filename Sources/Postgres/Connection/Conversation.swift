@@ -1,0 +1,197 @@
+internal import Coordination
+internal import Dataflow
+internal import NIOCore
+internal import SQL
+internal import Session
+
+/// What a client and its session say to each other after the log-in. This file has the order of messages, and the
+/// simple query.
+final class Conversation {
+    let link: Link
+    let session: SQLSession
+    let memory: MemoryBudget
+    private let open: OpenSession
+    private let entry: Entry
+    /// Whether a message is being handled. Only then does a cancel count.
+    private(set) var isBusy: Bool = false
+    /// After an error, the extended protocol skips all until Sync.
+    private var isSkipping: Bool = false
+    /// Ends a connection that is idle for longer than its settings allow.
+    private var idleTimer: Scheduled<Void>?
+    /// Whoever has made the first user of an open node may finish that work.
+    private var hasMadeUser: Bool = false
+
+    var unnamedStatement: Described?
+    /// The statements that were bound lately.
+    var described: [ObjectIdentifier: Described] = [:]
+    var unnamedPortal: Portal?
+    /// Named portals and declared cursors.
+    var portals: [String: Portal] = [:]
+    /// The part of a transaction that new portals belong to: since its beginning, or since its last savepoint.
+    var scope: (number: Int, isOpen: Bool) = (0, false)
+    /// Leads to ``close(scope:isCommitted:)``.
+    let endScope: @Sendable (Int, Bool) -> Void
+
+    init(
+        _ link: Link, _ session: SQLSession, _ open: OpenSession, _ entry: Entry, _ memory: MemoryBudget,
+        endScope: @escaping @Sendable (Int, Bool) -> Void
+    ) {
+        (self.link, self.session, self.open, self.entry) = (link, session, open, entry)
+        (self.memory, self.endScope) = (memory, endScope)
+        link.decoder.isLoggedIn = true
+    }
+
+    deinit { idleTimer?.cancel() }
+
+    func greet(pid: Int32, secret: Int32) async {
+        await reportSettings()
+        link.out.backendKey(pid: pid, secret: secret)
+        await ready()
+    }
+
+    /// Handles messages until this task is cancelled, or the connection ends.
+    func serve() async {
+        while !Task.isCancelled {
+            let message: FrontendMessage
+            do throws(SessionError) { message = try await link.next() } catch { return }
+            exchange(&idleTimer, with: nil)?.cancel()
+            isBusy = true
+            await handle(message)
+            isBusy = false
+            if link.out.isFull || !link.channel.isWritable { await link.drain() }
+        }
+    }
+
+    private func handle(_ message: FrontendMessage) async {
+        var isOwedReady: Bool = false
+        do throws(SessionError) {
+            switch message {
+            case .terminate, .password: link.end(.gone)
+            case .sync:
+                (isSkipping, isOwedReady) = (false, true)
+                try await commit()
+            case _ where isSkipping: break
+            case .query(let text):
+                isOwedReady = true
+                try await query(text)
+            case .parse(let name, let text, let types): try await parse(text, name: name, types: types)
+            case .bind(let message): try await bind(message)
+            case .describe(let name, let isPortal): try await describe(name, isPortal: isPortal)
+            case .execute(let name, let limit): try await execute(portal: name, limit: limit)
+            case .close(let name, let isPortal): await close(name, isPortal: isPortal)
+            case .flush: link.flush()
+            // A client may still send these after its COPY has failed.
+            case .copyData, .copyDone, .copyFail: break
+            case .refused(let error, let isSimple):
+                isOwedReady = isSimple
+                throw error
+            }
+        } catch {
+            await session.failTransaction()
+            if error.code == .invalidAuthorizationSpecification { link.end(error) }
+            guard link.ending == nil else { return }
+            link.out.report(error, as: .error)
+            isSkipping = !isOwedReady
+            if isSkipping { link.flush() }
+        }
+        if isOwedReady { await ready() }
+    }
+
+    private func ready() async {
+        await reportSettings()
+        let (status, limit): (TransactionStatus, Duration?) = await session.rest()
+        if status == .idle { unnamedPortal = nil }
+        link.out.ready(status)
+        link.flush()
+        guard let limit else { return }
+        let (code, name): (SQLState, String) =
+            status == .idle
+            ? (.idleSessionTimeout, "idle-session") : (.idleInTransactionSessionTimeout, "idle-in-transaction")
+        idleTimer = link.end(after: limit, SessionError(.execution, code, "terminating connection due to \(name) timeout"))
+    }
+
+    private func reportSettings() async {
+        for (name, value) in await session.reportedSettings() {
+            link.out.parameterStatus(name, value)
+            if name == "application_name" { open.name(application: value) }
+        }
+    }
+
+    /// Ends the implicit transaction, if there is one.
+    private func commit() async throws(SessionError) {
+        if Task.isCancelled { throw .cancelledByUser }
+        if let notice: String = try await session.endImplicitTransaction().notice { tell(notice) }
+    }
+
+    /// Adds a notice, if the session's settings let it through.
+    func tell(_ text: String, isWarning: Bool = false) {
+        // PostgreSQL sends these as warnings, and clients know their codes.
+        let code: SQLState =
+            switch text {
+            case "there is already a transaction in progress": .activeSQLTransaction
+            case "there is no transaction in progress": .noActiveSQLTransaction
+            case _ where text.hasSuffix(" can only be used in transaction blocks"): .noActiveSQLTransaction
+            default: isWarning ? .warning : .successfulCompletion
+            }
+        let isNotice: Bool = code == .successfulCompletion
+        guard session.assumeIsolated({ isNotice ? $0.settings.showsNotices : $0.settings.showsWarnings }) else { return }
+        link.out.report(SessionError(.statement, code, text), as: isNotice ? .notice : .warning)
+    }
+
+    var style: TextStyle { session.assumeIsolated { $0.settings.style } }
+
+    /// Call it before the session works for a message.
+    func checkLogIn() throws(SessionError) {
+        if !hasMadeUser, let reason: SessionError = entry.lapse() { throw reason }
+    }
+
+    func begin(_ text: String) throws(SessionError) {
+        try checkLogIn()
+        open.begin(text)
+    }
+
+    /// Tells what a statement has to tell besides its rows and its tag.
+    func note(_ result: StatementResult) {
+        if let notice: String = result.notice { tell(notice) }
+        for table in result.stoppedTables {
+            tell("table \"\(table)\" has stopped, so these rows show its last known state", isWarning: true)
+        }
+        guard case .session(let tag) = result.effect else { return }
+        switch tag {
+        case "SAVEPOINT": scope.isOpen = false
+        case "DISCARD ALL": (portals, described) = ([:], [:])
+        case "CREATE ROLE", "ALTER ROLE", "CREATE IDENTITY PROVIDER": hasMadeUser = entry.client.identity == .anyone
+        default: break
+        }
+    }
+
+    // MARK: The simple query
+
+    private func query(_ text: String) async throws(SessionError) {
+        (unnamedStatement, unnamedPortal) = (nil, nil)
+        try begin(text)
+        var statements: StatementResults = try await session.statements(text)
+        guard !statements.isEmpty else {
+            try await commit()
+            return link.out.signal(.emptyQuery)
+        }
+        var isFirst: Bool = true
+        while !statements.isEmpty {
+            if Task.isCancelled { throw .cancelledByUser }
+            let (transfer, statement): (Transfer?, String) = (statements.transfer, statements.text)
+            guard let result: StatementResult = try await statements.next() else { break }
+            let answer: Answer = try await answer(
+                to: statement, result, transfer, isAlone: exchange(&isFirst, with: false) && statements.isEmpty)
+            var count: Int = 0
+            if let cursor: Cursor = answer.cursor {
+                let layout: RowLayout = RowLayout(cursor.columns)
+                link.out.rowDescription(layout, .all(isBinary: answer.isBinary))
+                count = try await send(answer, layout, .all(isBinary: answer.isBinary), limit: .max).count
+            }
+            // The last statement is complete only when its transaction is.
+            if statements.isEmpty { try await commit() }
+            link.out.complete(answer.tag, rows: answer.showsCount ? count : nil)
+            if link.out.isFull { await link.drain() }
+        }
+    }
+}

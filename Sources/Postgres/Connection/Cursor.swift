@@ -1,0 +1,111 @@
+internal import Dataflow
+internal import SQL
+internal import Session
+
+/// A place in the rows of a result. Portals and declared cursors have one.
+final class Cursor {
+    /// Some rows of a batch.
+    typealias Slice = (batch: Delta, rows: Range<Int>)
+
+    let columns: [ColumnSchema]
+    let isEndless: Bool
+    /// nil after the last row has come.
+    private var rows: Rows?
+    /// The newest batch, or all of them if it scrolls. Each has the number of rows before it.
+    private var kept: [(before: Int, batch: Delta)] = []
+    /// Set if it scrolls.
+    private let memory: MemoryBudget.Share?
+    /// How many rows have come.
+    private var known: Int = 0
+    /// The row that it is on, counted from 1. It is 0 before the first, and `known + 1` behind the last.
+    private var position: Int = 0
+
+    init(_ rows: Rows, scrollingWithin memory: MemoryBudget.Share? = nil) {
+        (columns, isEndless, self.rows, self.memory) = (rows.columns, rows.isEndless, rows, memory)
+    }
+
+    /// Whether the next row belongs to an epoch that has yet to come.
+    var wouldWait: Bool { position >= known && rows?.isAtHand == false }
+
+    /// Moves over the next rows, at most `limit`, and returns them. nil behind the last.
+    func forward(_ limit: Int) async throws(SessionError) -> Slice? {
+        try await load(position + 1)
+        guard position < known else {
+            position = known + 1
+            return nil
+        }
+        let slice: Slice = slice(from: position, limit)
+        position += slice.rows.count
+        return slice
+    }
+
+    /// Moves to the previous row, and returns it. nil before the first.
+    func backward() -> Slice? {
+        position = max(position - 1, 0)
+        return position == 0 ? nil : slice(from: position - 1, 1)
+    }
+
+    /// Moves to where a FETCH begins. Returns how many rows it then takes; a negative count goes back.
+    func begin(_ direction: FetchDirection) async throws(SessionError) -> Int {
+        let target: Int
+        switch direction {
+        case .rows(0): target = position
+        case .rows(let count):
+            if count < 0 { try checkScrolls() }
+            return count
+        case .relative(let count): target = position + count
+        case .absolute(let row) where row >= 0: target = row
+        case .absolute(let row):
+            try checkScrolls()
+            try await load(.max)
+            target = known + 1 + row
+        }
+        if target <= position, position > 0 { try checkScrolls() }
+        try await load(target - 1)
+        position = max(0, min(target - 1, known))
+        return target > 0 ? 1 : 0
+    }
+
+    private func checkScrolls() throws(SessionError) {
+        guard memory == nil else { return }
+        throw SessionError(
+            .statement, .objectNotInPrerequisiteState, "cursor can only scan forward",
+            hint: "Declare it with SCROLL option to enable backward scan.")
+    }
+
+    private func slice(from row: Int, _ limit: Int) -> Slice {
+        var (low, high): (Int, Int) = (0, kept.count - 1)
+        while low < high {
+            let middle: Int = (low + high + 1) / 2
+            if kept[middle].before <= row { low = middle } else { high = middle - 1 }
+        }
+        let (batch, first): (Delta, Int) = (kept[low].batch, row - kept[low].before)
+        return (batch, first..<first + min(limit, batch.count - first))
+    }
+
+    /// Pulls batches until this many rows have come, or all.
+    private func load(_ count: Int) async throws(SessionError) {
+        while known < count, let source: Rows = rows {
+            if Task.isCancelled { throw .cancelledByUser }
+            guard let batch: Delta = try await source.pull() else {
+                rows = nil
+                if memory == nil { kept.removeAll() }
+                return
+            }
+            guard batch.count > 0 else { continue }
+            if memory == nil { kept.removeAll(keepingCapacity: true) }
+            kept.append((known, batch))
+            known += batch.count
+            if let memory, !memory.set(memory.bytes + batch.byteCount) {
+                throw SessionError(
+                    .execution, .outOfMemory, memory.refusal("a cursor that scrolls"),
+                    hint: "A cursor without SCROLL keeps no rows.")
+            }
+        }
+    }
+}
+
+extension SessionError {
+    static let cancelledByUser: SessionError = SessionError(
+        .execution, .queryCanceled, "canceling statement due to user request")
+}

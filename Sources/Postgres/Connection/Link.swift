@@ -1,0 +1,150 @@
+internal import Dataflow
+internal import NIOCore
+internal import NIOTLS
+internal import Session
+
+/// A client's socket, for the one task that serves it. Both are on the channel's event loop.
+///
+/// It reads a little ahead, so it notices a client that has gone while its statement runs.
+final class Link: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+
+    private static let aheadBytes: Int = 256 << 10
+    /// After it has sent so much, the loop's other connections have their turn.
+    private static let turnBytes: Int = 1 << 20
+
+    let channel: any Channel
+    var decoder: MessageDecoder = MessageDecoder()
+    var out: Output = Output()
+    /// Why the connection ends. Set once.
+    private(set) var ending: SessionError?
+    private(set) var isEncrypted: Bool = false
+    /// Is called when the connection ends.
+    var whenEnding: () -> Void = {}
+    private var waiter: UnsafeContinuation<Void, Never>?
+    /// Holds a large message while it comes in.
+    private let memory: MemoryBudget.Share
+    private var isLarge: Bool = false
+    private var isReading: Bool = false
+    private var sentBytes: Int = 0
+
+    init(_ channel: any Channel, _ memory: MemoryBudget) { (self.channel, self.memory) = (channel, memory.share(.buffers)) }
+
+    /// Waits until something has happened.
+    func wait() async {
+        decoder.tidy()
+        if isLarge, decoder.heldBytes < Self.aheadBytes { isLarge = !memory.set(0) }
+        readOn()
+        guard ending == nil else { return }
+        await withUnsafeContinuation { waiter = $0 }
+    }
+
+    /// The next message. It throws when the connection ends, or this task is cancelled.
+    func next() async throws(SessionError) -> FrontendMessage {
+        while true {
+            if let ending { throw ending }
+            do throws(SessionError) {
+                if let message: FrontendMessage = try decoder.next() { return message }
+            } catch {
+                end(error)
+                throw error
+            }
+            if Task.isCancelled { throw .cancelledByUser }
+            await wait()
+        }
+    }
+
+    func wake() { exchange(&waiter, with: nil)?.resume() }
+
+    func end(_ reason: SessionError) {
+        guard ending == nil else { return }
+        ending = reason
+        whenEnding()
+        wake()
+    }
+
+    /// Sends what is in ``out``. It does not wait.
+    func flush() {
+        guard !out.bytes.isEmpty else { return }
+        channel.writeAndFlush(channel.allocator.buffer(bytes: out.bytes), promise: nil)
+        sentBytes += out.bytes.count
+        // An idle connection keeps little.
+        out.bytes.removeAll(keepingCapacity: out.bytes.capacity <= (out.isFull ? 4 * Output.fullBytes : 8192))
+    }
+
+    /// Sends what is in ``out``, and waits until the client takes more, or until this task is cancelled.
+    func drain() async {
+        flush()
+        while !channel.isWritable, ending == nil, !Task.isCancelled { await wait() }
+        guard sentBytes >= Self.turnBytes else { return }
+        sentBytes = 0
+        // The loop looks at its other sockets only when it has nothing to run.
+        await withUnsafeContinuation { (next: UnsafeContinuation<Void, Never>) in
+            channel.eventLoop.scheduleTask(in: .microseconds(50)) { next.resume() }
+        }
+    }
+
+    /// Ends the connection after this time, unless the result is cancelled.
+    func end(after time: Duration, _ reason: SessionError) -> Scheduled<Void> {
+        channel.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(time)) { self.end(reason) }
+    }
+
+    /// Tells the client why it ends, and closes. What the client still sends is read for a moment, or a reset would
+    /// take the reason away.
+    func close() {
+        end(.gone)
+        (whenEnding, decoder) = ({}, MessageDecoder())
+        memory.set(0)
+        guard let ending, ending != .gone, channel.isActive else { return channel.close(promise: nil) }
+        out.report(ending, as: .fatal)
+        let channel: any Channel = channel
+        channel.writeAndFlush(channel.allocator.buffer(bytes: out.bytes)).whenComplete { _ in
+            channel.close(mode: .output, promise: nil)
+        }
+        let limit: Scheduled<Void> = channel.eventLoop.scheduleTask(in: .milliseconds(500)) {
+            channel.close(promise: nil)
+        }
+        channel.closeFuture.whenComplete { _ in limit.cancel() }
+        readOn()
+    }
+
+    private func readOn() {
+        guard !isReading, decoder.heldBytes < max(Self.aheadBytes, decoder.wanted) else { return }
+        isReading = true
+        channel.read()
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        guard ending == nil else { return }
+        decoder.append(Self.unwrapInboundIn(data))
+        guard decoder.heldBytes > 4 * Self.aheadBytes else { return }
+        isLarge = true
+        if !memory.set(decoder.heldBytes) { end(SessionError(.overload, .outOfMemory, memory.refusal("a message"))) }
+    }
+
+    func channelReadComplete(context: ChannelHandlerContext) {
+        isReading = false
+        readOn()
+        wake()
+    }
+
+    func channelWritabilityChanged(context: ChannelHandlerContext) { wake() }
+
+    func channelInactive(context: ChannelHandlerContext) { end(.gone) }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        end(.gone)
+        context.close(promise: nil)
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard case .handshakeCompleted? = event as? TLSUserEvent else { return }
+        isEncrypted = true
+        wake()
+    }
+}
+
+extension SessionError {
+    /// Nobody is left to hear it.
+    static let gone: SessionError = SessionError(.execution, .connectionFailure, "connection to client lost")
+}

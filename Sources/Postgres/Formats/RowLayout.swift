@@ -1,0 +1,58 @@
+internal import Dataflow
+internal import SQL
+
+/// The columns of a result as messages need them. A prepared statement works this out once.
+struct RowLayout {
+    struct Field {
+        let type: WireType
+        /// Its part of RowDescription, without the format.
+        var description: [UInt8] = []
+    }
+
+    let columns: [ColumnSchema]
+    let fields: [Field]
+
+    init(_ columns: [ColumnSchema]) {
+        self.columns = columns
+        fields = columns.map { column in
+            var field: Field = Field(type: WireType(column))
+            let oid: UInt32 = column.oid
+            field.description.put(text: column.name)
+            // No table and no column of one is named as the origin.
+            field.description.put(Int32(0))
+            field.description.put(Int16(0))
+            field.description.put(oid)
+            field.description.put(PostgresType[oid: oid]?.length ?? -1)
+            field.description.put(column.typmod)
+            return field
+        }
+    }
+
+    /// Appends rows as DataRow messages until `out` is full, and takes them from `rows`. The rows of a binary COPY have
+    /// the same form, in another `message`.
+    func append(
+        _ batch: Delta, _ rows: inout Range<Int>, _ formats: Formats, as message: Unicode.Scalar = "D",
+        to out: inout Output
+    ) {
+        while !out.isFull, let row: Int = rows.popFirst() {
+            out.message(message) { body in
+                body.put(Int16(truncatingIfNeeded: fields.count))
+                for index in fields.indices {
+                    guard !batch.columns[index].isNull(row) else {
+                        body.put(Int32(-1))
+                        continue
+                    }
+                    let (type, start): (WireType, Int) = (fields[index].type, body.reserveLength())
+                    batch.columns[index].withRaw(row) { raw in
+                        if formats.isBinary(index) {
+                            BinaryFormat.append(type, raw, to: &body)
+                        } else {
+                            TextFormat.append(type.type, raw, to: &body)
+                        }
+                    }
+                    body.setLength(at: start, includesItself: false)
+                }
+            }
+        }
+    }
+}

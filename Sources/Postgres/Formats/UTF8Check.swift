@@ -1,0 +1,40 @@
+internal import Dataflow
+
+package typealias Bytes = UnsafeBufferPointer<UInt8>
+
+/// Texts are UTF-8 without NUL.
+enum UTF8Check {
+    /// nil if these bytes are a text.
+    @inline(__always)
+    static func failure(in bytes: Bytes) -> RowFailure? {
+        var unusual: UInt8 = 0
+        for byte in bytes { unusual |= byte | (byte &- 1) }
+        return unusual < 0x80 ? nil : search(bytes)
+    }
+
+    private static func search(_ bytes: Bytes) -> RowFailure? {
+        var start: Int = 0
+        while start < bytes.count {
+            let first: UInt8 = bytes[start]
+            let length: Int = first < 0xC0 ? 1 : first < 0xE0 ? 2 : first < 0xF0 ? 3 : first < 0xF8 ? 4 : 1
+            var isValid: Bool = length == 1 ? first != 0 && first < 0x80 : first >= 0xC2 && first <= 0xF4
+            // Some first bytes narrow the second, against long forms, surrogates and numbers beyond Unicode.
+            var low: UInt8 = first == 0xE0 ? 0xA0 : first == 0xF0 ? 0x90 : 0x80
+            var high: UInt8 = first == 0xED ? 0x9F : first == 0xF4 ? 0x8F : 0xBF
+            for index in start + 1..<start + length where isValid {
+                isValid = index < bytes.count && bytes[index] >= low && bytes[index] <= high
+                (low, high) = (0x80, 0xBF)
+            }
+            guard isValid else {
+                let shown: [String] = bytes[start...].prefix(length).map {
+                    ($0 < 16 ? "0x0" : "0x") + String($0, radix: 16)
+                }
+                return RowFailure(
+                    .characterNotInRepertoire,
+                    "invalid byte sequence for encoding \"UTF8\": " + shown.joined(separator: " "))
+            }
+            start += length
+        }
+        return nil
+    }
+}
