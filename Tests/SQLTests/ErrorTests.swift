@@ -230,8 +230,8 @@ struct ErrorTests {
             "«REFRESH MATERIALIZED VIEW totals", "0A000", "REFRESH MAT VIEW is not supported",
             hint: "Materialized views are always up to date."),
         Case(
-            "«COPY totals TO STDOUT", "0A000", "COPY is not supported",
-            hint: "dataprism sql --csv -c 'SELECT * FROM totals' > FILE writes the rows."),
+            "COPY totals TO «'file'", "0A000", "COPY with a file of the server is not supported",
+            hint: "Use STDIN or STDOUT. psql's \\copy reads and writes the client's files."),
         Case(
             "«PREPARE TRANSACTION 'a'", "0A000", "a prepared transaction is not supported",
             hint: "Use COMMIT or ROLLBACK."),

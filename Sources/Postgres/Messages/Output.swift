@@ -124,7 +124,7 @@ struct Output {
             ("S", severity.rawValue), ("V", severity.rawValue), ("C", error.code.text), ("M", error.message),
             ("D", error.detail), ("H", error.hint), ("P", error.position.map { String($0) }), ("W", error.context),
             ("s", error.schema), ("t", error.table), ("c", error.column), ("n", error.constraint),
-            ("R", error.routine),
+            ("d", error.dataType), ("R", error.routine),
         ]
         message(severity == .error || severity == .fatal ? "E" : "N") { body in
             for case (let code, let text?) in fields {

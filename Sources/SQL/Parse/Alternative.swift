@@ -18,8 +18,6 @@ enum Alternative {
                 "A record with the key and \"_deleted\": true deletes a row of a table with a primary key: POST /topics/\(table)/records with {\"_deleted\":true,\"id\":1}. Other rows can be left out by a view's WHERE."
         case PG_QUERY__NODE__NODE_TRUNCATE_STMT:
             return "A view's WHERE leaves old rows out; dataprism admin trim deletes old records that no view needs."
-        case PG_QUERY__NODE__NODE_COPY_STMT:
-            return copyHint(value.copy_stmt.pointee)
         case PG_QUERY__NODE__NODE_INDEX_STMT, PG_QUERY__NODE__NODE_REINDEX_STMT:
             return
                 "A materialized view is kept by its key, so reads by that are quick: group by the columns that you look for."
@@ -39,8 +37,6 @@ enum Alternative {
         case PG_QUERY__NODE__NODE_CREATE_SCHEMA_STMT:
             return "Names have no schema; a prefix such as sales_ does the same."
         case PG_QUERY__NODE__NODE_CREATE_ENUM_STMT, PG_QUERY__NODE__NODE_CREATE_DOMAIN_STMT: return "Use text."
-        case PG_QUERY__NODE__NODE_DECLARE_CURSOR_STMT, PG_QUERY__NODE__NODE_FETCH_STMT:
-            return "Send the query itself: its rows come as a stream."
         case PG_QUERY__NODE__NODE_LISTEN_STMT, PG_QUERY__NODE__NODE_NOTIFY_STMT:
             return "Ask a materialized view again and again: \\watch does it in the console."
         default: return nil
@@ -49,12 +45,5 @@ enum Alternative {
 
     private static func name(_ relation: UnsafeMutablePointer<PgQuery__RangeVar>?) -> String {
         relation.map { TreeReader.string($0.pointee.relname) } ?? "…"
-    }
-
-    private static func copyHint(_ copy: PgQuery__CopyStmt) -> String {
-        let table = name(copy.relation)
-        return copy.is_from != 0
-            ? "Push the file, curl …/topics/\(table)/records --data-binary @FILE, or read it where it is: CREATE TABLE … WITH (connector = 'file', path = '…')."
-            : "dataprism sql --csv -c 'SELECT * FROM \(table)' > FILE writes the rows."
     }
 }
