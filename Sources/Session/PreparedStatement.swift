@@ -24,6 +24,9 @@ package final class PreparedStatement: Sendable {
     /// Whether the text has no statement. Then there is nothing to execute.
     package var isEmpty: Bool { statement == nil }
 
+    /// The text without the blanks and comments around it.
+    package var statementText: String { statement?.text ?? "" }
+
     package var transfer: Transfer? { statement?.transfer }
 
     package var command: SessionCommand? { statement?.command }

@@ -41,7 +41,7 @@ actor Connection {
             port: channel.remoteAddress?.port ?? 0, isEncrypted: link.isEncrypted
         ) { [weak self] in self?.take($0) }
         var settings: SessionSettings = SessionSettings()
-        (settings.replacesRows, settings.keepsDroppedRecords) = (false, false)
+        (settings.emptiesNewTables, settings.statementLimit) = (true, SessionSettings.noLimit)
         let session: SQLSession = server.sessions.open(settings, for: greeting.entry.client, as: open, on: executor)
         await session.useImplicitTransactions()
         try await session.start(with: greeting.settings)
