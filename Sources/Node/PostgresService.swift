@@ -39,7 +39,8 @@ struct PostgresService: Service {
             address = wanted.text(port: try await server.listen(host: wanted.host, ports: wanted.ports))
         } catch {
             throw CommandFailure(
-                "cannot serve on \(wanted.text(port: wanted.ports.lowerBound)): \(error.whyNotBound(flag: "--postgres"))")
+                "cannot serve on \(wanted.text(port: wanted.ports.lowerBound)): \(error.whyNotBound(flag: "--postgres"))"
+            )
         }
     }
 

@@ -126,7 +126,9 @@ struct PostgresFuzzTests {
         var options = CopyOptions()
         options.format = format
         options.escape = UInt8(ascii: "\\")
-        let binary: [UInt8] = [0xFF, 13, 10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 4, 0, 0, 0, 1, 0, 0, 0, 1, 97, 0xFF, 0xFF]
+        let binary: [UInt8] = [
+            0xFF, 13, 10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 4, 0, 0, 0, 1, 0, 0, 0, 1, 97, 0xFF, 0xFF,
+        ]
         let lines = "1\t\"a\\\"\\\nb\"\r\n2\t\\N\n3\t\\x41\\101é\n\\.\n"
         let valid: [UInt8] = format == .binary ? Array("PGCOPY\n".utf8) + binary : Array(lines.utf8)
         func read(_ pieces: [[UInt8]]) -> Result<[[Datum]], SessionError> {
@@ -135,10 +137,13 @@ struct PostgresFuzzTests {
                 let reader = try CopyReader(table: "t", columns, options)
                 var batches: [Delta] = []
                 for piece in pieces {
-                    batches += try piece.withUnsafeBufferPointer { bytes throws(SessionError) in try reader.read(bytes) }
+                    batches += try piece.withUnsafeBufferPointer { bytes throws(SessionError) in try reader.read(bytes)
+                    }
                 }
                 batches += try reader.finish()
-                return batches.flatMap { batch in (0..<batch.count).map { row in batch.columns.map { $0.datum(at: row) } } }
+                return batches.flatMap { batch in
+                    (0..<batch.count).map { row in batch.columns.map { $0.datum(at: row) } }
+                }
             }
         }
         #expect(try read([valid]).get().count == (format == .binary ? 1 : 3))

@@ -139,7 +139,9 @@ final class Gate: Sendable {
             // People type passwords in place of names, so an unknown name is not written down.
             (user, verifier) = (role == nil ? "" : name, role?.canLogIn == true ? role?.verifier : nil)
             var isRight: Bool = verified != nil && verified == verifier
-            if !isRight { isRight = try await passwords.accepts(name, from: peer.address) { [verifier] in fits(verifier) } }
+            if !isRight {
+                isRight = try await passwords.accepts(name, from: peer.address) { [verifier] in fits(verifier) }
+            }
             if isRight { identity = .user(name) }
         case .bearer(let secret) where secret.hasPrefix(Token.prefix) || policy.access.providers.isEmpty:
             if policy.identity(ofToken: secret, now: WallClock.microseconds) == nil {

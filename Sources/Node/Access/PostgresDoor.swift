@@ -34,9 +34,13 @@ struct PostgresDoor: Door {
             _ = await gate.refusal(peer, "", reason)
             throw Self.refusal(reason, hint: "Connect with sslmode=verify-full. `dataprism init` makes certificates.")
         }
-        if peer.certificateName == visitor.user { return .nothing(try await admit(.certificate(visitor.user), visitor)) }
+        if peer.certificateName == visitor.user {
+            return .nothing(try await admit(.certificate(visitor.user), visitor))
+        }
         if visitor.user == Self.tokenUser { return .token }
-        do throws(Failure) { return .password(try await gate.verifier(of: visitor.user)) } catch { throw Self.error(error) }
+        do throws(Failure) { return .password(try await gate.verifier(of: visitor.user)) } catch {
+            throw Self.error(error)
+        }
     }
 
     func admit(_ visitor: Visitor, _ proof: Proof) async throws(SessionError) -> Entry {
@@ -58,7 +62,8 @@ struct PostgresDoor: Door {
             guard error.kind == .unauthenticated else { throw Self.error(error) }
             if case .certificate = credential { throw Self.refusal(error.message) }
             var refusal: SessionError = SessionError(
-                .statement, .invalidPassword, "password authentication failed for user \"\(visitor.user)\"", hint: Self.hint)
+                .statement, .invalidPassword, "password authentication failed for user \"\(visitor.user)\"",
+                hint: Self.hint)
             if case .bearer = credential { refusal.detail = error.message }
             throw refusal
         }
@@ -68,7 +73,9 @@ struct PostgresDoor: Door {
     }
 
     /// A connection may outlive its certificate or the token in the node's file, but its log-in does not.
-    private func lapse(of credential: Credential, _ admission: Admission, _ visitor: Visitor) -> @Sendable () -> SessionError? {
+    private func lapse(of credential: Credential, _ admission: Admission, _ visitor: Visitor)
+        -> @Sendable () -> SessionError?
+    {
         if case .certificate = credential, let end: Int = visitor.certificate?.notValidAfter {
             return { WallClock.microseconds / 1_000_000 <= end ? nil : Self.refusal("the certificate has expired") }
         }

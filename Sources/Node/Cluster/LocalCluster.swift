@@ -89,7 +89,9 @@ final class LocalCluster: Sendable {
                 "--memory", "\(max((MemoryLimit.standard / names.count) >> 20, 64))MB", "--json",
             ]
             if let postgres {
-                arguments += ["--postgres", "127.0.0.1:\(try FreePort.find("127.0.0.1", preferring: postgres + index))"]
+                arguments += [
+                    "--postgres", "127.0.0.1:\(try FreePort.find("127.0.0.1", preferring: postgres + index))",
+                ]
             }
             if let log {
                 // The options may be secrets, and everybody can see a process's arguments.

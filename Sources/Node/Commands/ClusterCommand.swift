@@ -101,7 +101,8 @@ struct ClusterCommand: AsyncParsableCommand {
                 print("{\"nodes\":[\(nodes.joined(separator: ","))]}")
             } else {
                 TableText.show(
-                    ["node", "pid", "http", "listen", "postgres"], children.map { [$0.name, "\($0.pid)", $0.http, $0.listen, $0.postgres ?? "off"] },
+                    ["node", "pid", "http", "listen", "postgres"],
+                    children.map { [$0.name, "\($0.pid)", $0.http, $0.listen, $0.postgres ?? "off"] },
                     numbers: [1])
                 print("ready; Ctrl-C stops all nodes")
             }

@@ -100,15 +100,16 @@ struct InitCommand: ParsableCommand {
     }
 
     private func check(_ hosts: [String]) throws(ConfigurationFailure) {
-        for (option, port) in [("http-port", httpPort), ("postgres-port", postgresPort), ("listen-port", listenPort)] where !(1...65_535).contains(port)
-        {
+        for (option, port) in [("http-port", httpPort), ("postgres-port", postgresPort), ("listen-port", listenPort)]
+        where !(1...65_535).contains(port) {
             throw ConfigurationFailure("\(option): \(port); it must be 1 to 65535")
         }
         guard httpPort != listenPort else {
             throw ConfigurationFailure("listen-port: \(listenPort) is the port for clients; use another one")
         }
         guard postgresPort != httpPort, postgresPort != listenPort else {
-            throw ConfigurationFailure("postgres-port: \(postgresPort) is one of the node's other ports; use another one")
+            throw ConfigurationFailure(
+                "postgres-port: \(postgresPort) is one of the node's other ports; use another one")
         }
         guard (1...KeyFolder.authorityDays).contains(days) else {
             throw ConfigurationFailure("days: \(days); it must be 1 to \(KeyFolder.authorityDays)")
@@ -156,7 +157,9 @@ struct InitCommand: ParsableCommand {
     private func settings(_ host: String, isCluster: Bool) -> KeyFolder.Settings {
         // On its own machine, a name often stands for a loopback address.
         let bound: String = IPAddress(host) != nil || host == "localhost" ? host : "0.0.0.0"
-        var values: [(key: String, value: String)] = [("http", Self.address(bound, httpPort)), ("postgres", Self.address(bound, postgresPort))]
+        var values: [(key: String, value: String)] = [
+            ("http", Self.address(bound, httpPort)), ("postgres", Self.address(bound, postgresPort)),
+        ]
         // Without the log of the others, a node must not start with one of its own.
         if isCluster { values.append(("log", log ?? "")) }
         if let snapshots { values.append(("snapshots", snapshots)) }

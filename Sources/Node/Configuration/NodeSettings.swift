@@ -88,7 +88,8 @@ struct NodeSettings: Sendable {
     }
 
     static let keys = [
-        "data", "log", "http", "postgres", "workers", "memory", "insecure", "allow-origin", "files", "post-to", "snapshots",
+        "data", "log", "http", "postgres", "workers", "memory", "insecure", "allow-origin", "files", "post-to",
+        "snapshots",
         "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk", "safe",
         "admin-token-file", "proxy", "http-cert", "http-key", "http-client-ca", "name", "listen", "advertise", "join",
         "zone",

@@ -115,7 +115,8 @@ final class Certificate {
         var id: Int32 = NID_undef
         guard OBJ_find_sigid_algs(X509_get_signature_nid(pointer), &id, nil) == 1, id != NID_undef else { return nil }
         var (hash, count): ([UInt8], UInt32) = (Array(repeating: 0, count: 64), 0)
-        let digest: OpaquePointer? = id == NID_md5 || id == NID_sha1 ? EVP_sha256() : EVP_get_digestbyname(OBJ_nid2sn(id))
+        let digest: OpaquePointer? =
+            id == NID_md5 || id == NID_sha1 ? EVP_sha256() : EVP_get_digestbyname(OBJ_nid2sn(id))
         return digest != nil && X509_digest(pointer, digest, &hash, &count) == 1 ? Array(hash.prefix(Int(count))) : nil
     }
 

@@ -34,7 +34,9 @@ final class Answer {
     /// The verb of a statement and the kind of its object, such as `DROP MATERIALIZED VIEW`.
     private static func name(of statement: String) -> String {
         let words: [String] = statement.prefix(200).split { !$0.isLetter }.map { $0.uppercased() }
-        guard let verb: String = words.first, ["CREATE", "DROP", "ALTER"].contains(verb) else { return words.first ?? "" }
+        guard let verb: String = words.first, ["CREATE", "DROP", "ALTER"].contains(verb) else {
+            return words.first ?? ""
+        }
         let adjectives: Set<String> = ["OR", "REPLACE", "UNIQUE", "TEMP", "TEMPORARY", "UNLOGGED", "RECURSIVE"]
         let object: ArraySlice<String> = words.dropFirst().drop(while: adjectives.contains)
         let isLong: Bool = object.first == "MATERIALIZED" || object.first == "IDENTITY"

@@ -1,3 +1,4 @@
+internal import Coordination
 internal import Dataflow
 internal import NIOCore
 internal import SQL

@@ -179,7 +179,8 @@ extension Conversation {
         guard portal.answer == nil, let (known, arguments) = portal.source else { return }
         defer { portal.answer = portal.answer ?? Answer("") }
         let result: StatementResult = try await session.execute(known.statement, arguments: arguments)
-        portal.answer = try await answer(to: known.statement.statementText, result, known.statement.transfer, isAlone: true)
+        portal.answer = try await answer(
+            to: known.statement.statementText, result, known.statement.transfer, isAlone: true)
     }
 
     func close(_ name: String, isPortal: Bool) async {

@@ -108,7 +108,9 @@ extension Conversation {
         return Answer("COPY \(count)")
     }
 
-    private func copyIn(_ table: NameSyntax, _ columns: [String], _ options: CopyOptions) async throws(SessionError) -> Answer {
+    private func copyIn(_ table: NameSyntax, _ columns: [String], _ options: CopyOptions) async throws(SessionError)
+        -> Answer
+    {
         let target: CopyTarget = try await session.beginCopy(into: table, columns: columns)
         let reader: CopyReader = try CopyReader(table: table.name, target.columns, options)
         let (style, unfinished): (TextStyle, MemoryBudget.Share) = (style, memory.share(.buffers))

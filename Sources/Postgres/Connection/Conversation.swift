@@ -107,7 +107,8 @@ final class Conversation {
         let (code, name): (SQLState, String) =
             status == .idle
             ? (.idleSessionTimeout, "idle-session") : (.idleInTransactionSessionTimeout, "idle-in-transaction")
-        idleTimer = link.end(after: limit, SessionError(.execution, code, "terminating connection due to \(name) timeout"))
+        idleTimer = link.end(
+            after: limit, SessionError(.execution, code, "terminating connection due to \(name) timeout"))
     }
 
     private func reportSettings() async {
@@ -134,7 +135,9 @@ final class Conversation {
             default: isWarning ? .warning : .successfulCompletion
             }
         let isNotice: Bool = code == .successfulCompletion
-        guard session.assumeIsolated({ isNotice ? $0.settings.showsNotices : $0.settings.showsWarnings }) else { return }
+        guard session.assumeIsolated({ isNotice ? $0.settings.showsNotices : $0.settings.showsWarnings }) else {
+            return
+        }
         link.out.report(SessionError(.statement, code, text), as: isNotice ? .notice : .warning)
     }
 

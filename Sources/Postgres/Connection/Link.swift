@@ -28,7 +28,9 @@ final class Link: ChannelInboundHandler {
     private var isReading: Bool = false
     private var sentBytes: Int = 0
 
-    init(_ channel: any Channel, _ memory: MemoryBudget) { (self.channel, self.memory) = (channel, memory.share(.buffers)) }
+    init(_ channel: any Channel, _ memory: MemoryBudget) {
+        (self.channel, self.memory) = (channel, memory.share(.buffers))
+    }
 
     /// Waits until something has happened.
     func wait() async {

@@ -63,7 +63,9 @@ final class StartUp {
         }
     }
 
-    private func greet(_ minor: Int, _ parameters: [(name: String, value: String)]) async throws(SessionError) -> Greeting {
+    private func greet(_ minor: Int, _ parameters: [(name: String, value: String)]) async throws(SessionError)
+        -> Greeting
+    {
         func value(_ name: String) -> String { parameters.last { $0.name == name }?.value ?? "" }
         let extensions: [String] = parameters.map(\.name).filter { $0.hasPrefix("_pq_.") }
         if minor > 0 || !extensions.isEmpty { link.out.negotiateVersion(unknown: extensions) }

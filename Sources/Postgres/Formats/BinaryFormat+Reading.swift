@@ -1,4 +1,5 @@
 package import Dataflow
+internal import SQL
 
 /// Reads PostgreSQL's binary forms. No bytes, however wrong, make a value that a column may not hold.
 extension BinaryFormat {
@@ -66,7 +67,7 @@ extension BinaryFormat {
         case .numeric: try numeric(&reader, take)
         case .bytea: take(bytes)
         case .text, .character, .json, .jsonb:
-            if wire.type == .jsonb, case let version: UInt8 = try reader.number(UInt8.self), version != 1 {
+            if wire.type == .jsonb, case let version:UInt8 = try reader.number(UInt8.self), version != 1 {
                 throw RowFailure(.invalidBinaryRepresentation, "unsupported jsonb version number \(version)")
             }
             let text: Bytes = ValueBytes.text(try reader.take(reader.left))
@@ -100,7 +101,9 @@ extension BinaryFormat {
             RowFailure(.invalidBinaryRepresentation, "invalid \(part) in external \"numeric\" value")
         }
         let (count, weight): (Int, Int) = (Int(try reader.number(UInt16.self)), Int(try reader.number(Int16.self)))
-        guard let sign: NumericSign = NumericSign(rawValue: try reader.number(UInt16.self)) else { throw invalid("sign") }
+        guard let sign: NumericSign = NumericSign(rawValue: try reader.number(UInt16.self)) else {
+            throw invalid("sign")
+        }
         let scale: Int = Int(try reader.number(UInt16.self))
         guard scale <= 0x3FFF else { throw invalid("scale") }
         let digits: UnsafeRawBufferPointer = try reader.take(count * 2)
@@ -160,12 +163,15 @@ extension BinaryFormat {
             let both: ArrayBytes = ArrayBytes(UnsafeRawBufferPointer(bytes), element: bound.type)
             try writer.set(
                 RangeBytes.Bound(value: both.raw(0), isInclusive: flags & RangeFlag.lowerInclusive != 0, isLower: true),
-                RangeBytes.Bound(value: both.raw(1), isInclusive: flags & RangeFlag.upperInclusive != 0, isLower: false))
+                RangeBytes.Bound(value: both.raw(1), isInclusive: flags & RangeFlag.upperInclusive != 0, isLower: false)
+            )
         }
         return writer.bytes
     }
 
-    private static func array(_ reader: inout Reader, _ wire: WireType, _ element: DataType) throws(RowFailure) -> [UInt8] {
+    private static func array(_ reader: inout Reader, _ wire: WireType, _ element: DataType) throws(RowFailure)
+        -> [UInt8]
+    {
         let dimensions: Int = Int(try reader.number(Int32.self))
         guard dimensions >= 0 else {
             throw RowFailure(.invalidBinaryRepresentation, "invalid number of dimensions: \(dimensions)")

@@ -77,7 +77,9 @@ package enum BinaryFormat {
             out.put(value.months)
         case .range(let bound): append(RangeBytes(raw, of: bound.type), wire.part(bound.type), to: &out)
         case .array(let element):
-            let (array, part): (ArrayBytes, WireType) = (ArrayBytes(raw, element: element.type), wire.part(element.type))
+            let (array, part): (ArrayBytes, WireType) = (
+                ArrayBytes(raw, element: element.type), wire.part(element.type)
+            )
             out.put(Int32(array.dimensionCount))
             out.put(Int32(array.hasNulls ? 1 : 0))
             out.put(wire.scalarOID)

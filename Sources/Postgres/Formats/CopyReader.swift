@@ -191,7 +191,8 @@ package final class CopyReader {
         var (names, place): ([String], Int) = ([], 0)
         while place <= bytes.count, names.count <= columns.count {
             let start: Int = place
-            names.append(String(decoding: try field(bytes, &place) ? Array(bytes[start..<place]) : scratch, as: UTF8.self))
+            names.append(
+                String(decoding: try field(bytes, &place) ? Array(bytes[start..<place]) : scratch, as: UTF8.self))
             place += 1
         }
         guard names.count == columns.count else {
@@ -234,7 +235,8 @@ package final class CopyReader {
                 isQuoted.toggle()
             } else if byte == 13, !isQuoted {
                 throw failure(
-                    "unquoted carriage return found in data", hint: "Use quoted CSV field to represent carriage return.")
+                    "unquoted carriage return found in data", hint: "Use quoted CSV field to represent carriage return."
+                )
             } else {
                 scratch.append(byte)
             }
@@ -257,7 +259,8 @@ package final class CopyReader {
             let byte: UInt8 = bytes[place]
             place += 1
             if byte == 13 {
-                throw failure("literal carriage return found in data", hint: "Use \"\\r\" to represent carriage return.")
+                throw failure(
+                    "literal carriage return found in data", hint: "Use \"\\r\" to represent carriage return.")
             }
             guard byte == Self.backslash else {
                 scratch.append(byte)
@@ -310,7 +313,9 @@ package final class CopyReader {
 
     /// Reads the header or a row, and returns its size. nil until all of it has come.
     private func readTuple(_ bytes: UnsafeRawBufferPointer) throws(SessionError) -> Int? {
-        func number(at place: Int) -> Int { Int(Int32(bigEndian: bytes.loadUnaligned(fromByteOffset: place, as: Int32.self))) }
+        func number(at place: Int) -> Int {
+            Int(Int32(bigEndian: bytes.loadUnaligned(fromByteOffset: place, as: Int32.self)))
+        }
         if isOver { throw failure("received copy data after EOF marker") }
         if awaitsHeader {
             guard zip(bytes, Self.signature).allSatisfy({ $0 == $1 }) else {
@@ -366,7 +371,9 @@ package final class CopyReader {
         var error: SessionError = SessionError(.execution, code, message, hint: hint)
         var context: String = "COPY \(table), line \(line)"
         if let column { context += ", column \(columns[column].name)" }
-        if let row { context += ": \"\(String(decoding: row.prefix(100), as: UTF8.self))\(row.count > 100 ? "..." : "")\"" }
+        if let row {
+            context += ": \"\(String(decoding: row.prefix(100), as: UTF8.self))\(row.count > 100 ? "..." : "")\""
+        }
         error.context = context
         return error
     }

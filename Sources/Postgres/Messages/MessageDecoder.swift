@@ -58,7 +58,7 @@ package struct MessageDecoder {
         case (1234, 5680): message = .gssRequest
         case (3, _):
             var parameters: [(name: String, value: String)] = []
-            while case let name: String = try body.text(), !name.isEmpty { parameters.append((name, try body.text())) }
+            while case let name:String = try body.text(), !name.isEmpty { parameters.append((name, try body.text())) }
             message = .start(minorVersion: Int(minor), parameters: parameters)
         default: throw .violation("unsupported frontend protocol \(major).\(minor): server supports 3.0 to 3.0")
         }

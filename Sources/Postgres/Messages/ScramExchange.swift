@@ -17,7 +17,9 @@ package struct ScramExchange {
     /// False if the client's first message shows that somebody has changed the list of mechanisms.
     private var isIntact: Bool = true
 
-    package init(_ verifier: PasswordVerifier, binding: [UInt8]?) { (self.verifier, self.binding) = (verifier, binding) }
+    package init(_ verifier: PasswordVerifier, binding: [UInt8]?) {
+        (self.verifier, self.binding) = (verifier, binding)
+    }
 
     /// The list that the client chooses from.
     package var mechanisms: String { (binding == nil ? "" : Self.bound + "\0") + Self.plain + "\0\0" }
