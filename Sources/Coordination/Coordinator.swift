@@ -61,7 +61,8 @@ package import Logging
             connectors: sourceTasks, tableReads: tableReads)
         sinks = Sinks(context, control: control, seat: seat, generation: generation, served: served)
         changes = CatalogChanges(
-            context, control: control, seat: seat, generation: generation, served: served, snapshots: snapshots)
+            context, control: control, seat: seat, generation: generation, served: served, snapshots: snapshots,
+            ticks: ticks)
         checks = SnapshotChecks(context, control: control, snapshots: snapshots, changes: changes)
         retention = Retention(
             context, control: control, seat: seat, generation: generation, served: served, holds: readers,
@@ -211,6 +212,19 @@ package import Logging
     {
         try await changes.ask(
             .change(ChangeRequest(after: version, operations: operations, askedOf: seat.own?.incarnation)))
+    }
+
+    /// How many records a relation has read that catches up with the log. nil if it does not.
+    package func buildProgress(of id: RelationID) -> Progress? { served.buildProgress(id) }
+
+    /// Whether a view of the catalog has no rows yet.
+    ///
+    /// - Throws: ``CoordinationError`` if it will get none, or if the node does not serve.
+    package func isBeingBuilt(_ id: RelationID) throws(CoordinationError) -> Bool {
+        try served.check()
+        try generation.progress.checkNotLost(id, control.state)
+        if let reason: String = control.state.suspension(of: id) { throw CoordinationError(.refused, reason) }
+        return control.state.catalog[id] != nil && served.serving?.isActive(id) != true
     }
 
     /// Builds a view again that was suspended for lack of memory. Returns once it is active.

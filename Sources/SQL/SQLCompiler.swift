@@ -6,7 +6,7 @@ package struct ParsedStatement: Sendable {
     package let text: String
     /// Where it begins in the user's text: characters, counted from 1.
     package let position: Int
-    let syntax: StatementSyntax
+    var syntax: StatementSyntax
     let map: SourceMap
     /// Whether it was built from values. It is bound in no time, so it needs none of the compiler's threads.
     package var isPlain = false
@@ -59,7 +59,7 @@ package enum BoundStatement: Sendable {
     /// The lines of a plan.
     case explain([String])
     /// A query to run, and the lines of its plan. What its operators did is added to them.
-    case analyze(QueryPlan, relations: [RelationID], [PlanLine])
+    case analyze(QueryPlan, relations: [RelationID], ExplainedPlan)
     case show(ShowResult)
 }
 

@@ -7,9 +7,10 @@ internal import SQL
 struct Platform: Sendable {
     let coordinator: Coordinator
     let caller: Caller
+    let connection: OpenSession?
 
-    init(_ coordinator: Coordinator, for client: Client) {
-        (self.coordinator, caller) = (coordinator, Caller(client, coordinator))
+    init(_ coordinator: Coordinator, for client: Client, on connection: OpenSession? = nil) {
+        (self.coordinator, caller, self.connection) = (coordinator, Caller(client, coordinator), connection)
     }
 
     /// The relations that statements can name, and the version to expect when changing them.
@@ -21,9 +22,11 @@ struct Platform: Sendable {
     func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
         let before: Catalog = await catalog().0
         try await caller.audited(operations.text(before)) { () async throws(SessionError) in
-            do throws(CoordinationError) {
-                try await coordinator.change(operations, after: version)
-            } catch { throw SessionError(error) }
+            try await watching(operations) { () async throws(SessionError) in
+                do throws(CoordinationError) {
+                    try await coordinator.change(operations, after: version)
+                } catch { throw SessionError(error) }
+            }
         }
     }
 
@@ -31,7 +34,8 @@ struct Platform: Sendable {
         _ action: any StatementAction, _ version: Int64, isInTransaction: Bool
     ) async throws(SessionError) -> StatementResult {
         let context: Action.Context = Action.Context(
-            coordinator: coordinator, caller: caller, rights: try await caller.rights(), version: version)
+            coordinator: coordinator, caller: caller, rights: try await caller.rights(), version: version,
+            connection: connection)
         return try await Action.run(action, context, await catalog().0, isInTransaction: isInTransaction)
     }
 

@@ -57,7 +57,8 @@ extension SQLSession {
         add(first)
         others: for statement in others.prefix(while: { $0.command == nil }) {
             switch try await bind(statement, catalog) {
-            case .create(let deployment, _): add(deployment)
+            // The statements wait together, or return at once together.
+            case .create(let deployment, _) where deployment.isBackground == first.isBackground: add(deployment)
             case .nothing(let notice): results.append(StatementResult(.skipped, notice: notice))
             default: break others
             }

@@ -34,7 +34,7 @@ extension SQLSession {
     func compile(_ given: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
         var styled: ParsedStatement = given
         styled.style = settings.style.forPlans
-        let statement: ParsedStatement = styled
+        let statement: ParsedStatement = connection == nil ? styled : styled.withCosts
         let connectors = platform.coordinator.connectors.descriptions
         let catalog: Catalog = settings.applied(to: catalog).with(SystemTable.objects)
         return try await compile(bytes: statement.isPlain ? nil : statement.text.utf8.count) { () throws(SQLError) in

@@ -81,7 +81,7 @@ package actor SQLSession {
             (executorOwner, unownedExecutor) = (own, own.unownedExecutor)
         }
         (connected, self.connection) = (shared.connected, connection)
-        platform = Platform(shared.coordinator, for: client)
+        platform = Platform(shared.coordinator, for: client, on: connection)
         use = shared.use
         queries = shared.queries
         self.settings = settings
@@ -162,8 +162,9 @@ package actor SQLSession {
         case .analyze(let plan, let relations, let lines):
             let (answered, statistics) = try await query(plan, relations, isExplained: true)
             var result = Self.explanation(
-                PlanText.lines(lines, statistics)
-                    + (await platform.maintenance(of: relations, catalog.limited(to: rights))))
+                lines.options.rows(
+                    PlanText.lines(lines.lines, statistics)
+                        + (await platform.maintenance(of: relations, catalog.limited(to: rights)))))
             result.epoch = answered.epoch
             result.frontier = answered.frontier
             result.stoppedTables = answered.stoppedTables

@@ -14,12 +14,11 @@ enum GoldenPlans {
 
     static func samples() throws -> [GoldenSample] {
         let kinds = operators + [.project(expressions)]
-        let nodes = kinds.map { kind in
-            GraphNode(
-                id: OperatorID(9), kind: kind, inputs: [OperatorID(8), OperatorID(7)], types: types,
-                owner: "v")
+        func node(_ kind: OperatorKind) -> GraphNode {
+            GraphNode(id: OperatorID(9), kind: kind, inputs: [OperatorID(8), OperatorID(7)], types: types, owner: "v")
         }
-        try checkAllAreThere(kinds)
+        let nodes = kinds.map(node)
+        try checkAllAreThere(kinds + laterOperators)
         let relations = relations()
         return try nodes.map { try sample("operator \(Name(operator: $0.kind))", relations[0], [$0]) }
             + relations.map { try sample("relation \(Name(relation: $0.kind))", $0, []) }
@@ -82,6 +81,15 @@ enum GoldenPlans {
             join, aggregate, topN, over, expand,
         ]
     }
+
+    /// No node of version 1 knows these, so it has no lines for them.
+    private static let laterOperators: [OperatorKind] = [
+        .asOf(
+            .init(
+                leftKeys: [0], rightKeys: [0], leftTime: 1, rightTime: 1, comparison: .atOrAfter, isOuter: true,
+                waits: true)),
+        .watermark(tables: ["t"]), .gate(.init(kind: .closes, moments: [.init(column: 1, offset: 5)])),
+    ]
 
     private static let join = OperatorKind.join(
         .init(
@@ -171,7 +179,7 @@ enum GoldenPlans {
     /// fails before it has a sample.
     private enum Name: String, CaseIterable {
         case source, scan, values, filter, project, unionAll, upsert, join, aggregate, topN, expand, session, over,
-            temporal, exchange, broadcast, repeated, view, sink
+            temporal, asOf, watermark, gate, exchange, broadcast, repeated, view, sink
         case table, materializedView, inlinedView, sinkRelation
         case numericModifier, length, fraction, fields
         case column, literal, call, and, or, not, isNull, branches, coalesce
@@ -197,6 +205,9 @@ enum GoldenPlans {
                 case .session: .session
                 case .over: .over
                 case .temporal: .temporal
+                case .asOf: .asOf
+                case .watermark: .watermark
+                case .gate: .gate
                 case .exchange: .exchange
                 case .broadcast: .broadcast
                 case .repeated: .repeated

@@ -110,6 +110,14 @@ struct GraphCheck {
         case .temporal(let temporal):
             expect(input)
             expectColumns(temporal.bounds.map(\.column), of: input)
+        case .asOf(let join):
+            expect(input + inputs[1])
+            expectColumns(join.leftKeys + [join.leftTime], of: input)
+            expectColumns(join.rightKeys + [join.rightTime] + join.tieBy.map(\.column), of: inputs[1])
+        case .watermark(let tables): expect(tables.map { _ in .bigint })
+        case .gate(let gate):
+            expect(input)
+            expectColumns(gate.moments.map(\.column), of: input)
         case .view(let view):
             expect(input)
             expectColumns(view.key, of: input)

@@ -321,7 +321,7 @@ final class Lane {
         if running?.hasFinishedSources == false {
             if running?.unfinished.isEmpty == true {
                 running?.hasFinishedSources = true
-                worker.finishSources()
+                worker.finishSources { plan.awaitsSeeds == true ? [:] : watermarks }
             } else if !fabric.isCongested(from: index) {
                 switch advanceFeeds() {
                 case .success(let hasAdvanced): isBusy = hasAdvanced
@@ -336,6 +336,11 @@ final class Lane {
         flush(isWhole: !isBusy || running?.hasFinishedSources == true)
         guard running?.hasFinishedSources == true, worker.isEpochComplete else { return isBusy ? .busy : .idle }
         return .complete(plan)
+    }
+
+    /// For each table, the least watermark of the partitions that this worker reads.
+    private var watermarks: [RelationID: Int64] {
+        Dictionary(feeds.values.flatMap(\.reports).map { ($0.table, $0.highestEventTime ?? .min) }) { min($0, $1) }
     }
 
     /// Lets the next feed advance that can. Returns true if one did, or if the last one finished.

@@ -52,6 +52,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var memoryLimits: [RelationID: Int]?
     /// Whether this is the last step of a ``LaneSetup/Departure``. nil if not.
     package var departs: Bool?
+    /// Whether rows of views are still to be fed in. Until then, watermarks say nothing about what is final. nil if not.
+    package var awaitsSeeds: Bool?
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {

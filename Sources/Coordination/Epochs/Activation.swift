@@ -120,6 +120,8 @@ struct Build: Sendable {
     /// When its last step began, and the most records that it took from one partition.
     var began = Instant(microseconds: 0)
     var stepRecords: Int64 = 0
+    /// When its progress was last told.
+    var told: Instant?
     var isCancelled = false
     /// Some of the relations have outgrown their memory, or what they read is built again: so are they, but for what is suspended.
     var isOvergrown = false

@@ -58,7 +58,19 @@ extension EpochDriver {
             turn.effects.append(.hurry)
         } else {
             runStep(of: lane, &turn)
+            tellProgress(of: lane, &turn)
         }
+    }
+
+    /// Other nodes learn of a build with each epoch. Without input, there is none.
+    private mutating func tellProgress(of lane: LaneID, _ turn: inout Turn) {
+        guard let told: Instant = builds[lane]?.told else {
+            builds[lane]?.told = turn.now
+            return
+        }
+        guard isCaughtUp, turn.now - told >= 500_000 else { return }
+        builds[lane]?.told = turn.now
+        publish(&turn)
     }
 
     /// How long the main lane may wait for a build's last steps, in microseconds.
@@ -103,6 +115,7 @@ extension EpochDriver {
             lane: lane, step: build.step, epoch: ViewShard.replayEpoch + build.step, bounds: bounds,
             watermarks: watermarks, clock: build.clock, forgetBefore: ViewShard.replayEpoch + build.step - 1)
         plan.memoryLimits = memoryLimits(turn.fold)
+        if !build.seeds.isEmpty { plan.awaitsSeeds = true }
         if let stop, build.lag(to: target) == 0 {
             plan.cuts = stop.cuts
             build.course?.stops.removeFirst()

@@ -12,13 +12,15 @@ internal import Log
     let generation: CurrentGeneration
     let served: Served
     let snapshots: Snapshots
+    private let ticks: Ticks
     /// The callers that wait until a change has taken effect, by its version.
     private var waiters: [Int64: [CheckedContinuation<Result<Void, CoordinationError>, Never>]] = [:]
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
-        snapshots: Snapshots
+        snapshots: Snapshots, ticks: Ticks
     ) {
+        self.ticks = ticks
         self.context = context
         self.control = control
         self.seat = seat
@@ -109,6 +111,12 @@ internal import Log
             try await checkMembersRead(change)
         } else if request.operations.needSchemas {
             try await checkMembersRead(change)
+        }
+        // The clock stands still while no view reads it. The first epoch of a view that does must cover a new tick.
+        if deployments.contains(where: \.readsClock) { _ = try await ticks.tick() }
+        if !deployments.isEmpty, deployments.allSatisfy({ $0.isBackground == true }) {
+            defer { generation.bell.ring() }
+            return try await control.decide(.change(change))
         }
         return try await append(.change(change))
     }
@@ -282,4 +290,8 @@ internal import Log
         let result: Result<Void, CoordinationError> = error.map { .failure($0) } ?? .success(())
         for waiter in waiters.removeValue(forKey: version) ?? [] { waiter.resume(returning: result) }
     }
+}
+
+extension Deployment {
+    fileprivate var readsClock: Bool { graph.nodes.contains { if case .temporal = $0.kind { true } else { false } } }
 }

@@ -1,5 +1,7 @@
 /// A filter by the clock. Linear at any one time: a row's own values give the one span of time in which it is visible.
 /// So a new row is over, visible or due later, and its future changes are kept in order of their time.
+///
+/// A gate is the same filter with a watermark for its clock. It learns the epoch's watermark only at the barrier.
 final class TemporalOperator: Operator {
     private let spec: OperatorKind.Temporal
     private let types: [DataType]
@@ -11,6 +13,9 @@ final class TemporalOperator: Operator {
     private var retractions = 0
     /// The last tick below the epoch's frontier. Before the first tick nothing is visible.
     private var now = Int64.min
+    /// nil for a filter by the clock.
+    private var gate: OperatorKind.Gate.Kind?
+    private var tally: WatermarkTally = WatermarkTally()
 
     private struct Change {
         /// The first clock time at which the change applies.
@@ -28,11 +33,23 @@ final class TemporalOperator: Operator {
         rows = RowStore(types: types)
     }
 
-    override func advance(clock: Int64) { now = max(now, clock) }
+    convenience init(_ gate: OperatorKind.Gate, types: [DataType]) {
+        let bounds: [OperatorKind.Temporal.Bound] = gate.moments.map {
+            OperatorKind.Temporal.Bound(
+                kind: gate.kind == .keeps ? .before : .from, column: $0.column, offset: $0.offset)
+        }
+        self.init(OperatorKind.Temporal(bounds: bounds), types: types)
+        self.gate = gate.kind
+        // Without a watermark, nothing is too old.
+        if gate.kind == .keeps { now = .min + 1 }
+    }
+
+    override func advance(clock: Int64) { if gate == nil { now = max(now, clock) } }
 
     // MARK: rows
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        guard port == 0 else { return tally.add(delta) }
         let (starts, ends) = spans(delta)
         var seen: [Int32] = []
         var later: [Int32] = []
@@ -52,7 +69,8 @@ final class TemporalOperator: Operator {
     /// For each row, when it becomes visible and when it disappears; `Int64.max` means never.
     private func spans(_ delta: Delta) -> (starts: [Int64], ends: [Int64]) {
         // Before the first tick nothing is visible.
-        var starts = [Int64](repeating: .min + 1, count: delta.count)
+        let takesEarliest: Bool = gate == .waits || gate == .closes
+        var starts = [Int64](repeating: takesEarliest ? .max : .min + 1, count: delta.count)
         var ends = [Int64](repeating: .max, count: delta.count)
         for bound in spec.bounds {
             let column = delta.columns[bound.column]
@@ -64,6 +82,7 @@ final class TemporalOperator: Operator {
                     }
                     let time = Self.moved(values[row], by: bound.offset)
                     switch bound.kind {
+                    case .from where takesEarliest: starts[row] = min(starts[row], max(time, .min + 1))
                     case .from: starts[row] = max(starts[row], time)
                     case .after: starts[row] = max(starts[row], time == .max ? .max : time + 1)
                     case .before: ends[row] = min(ends[row], time)
@@ -105,6 +124,15 @@ final class TemporalOperator: Operator {
     // MARK: the clock
 
     override func flush(_ emit: (Delta) -> Void) {
+        now = max(now, tally.take())
+        guard gate == .closes else { return passDue(emit) }
+        var due: [Delta] = []
+        passDue { due.append($0) }
+        let isMixed: Bool = due.contains { delta in (0..<delta.count).contains { delta.weight(at: $0) < 0 } }
+        for delta in isMixed ? Consolidation.consolidate(due, types: types) : due { emit(delta) }
+    }
+
+    private func passDue(_ emit: (Delta) -> Void) {
         var due: [Int32] = []
         var weights: [Int64] = []
         while let first = agenda.first, first.time <= now {

@@ -45,7 +45,7 @@ struct RowPlaces {
     private func output(_ kind: OperatorKind, _ inputs: [Output], leftWidth: Int) -> Output {
         var output = inputs.first ?? Output(isAppendOnly: true)
         switch kind {
-        case .source, .scan, .values, .filter, .expand, .view, .sink: return output
+        case .source, .scan, .values, .filter, .expand, .view, .sink, .watermark: return output
         case .project(let expressions):
             var places: [Int: Int] = [:]
             for (place, expression) in expressions.enumerated() {
@@ -66,6 +66,8 @@ struct RowPlaces {
             if temporal.bounds.contains(where: { $0.kind == .before || $0.kind == .until }) {
                 output.isAppendOnly = false
             }
+        case .asOf(let join): output.isAppendOnly = output.isAppendOnly && join.waits
+        case .gate(let gate): output.isAppendOnly = gate.kind == .closes || gate.kind == .waits && output.isAppendOnly
         case .exchange(let key, _): (output.lists, output.isEverywhere) = ([key], false)
         case .broadcast: (output.lists, output.isEverywhere) = ([], true)
         case .repeated(let count):
@@ -125,7 +127,7 @@ package struct StateMove: Sendable, Equatable {
             places.add(node)
             switch node.kind {
             case .sink(let sink) where sink.deadLetters != nil: break
-            case .view, .sink, .temporal, .join:
+            case .view, .sink, .temporal, .gate, .join:
                 if node.inputs.indices.contains(where: { places.place(ofTable: $0, node) == .unmovable }) {
                     spread.insert(node.id)
                 }

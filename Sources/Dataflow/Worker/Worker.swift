@@ -30,6 +30,8 @@ package final class Worker {
     /// Nodes that take part in the next epoch whatever it brings.
     private var due: [Node] = []
     private var temporals: [Node] = []
+    /// The nodes that tell watermarks. They take part in every epoch.
+    private var watchers: [Node] = []
     private var lastWatermarks: [RelationID: Int64] = [:]
     private var addedCount: Int = 0
     private let outbox = Outbox()
@@ -146,6 +148,7 @@ package final class Worker {
         node.rank = addedCount
         if case .source(let table) = node.spec.kind { sources[table] = node.spec.id }
         if case .temporal = node.spec.kind { temporals.append(node) }
+        if case .watermark = node.spec.kind { watchers.append(node) }
         due.append(node)
         unrouted.append(node)
         demands = [:]
@@ -175,6 +178,11 @@ package final class Worker {
         case .session(let session): return SessionOperator(session, types: inputs.first ?? [])
         case .over(let over): return try OverOperator(over, types: inputs.first ?? [])
         case .temporal(let temporal): return TemporalOperator(temporal, types: inputs.first ?? [])
+        case .asOf(let join):
+            guard inputs.count == 2 else { throw GraphError("a join has two inputs, not \(inputs.count)") }
+            return try AsOfOperator(join, left: inputs[0], right: inputs[1])
+        case .watermark(let tables): return WatermarkOperator(tables)
+        case .gate(let gate): return TemporalOperator(gate, types: inputs.first ?? [])
         case .view, .sink: preconditionFailure("outlets are made when they are installed")
         }
     }
@@ -229,6 +237,7 @@ package final class Worker {
         active.removeAll { ids.contains($0.spec.id) }
         due.removeAll { ids.contains($0.spec.id) }
         temporals.removeAll { ids.contains($0.spec.id) }
+        watchers.removeAll { ids.contains($0.spec.id) }
         unrouted = order.compactMap { nodes[$0] }
         demands = [:]
     }
@@ -274,7 +283,7 @@ package final class Worker {
         sourcesFinished = false
         for node in active { (node.isActive, node.nanosecondsBefore) = (false, node.nanoseconds) }
         active.removeAll(keepingCapacity: true)
-        var open: [Node] = due + (changed.map(Array.init) ?? order).compactMap { nodes[$0] }
+        var open: [Node] = due + watchers + (changed.map(Array.init) ?? order).compactMap { nodes[$0] }
         if let clock { open += temporals.filter { $0.clock != clock } }
         for (table, watermark) in watermarks where lastWatermarks[table] != watermark {
             if let source: Node = sources[table].flatMap({ nodes[$0] }) { open.append(source) }
@@ -333,9 +342,14 @@ package final class Worker {
     }
 
     /// All rows of the epoch's sources have been pushed.
-    package func finishSources() {
+    ///
+    /// - Parameter watermarks: gives, for each table that this worker reads, the least watermark of its partitions here.
+    ///   That is `Int64.min` if one has none. It is only asked if a node needs it.
+    package func finishSources(watermarks: () -> [RelationID: Int64] = { [:] }) {
         precondition(!sourcesFinished, "finishSources is called once an epoch")
         sourcesFinished = true
+        let reached: [RelationID: Int64] = watchers.isEmpty ? [:] : watermarks()
+        for node in watchers { (node.operation as? WatermarkOperator)?.reached = reached }
         for node in active { node.pending -= 1 }
         // Later nodes finish once their inputs have, and are checked then.
         for node in active { finishIfReady(node) }

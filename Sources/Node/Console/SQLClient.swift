@@ -41,12 +41,16 @@ final class SQLClient {
                 group.append(statement)
                 continue
             }
-            if !group.isEmpty, try await !execute(lines.text(of: group)) { return false }
+            if !group.isEmpty, try await !execute(group, as: lines.text(of: group)) { return false }
             group = []
             guard try await execute(lines.text(of: [statement])) else { return false }
         }
         if group.isEmpty, !statements.isEmpty { return true }
-        return try await execute(group.isEmpty ? text : lines.text(of: group))
+        return try await execute(group, as: group.isEmpty ? text : lines.text(of: group))
+    }
+
+    private func execute(_ statements: [ParsedStatement], as text: String) async throws -> Bool {
+        try await BuildNotices(statements, node).during { try await execute(text) }
     }
 
     /// Shows the answer. Returns false if the node refused the statement.

@@ -69,6 +69,11 @@ package enum OperatorKind: Hashable, Sendable, Codable {
     case over(Over)
     /// Rows that are visible at the time of the clock.
     case temporal(Temporal)
+    case asOf(AsOf)
+    /// In every epoch, how far the worker has read these tables: a row with a bigint for each. Only for a gate.
+    case watermark(tables: [RelationID])
+    /// Rows that are visible at the watermark of some tables.
+    case gate(Gate)
     /// Sends each row to the worker that owns the vnode of its key columns; without columns, one worker owns all rows.
     /// With `combine`, rows of frequent keys are combined first.
     case exchange(key: [Int], combine: Combine? = nil)

@@ -34,8 +34,8 @@ package struct KnownNodes: Sendable {
         let inputs = node.inputs.compactMap { shareable[$0] }
         var isShareable = inputs.contains(true)
         switch node.kind {
-        case .view, .sink, .scan: return
-        case .aggregate, .join, .topN, .session, .over, .temporal: isShareable = true
+        case .view, .sink, .scan, .watermark: return
+        case .aggregate, .join, .topN, .session, .over, .temporal, .asOf: isShareable = true
         default: break
         }
         guard inputs.count == node.inputs.count else { return }

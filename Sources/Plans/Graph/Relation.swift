@@ -5,10 +5,12 @@ package struct Deployment: Hashable, Sendable, Codable {
     package var graph: Graph
     /// Whether a table leaves out the records that its topic has already. nil for no.
     package var beginsEmpty: Bool?
+    /// Whether its statement returns before the view has its rows. nil for no.
+    package var isBackground: Bool?
     /// What to tell the client of the statement. It is not stored.
     package var notice: String?
 
-    private enum CodingKeys: String, CodingKey { case relation, graph, beginsEmpty }
+    private enum CodingKeys: String, CodingKey { case relation, graph, beginsEmpty, isBackground }
 
     package init(relation: Relation, graph: Graph) {
         self.relation = relation

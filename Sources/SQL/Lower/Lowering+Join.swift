@@ -106,7 +106,7 @@ extension Lowering {
     }
 
     /// Places both sides by corresponding columns, with as few exchanges as possible.
-    private func colocated(
+    func colocated(
         _ left: Lowered, _ right: Lowered, _ leftKeys: [Int], _ rightKeys: [Int]
     ) -> (left: Lowered, right: Lowered) {
         if left.placement == .oneWorker, right.placement == .oneWorker { return (left, right) }

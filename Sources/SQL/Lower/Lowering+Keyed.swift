@@ -31,8 +31,12 @@ extension Lowering {
         let callNames = calls.map { callText($0, input.names) }
         let names = isFinal ? input.names : groupBy.map { input.names[$0] } + callNames
         let places = Dictionary(groupBy.enumerated().map { ($0.element, $0.offset) }) { first, _ in first }
-        let (placement, _, times, bounds) = input.moved { places[$0] }
+        var (placement, _, times, bounds) = input.moved { places[$0] }
         let resultExpiry = expiry == nil ? sessionExpiry(input, groupBy, calls) : nil
+        if let last: Expiry = resultExpiry {
+            times.append(
+                EventTimeColumn(column: groupBy.count + last.column, offset: last.offset, sources: last.sources))
+        }
         let end = expiry == nil ? expiryText(resultExpiry, callNames) : expiryText(expiry, input.names)
         let id = node(
             .aggregate(

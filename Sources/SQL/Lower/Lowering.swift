@@ -12,6 +12,8 @@ final class Lowering {
     private(set) var root: OperatorID?
     /// The line of EXPLAIN for each operator, including shared ones from other deployments.
     private(set) var titles: [OperatorID: String] = [:]
+    /// For a query.
+    var estimate: PlanEstimate?
     private var nextID: Int
     /// Whether an expression of a view uses the clock in a place where it cannot.
     private(set) var usesClock = false
@@ -86,6 +88,7 @@ final class Lowering {
                 first, second, join, isOneRow: (left.isAtMostOneRow, right.isAtMostOneRow),
                 isConstant: (left.isConstant, right.isConstant),
                 isLeftSmaller: Cardinality.rows(left) < Cardinality.rows(right))
+        case .asOf(let left, let right, let join): return try asOf(try lower(left), try lower(right), join)
         case .repeated(let input): return repeated(try lower(input))
         case .shared(let input, _): return try lower(input)
         case .aggregate(let input, let groupBy, let calls):

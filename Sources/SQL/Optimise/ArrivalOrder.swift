@@ -39,6 +39,7 @@ struct ArrivalOrder {
         case .topN(let input, _, _, Int.max, false): apply(input)
         case .rowNumber, .topN, .analytic(_, .over), .analytic(_, .top): numbered(plan, isOrdered: false).own
         case .aggregate(let input, let groupBy, let calls): aggregate(input, groupBy, calls)
+        case .asOf(let left, let right, let join): asOf(left, right, join, isOrdered: false).own
         default: plan.with(inputs: plan.inputs.map(apply))
         }
     }
@@ -99,6 +100,7 @@ struct ArrivalOrder {
             let (first, second) = (ordered(left), ordered(right))
             return Self.pairs(first, second, .cross(first.plan, second.plan, location: location))
         case .join(let left, let right, let join): return self.join(left, right, join)
+        case .asOf(let left, let right, let join): return asOf(left, right, join, isOrdered: true)
         case .aggregate(_, let groupBy, _):
             return Ordered(
                 plan: apply(plan), place: Array(plan.types.indices), keys: groupBy.indices.map(Self.ascending),

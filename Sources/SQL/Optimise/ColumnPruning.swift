@@ -30,6 +30,7 @@ enum ColumnPruning {
             let (pruned, place) = prune(input, kept.reduce(into: []) { $0.formUnion(expressions[$1].columnsUsed) })
             return (.project(pruned, kept.map { expressions[$0].mappingColumns { place[$0] ?? $0 } }), places(kept))
         case .join(let left, let right, let join): return self.join(left, right, join, needed)
+        case .asOf(let left, let right, let join): return asOf(left, right, join, needed)
         case .repeated(let input):
             // The rows may get smaller, but their number stays.
             let kept = needed.sorted()
@@ -85,6 +86,21 @@ enum ColumnPruning {
         let kept = join.mappingColumns(
             width: width, to: leftKept.count, left: { leftPlace[$0] ?? $0 }, right: { rightPlace[$0] ?? $0 })
         return (.join(narrowed(left, leftKept), narrowed(right, rightKept), kept), place)
+    }
+
+    private static func asOf(_ left: Plan, _ right: Plan, _ join: OperatorKind.AsOf, _ needed: Set<Int>)
+        -> (plan: Plan, place: [Int: Int])
+    {
+        let width: Int = left.types.count
+        let leftKept: [Int] = join.leftRead.union(needed.filter { $0 < width }).sorted()
+        let rightKept: [Int] = join.rightRead.union(needed.filter { $0 >= width }.map { $0 - width }).sorted()
+        let (leftPlace, rightPlace): ([Int: Int], [Int: Int]) = (places(leftKept), places(rightKept))
+        let kept: OperatorKind.AsOf = join.mappingColumns(
+            left: { leftPlace[$0] ?? $0 }, right: { rightPlace[$0] ?? $0 })
+        return (
+            .asOf(narrowed(left, leftKept), narrowed(right, rightKept), kept),
+            places(leftKept + rightKept.map { $0 + width })
+        )
     }
 
     private static func analytic(_ input: Plan, _ analytic: Analytic, _ needed: Set<Int>)

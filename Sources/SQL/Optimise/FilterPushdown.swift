@@ -19,6 +19,7 @@ enum FilterPushdown {
             return .filtered(.project(try push(moved, into: input), expressions), above)
         case .cross: return try JoinKeys.join(plan, conditions)
         case .join(let left, let right, let join): return try JoinPushdown.push(conditions, left, right, join)
+        case .asOf(let left, let right, let join): return try push(conditions, left, right, join)
         case .repeated(let input): return .repeated(try push(conditions, into: input))
         case .shared(let input, _): return .filtered(.shared(try push([], into: input)), conditions)
         case .aggregate(let input, let groupBy, let calls):

@@ -65,6 +65,7 @@ enum Cardinality {
             max(1, rows(input) * condition.conjuncts.reduce(1) { $0 * selectivity($1) })
         case .project(let input, _), .shared(let input, _), .repeated(let input), .rowNumber(let input, _, _, _):
             rows(input)
+        case .asOf(let left, _, _): rows(left)
         case .cross(let left, let right, _): rows(left) * rows(right)
         case .join(let left, let right, let join):
             join.kind == .semi || join.kind == .anti ? rows(left) / 2 : max(rows(left), rows(right))

@@ -33,7 +33,8 @@ extension Plan {
         case .filter(let input, _), .project(let input, _), .aggregate(let input, _, _), .rowNumber(let input, _, _, _),
             .topN(let input, _, _, _, _), .repeated(let input), .shared(let input, _):
             [input]
-        case .cross(let left, let right, _), .join(let left, let right, _): [left, right]
+        case .cross(let left, let right, _), .join(let left, let right, _), .asOf(let left, let right, _):
+            [left, right]
         case .unionAll(let inputs): inputs
         case .analytic(let input, _): [input]
         }
@@ -58,6 +59,7 @@ extension Plan {
         case .project(_, let expressions): .project(inputs[0], expressions)
         case .cross(_, _, let location): .cross(inputs[0], inputs[1], location: location)
         case .join(_, _, let join): .join(inputs[0], inputs[1], join)
+        case .asOf(_, _, let join): .asOf(inputs[0], inputs[1], join)
         case .repeated: .repeated(inputs[0])
         case .shared(_, let isFence): .shared(inputs[0], isFence: isFence)
         case .aggregate(_, let groupBy, let calls): .aggregate(inputs[0], groupBy: groupBy, calls: calls)

@@ -34,7 +34,7 @@ extension Plan {
         case _ where expressions.contains(where: \.isVolatile): true
         case .filter, .project, .unionAll, .repeated, .shared: inputs.contains(where: \.keepsState)
         case .analytic(let input, .expand): input.keepsState
-        case .cross, .join, .aggregate, .rowNumber, .topN, .analytic: true
+        case .cross, .join, .asOf, .aggregate, .rowNumber, .topN, .analytic: true
         }
     }
 }

@@ -25,8 +25,7 @@ enum Alternative {
             PG_QUERY__NODE__NODE_ALTER_OBJECT_SCHEMA_STMT:
             return
                 "Create another table over the same records, with WITH (topic = '…'), or change the pipeline's file and run it with --replace."
-        case PG_QUERY__NODE__NODE_REFRESH_MAT_VIEW_STMT: return "Materialized views are always up to date."
-        case PG_QUERY__NODE__NODE_VACUUM_STMT, PG_QUERY__NODE__NODE_CLUSTER_STMT, PG_QUERY__NODE__NODE_CHECK_POINT_STMT:
+        case PG_QUERY__NODE__NODE_CLUSTER_STMT:
             return "There is no need to: state is tidied as it changes."
         case PG_QUERY__NODE__NODE_CREATE_FUNCTION_STMT, PG_QUERY__NODE__NODE_DO_STMT, PG_QUERY__NODE__NODE_CALL_STMT:
             return "Write the expression into a view; other views can read that."

@@ -4,8 +4,8 @@ import Glibc
 
 /// Some tokens of a statement, for libpg_query to parse. That is PostgreSQL 15's own grammar.
 ///
-/// Two things are added to the grammar of queries. A sub-query in FROM needs no alias, as in PostgreSQL 16. And
-/// `session(t PARTITION BY a, …)` is read as `session(t, a, …)`. All places in the tree and in errors are bytes of the
+/// Three things are added to the grammar of queries: the ``TimeJoins``, and a sub-query in FROM needs no alias, as in
+/// PostgreSQL 16. And `session(t PARTITION BY a, …)` is read as `session(t, a, …)`. All places in the tree and in errors are bytes of the
 /// statement as typed.
 struct Excerpt {
     private let text: [UInt8]
@@ -22,8 +22,10 @@ struct Excerpt {
         if !lead.isEmpty { replace(range.lowerBound..<range.lowerBound, with: lead + " ") }
         // For each open bracket, whether it belongs to a session.
         var open: [Bool] = []
+        let joins: TimeJoins = TimeJoins(tokens: tokens, text: text)
         for index in tokens.indices {
             let token = tokens[index]
+            for edit in joins.edits(at: index) { replace(edit.range, with: edit.replacement) }
             if token.isSymbol("(") {
                 open.append(index > tokens.startIndex && tokens[index - 1].isWord("session", in: text))
             } else if token.isSymbol(")") {

@@ -32,16 +32,12 @@ extension StatementParser {
     private mutating func explainable(_ own: [any OwnStatement.Type]) throws(Failure) -> StatementSyntax {
         guard begins("explain") else { return try plain(own) }
         rest.removeFirst()
-        let isAnalyze = take("ANALYZE") || take("( ANALYZE )")
-        if !isAnalyze, sees("(") || sees("VERBOSE") {
-            throw .unsupported(
-                "EXPLAIN with other options than ANALYZE", at: location,
-                hint: "Use EXPLAIN or EXPLAIN ANALYZE before the statement.")
-        }
-        return .explain(try plain(own), isAnalyze: isAnalyze)
+        let options: ExplainOptions = try ExplainOptions(&self)
+        return .explain(try plain(own), options)
     }
 
     private mutating func plain(_ own: [any OwnStatement.Type]) throws(Failure) -> StatementSyntax {
+        if let view: StatementSyntax = try viewWithEmit() { return view }
         var missed: [(form: String, error: Failure)] = []
         // Queries and INSERTs are most of what comes, and are never ours.
         for statement in begins("select") || begins("insert") ? [] : own {

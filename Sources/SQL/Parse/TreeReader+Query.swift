@@ -139,7 +139,7 @@ extension TreeReader {
         return nodes.isEmpty ? nil : try expressions(nodes)
     }
 
-    private mutating func source(_ node: Node) throws(Failure) -> FromSyntax {
+    mutating func source(_ node: Node) throws(Failure) -> FromSyntax {
         let value = node.pointee
         switch value.node_case {
         case PG_QUERY__NODE__NODE_RANGE_VAR:
@@ -151,6 +151,10 @@ extension TreeReader {
         case PG_QUERY__NODE__NODE_RANGE_FUNCTION: return try function(value.range_function.pointee)
         case PG_QUERY__NODE__NODE_JOIN_EXPR:
             return try descend(-1) { (reader) throws(Failure) in try reader.join(value.join_expr.pointee) }
+        case PG_QUERY__NODE__NODE_RANGE_TABLE_SAMPLE where Self.versions(node) != nil:
+            throw .unsupported(
+                "FOR SYSTEM_TIME AS OF in this place", at: Int(value.range_table_sample.pointee.location),
+                hint: "It follows the right table of a JOIN. SET as_of reads views as they were at an earlier time.")
         case PG_QUERY__NODE__NODE_RANGE_TABLE_SAMPLE:
             throw .unsupported(
                 "TABLESAMPLE", at: Int(value.range_table_sample.pointee.location),
@@ -224,6 +228,7 @@ extension TreeReader {
         } else {
             condition = .cross
         }
+        if let asOf: AsOfSyntax = try asOf(join, kind, condition) { return .asOf(asOf, alias(join.alias)) }
         return .join(try source(join.larg), try source(join.rarg), kind, condition, alias(join.alias))
     }
 }

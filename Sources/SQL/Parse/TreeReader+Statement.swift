@@ -158,12 +158,12 @@ extension TreeReader {
         guard let into = create.into?.pointee, let relation = into.rel?.pointee, let query = create.query else {
             throw Failure(.syntaxError, "a view needs a name and a query")
         }
-        if into.skip_data != 0 { throw .unsupported("WITH NO DATA", at: nil) }
         return .createView(
             CreateViewSyntax(
                 name: try relationName(relation), ifNotExists: create.if_not_exists != 0,
                 columns: Self.names(into.col_names, into.n_col_names), query: try self.query(query),
-                isMaterialized: true, options: try options(Self.list(into.options, into.n_options))))
+                isMaterialized: true, options: try options(Self.list(into.options, into.n_options)),
+                waitsForRows: into.skip_data == 0))
     }
 
     private mutating func createView(_ create: PgQuery__ViewStmt) throws(Failure) -> StatementSyntax {

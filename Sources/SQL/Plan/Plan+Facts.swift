@@ -43,7 +43,7 @@ extension Plan {
     var uniqueKeys: [[Int]] {
         switch self {
         case .leaf(let leaf): [leaf.key, leaf.arrival].filter { !$0.isEmpty }
-        case .filter(let input, _), .shared(let input, _): input.uniqueKeys
+        case .filter(let input, _), .shared(let input, _), .asOf(let input, _, _): input.uniqueKeys
         case .topN(let input, let partitionBy, _, let limit, _):
             input.uniqueKeys + (limit == 1 ? [partitionBy] : [])
         case .project(let input, let expressions):

@@ -10,6 +10,7 @@ indirect enum Plan: Hashable {
     /// Every pair. Until the join rule runs, its conditions are filters above it.
     case cross(Plan, Plan, location: Int)
     case join(Plan, Plan, Join)
+    case asOf(Plan, Plan, OperatorKind.AsOf)
     case aggregate(Plan, groupBy: [Int], calls: [AggregateCall])
     /// The input's columns, and the row's number in its partition. It must become a top-n.
     case rowNumber(Plan, partitionBy: [Int], orderBy: [SortKey], location: Int)
@@ -62,7 +63,7 @@ indirect enum Plan: Hashable {
         case .values(_, let types): types
         case .filter(let input, _): input.types
         case .project(_, let expressions): expressions.map(\.type)
-        case .cross(let left, let right, _): left.types + right.types
+        case .cross(let left, let right, _), .asOf(let left, let right, _): left.types + right.types
         case .join(let left, let right, let join): join.kind.isWide ? left.types + right.types : left.types
         case .aggregate(let input, let groupBy, let calls):
             {

@@ -5,8 +5,7 @@ indirect enum StatementSyntax: Sendable {
     case drop(DropSyntax)
     case insert(InsertSyntax)
     case query(QuerySyntax)
-    /// With `isAnalyze`, the statement also runs.
-    case explain(StatementSyntax, isAnalyze: Bool)
+    case explain(StatementSyntax, ExplainOptions)
     case show(name: String, location: Int)
     case session(SessionCommand)
     case own(any OwnStatement)
@@ -53,6 +52,10 @@ struct CreateViewSyntax: Sendable {
     var query: QuerySyntax
     var isMaterialized: Bool
     var options: [OptionSyntax] = []
+    /// The place of `EMIT ON WINDOW CLOSE`. nil without it.
+    var emitsOnClose: Int?
+    /// False for `WITH NO DATA`.
+    var waitsForRows: Bool = true
 }
 
 struct DropSyntax: Sendable {
@@ -132,6 +135,7 @@ indirect enum FromSyntax: Sendable {
     case subquery(QuerySyntax, AliasSyntax?, isLateral: Bool)
     case function(TableFunctionSyntax, AliasSyntax?, location: Int)
     case join(FromSyntax, FromSyntax, JoinKind, JoinCondition, AliasSyntax?)
+    case asOf(AsOfSyntax, AliasSyntax?)
 
     /// Where it begins. −1 if unknown.
     var location: Int {
@@ -140,6 +144,7 @@ indirect enum FromSyntax: Sendable {
         case .subquery: -1
         case .function(_, _, let location): location
         case .join(let left, _, _, _, _): left.location
+        case .asOf(let join, _): join.left.location
         }
     }
 

@@ -13,6 +13,8 @@ struct Action: StatementAction {
         /// The version of the catalog that the statement was checked against. A change that names it fails with a
         /// conflict if another came first. The statement is then checked and run again.
         let version: Int64
+        /// nil if the client has none of its own.
+        let connection: OpenSession?
     }
 
     /// The statement, as errors name it.

@@ -5,6 +5,7 @@ extension SQLSession {
     package static let ownStatements: [any OwnStatement.Type] =
         SQLCompiler.definitions + [
             ResumeView.self, Rename.self, SetDeadLetters.self, OrderSink.self,
+            Vacuum.self, Analyze.self, Checkpoint.self, RefreshView.self,
             CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self, GrantStatement.self,
             RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,
             DropIdentityProvider.self, ShowAccess.self,

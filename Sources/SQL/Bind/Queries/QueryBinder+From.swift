@@ -43,6 +43,8 @@ extension QueryBinder {
         case .function(let function, let alias, let location):
             if Self.isWindow(function) { return try window(function, alias, location) }
             return try expand((.values([[]], types: []), Scope()), function, alias, location, .inner, .cross)
+        case .asOf(let join, let alias):
+            return try aliased(try asOf(try source(join.left), try source(join.right), join), alias)
         case .join(let left, .function(let function, let inner, let location), let kind, let condition, let alias)
         where !Self.isWindow(function):
             return try aliased(try expand(try source(left), function, inner, location, kind, condition), alias)

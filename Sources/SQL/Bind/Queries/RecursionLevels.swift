@@ -55,6 +55,7 @@ extension Plan {
             case .left, .anti: left.isEmpty
             case .full: left.isEmpty && right.isEmpty
             }
+        case .asOf(let left, let right, let join): left.isEmpty || !join.isOuter && right.isEmpty
         case .project, .rowNumber, .topN, .unionAll, .repeated, .shared, .analytic: inputs.allSatisfy(\.isEmpty)
         }
     }

@@ -530,6 +530,7 @@ extension Plan {
                 ? input.isNullable(groupBy[column]) : calls[column - groupBy.count].function != .count
         case .unionAll(let inputs): inputs.contains { $0.isNullable(column) }
         case .values(let rows, _): rows.contains { $0[column].isNull }
+        case .asOf(let left, _, _): column >= left.types.count || left.isNullable(column)
         case .repeated(let input): input.isNullable(column)
         case .analytic(let input, _): column >= input.types.count || input.isNullable(column)
         }

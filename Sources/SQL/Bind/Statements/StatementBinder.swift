@@ -35,6 +35,8 @@ package struct StatementBinder {
     let clock: Int64
     /// Whether the plan is wanted instead of the effect.
     var isExplained = false
+    /// Whether the plan of a query has an estimate.
+    var showsCosts: Bool = false
 
     func bind(_ syntax: StatementSyntax) throws(Failure) -> BoundStatement {
         switch syntax {
@@ -46,10 +48,11 @@ package struct StatementBinder {
         case .insert(let insert):
             return .insert(try InsertBinder.bind(insert, catalog: catalog, connectors, clock: clock))
         case .show(let name, let location): return .show(try ShowBinder.bind(name, location, catalog: catalog))
-        case .explain(let inner, isAnalyze: false): return try explain(inner)
-        case .explain(.query(let query), isAnalyze: true):
+        case .explain(let inner, let options) where !options.isAnalyze: return try explain(inner, options)
+        case .explain(.query(let query), let options):
             let (plan, relations, lowering) = try ViewBinder.bind(query, catalog: catalog.forPlans)
-            return .analyze(plan, relations: relations, Self.lines(plan, lowering))
+            let lines: [PlanLine] = Self.lines(plan, lowering, showsCosts: options.showsCosts == true)
+            return .analyze(plan, relations: relations, ExplainedPlan(lines: lines, options: options))
         case .explain:
             throw .unsupported(
                 "EXPLAIN ANALYZE of this statement", at: 0,
@@ -73,6 +76,13 @@ package struct StatementBinder {
         return relation
     }
 
+    /// The relation with this name, if the client may read it.
+    package func readable(_ name: NameSyntax) throws(Failure) -> Relation {
+        let relation: Relation = try relation(name)
+        try catalog.check(.read, relation.id, at: name.location)
+        return relation
+    }
+
     /// What `SHOW name` answers for a relation.
     package func show(_ name: String) throws(Failure) -> BoundStatement {
         .show(try ShowBinder.bind(name, 0, catalog: catalog))
@@ -81,7 +91,8 @@ package struct StatementBinder {
     /// Answers with the rows of a query.
     package func query(_ query: QuerySyntax) throws(Failure) -> BoundStatement {
         let (plan, relations, lowering) = try ViewBinder.bind(query, catalog: catalog)
-        return isExplained ? .explain(Self.lines(plan, lowering).map(\.text)) : .query(plan, relations: relations)
+        guard isExplained else { return .query(plan, relations: relations) }
+        return .explain(Self.lines(plan, lowering, showsCosts: showsCosts).map(\.text))
     }
 
     package func create(_ table: CreateTableSyntax) throws(Failure) -> BoundStatement {
@@ -146,19 +157,21 @@ package struct StatementBinder {
             ? .nothing(notice: "there is nothing with that name to drop, skipping") : .drop(ids)
     }
 
-    private func explain(_ syntax: StatementSyntax) throws(Failure) -> BoundStatement {
+    private func explain(_ syntax: StatementSyntax, _ options: ExplainOptions) throws(Failure) -> BoundStatement {
         switch syntax {
         case .query, .createTable, .createView, .own:
             var explaining = self
             (explaining.isExplained, explaining.catalog) = (true, catalog.forPlans)
-            if case .explain(let lines) = try explaining.bind(syntax) { return .explain(lines) }
+            explaining.showsCosts = options.showsCosts == true
+            if case .explain(let lines) = try explaining.bind(syntax) { return .explain(options.rows(lines)) }
         case .drop, .insert, .explain, .show, .session: break
         }
         throw .unsupported("EXPLAIN of this statement", at: 0)
     }
 
-    private static func lines(_ plan: QueryPlan, _ lowering: Lowering) -> [PlanLine] {
-        Explanation.presentation(of: plan).map { PlanLine(text: $0) }
+    private static func lines(_ plan: QueryPlan, _ lowering: Lowering, showsCosts: Bool) -> [PlanLine] {
+        let costs: String = showsCosts ? lowering.estimate?.text ?? "" : ""
+        return Explanation.presentation(of: plan).map { PlanLine(text: $0 + costs) }
             + Explanation.lines(from: plan.output, lowering).map { $0.indented(1) }
     }
 }

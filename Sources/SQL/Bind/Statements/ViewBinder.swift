@@ -38,8 +38,10 @@ enum ViewBinder {
             if binder.bindings.contains(where: { $0.key != $0.value.rawValue }) { relation.bindings = binder.bindings }
             return (Deployment(relation: relation, graph: Graph()), lowering)
         }
+        let options: ViewOptions = try ViewOptions(create)
         let key = result.bestKey ?? []
         if !key.isEmpty { result = lowering.placed(result, by: key) }
+        result = try options.windows(of: result, lowering)
         let shown = key.map { columns[$0].name }.joined(separator: ", ")
         let node = lowering.node(
             .view(OperatorKind.View(id: id, key: key)), [result.id], result.types,
@@ -50,8 +52,10 @@ enum ViewBinder {
             isAppendOnly: result.isAppendOnly,
             eventTimes: result.eventTimes, dependencies: dependencies, statement: statement)
         if binder.bindings.contains(where: { $0.key != $0.value.label }) { relation.bindings = binder.bindings }
-        relation.memory = try memory(create.options)
-        return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
+        relation.memory = options.memory
+        var deployment: Deployment = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
+        if options.isBackground { deployment.isBackground = true }
+        return (deployment, lowering)
     }
 
     /// The limit among the options of a materialized view, in bytes. nil if there is none.
@@ -59,7 +63,7 @@ enum ViewBinder {
         if let other = options.first(where: { $0.name != "memory" }) {
             throw Failure(
                 .invalidParameterValue, "unknown option \"\(other.name)\" of a materialized view", at: other.location,
-                hint: "Its only option is memory = '512MB'.")
+                hint: "The only option that can be changed is memory = '512MB'.")
         }
         guard let option = options.last else { return nil }
         guard let bytes = ByteSize.bytes(option.value) else {
@@ -113,7 +117,9 @@ enum ViewBinder {
         try PlanCheck.check(query.plan, nil)
         let lowering = Lowering(mode: .adHoc, owner: "", catalog: catalog)
         let answer = ArrivalOrder(mode: .adHoc).presented(query)
-        let result = try lowering.lower(try Optimiser.optimise(answer.plan, for: .adHoc))
+        let optimised: Plan = try Optimiser.optimise(answer.plan, for: .adHoc)
+        lowering.estimate = PlanEstimate(optimised, limit: query.limit)
+        let result = try lowering.lower(optimised)
         let plan = QueryPlan(
             graph: Graph(nodes: lowering.nodes), output: result.id, columns: schema(query.columns, result),
             orderBy: answer.orderBy,

@@ -1,0 +1,170 @@
+/// Joins each left row with the nearest right row in time. See ``AsOfSide`` for what early and late mean.
+///
+/// All rows wait for the barrier. Then the right side changes first, and the stored left rows whose partner is another
+/// one are corrected. So the epoch's left rows meet their partners once, and a join that `waits` takes nothing back.
+final class AsOfOperator: Operator {
+    private typealias Entry = AsOfSide.Entry
+
+    private let spec: OperatorKind.AsOf
+    private let times: AsOfTimes
+    private let left: AsOfSide
+    private let right: AsOfSide
+    /// A right time serves a left one if their comparison is below this.
+    private let reach: Int
+    private var batches: (left: [Delta], right: [Delta]) = ([], [])
+    private var batchBytes: Int = 0
+    private var watermarks: [RelationID: Int64] = [:]
+
+    private struct Change {
+        var entry: Entry
+        var weight: Int64
+        var slot: Int32
+        /// The key's slot on the left, or −1.
+        var leftSlot: Int32
+    }
+
+    /// A stored left row, with the partner that it had before this epoch.
+    private struct Shown {
+        var entry: Entry
+        var weight: Int64
+        var rightSlot: Int32
+        var partner: Int32
+    }
+
+    init(_ spec: OperatorKind.AsOf, left: [DataType], right: [DataType]) throws(GraphError) {
+        guard
+            (spec.leftKeys + [spec.leftTime]).map({ left[$0] })
+                == (spec.rightKeys + [spec.rightTime]).map({ right[$0] })
+        else { throw GraphError("the keys and times of a join have the same types on both sides") }
+        self.spec = spec
+        reach = spec.comparison.isStrict ? 0 : 1
+        let times: AsOfTimes = AsOfTimes(left[spec.leftTime], looksBack: spec.comparison.looksBack)
+        self.times = times
+        self.left = AsOfSide(
+            types: left, key: spec.leftKeys, time: spec.leftTime, times: times, isRight: false, tieBy: [])
+        self.right = AsOfSide(
+            types: right, key: spec.rightKeys, time: spec.rightTime, times: times, isRight: true, tieBy: spec.tieBy)
+    }
+
+    override func beginEpoch(watermarks: [RelationID: Int64]) { self.watermarks = watermarks }
+
+    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        let side: AsOfSide = port == 0 ? left : right
+        let rows: Delta = side.mayHaveNulls(delta) ? delta.kept { side.canMatch(delta, $0) } : delta
+        if port == 0, rows.count < delta.count { showAlone(delta.kept { !side.canMatch(delta, $0) }, emit) }
+        guard rows.count > 0 else { return }
+        batchBytes += rows.byteCount
+        if port == 0 { batches.left.append(rows) } else { batches.right.append(rows) }
+    }
+
+    override func flush(_ emit: (Delta) -> Void) {
+        changeRight(emit)
+        for delta in batches.left { changeLeft(delta, emit) }
+        abandonEpoch()
+        left.tidy()
+        right.tidy()
+        // Only now: in its first epoch, a view's old rows may come.
+        guard let final: Int64 = Self.expiryLimit(spec.leftExpiry, watermarks) else { return }
+        left.expire(through: final)
+        if let passed: Int64 = Self.expiryLimit(spec.rightExpiry, watermarks) {
+            right.expire(through: min(final, passed))
+        }
+    }
+
+    override func abandonEpoch() { (batches, batchBytes) = (([], []), 0) }
+
+    /// The latest right row that serves a left time.
+    private func partner(of time: Int64, in slot: Int32) -> Entry? {
+        guard slot >= 0 else { return nil }
+        var found: Entry?
+        right.bags[Int(slot)].forEach(from: { times.compare($0.time, time) >= reach }) { entry, weight in
+            if weight > 0 { found = entry }
+            return found == nil
+        }
+        return found
+    }
+
+    private func changeLeft(_ delta: Delta, _ emit: (Delta) -> Void) {
+        let encoded: EncodedKeys = left.encode(delta)
+        let (slots, moments): ([Int32], [Int64]) = (right.find(encoded), times.store(delta.columns[spec.leftTime]))
+        let partners: [Int32] = zip(moments, slots).map { partner(of: $0, in: $1)?.row ?? -1 }
+        for time in moments { times.release(time) }
+        if !spec.waits { left.add(delta, encoded) }
+        show(delta, partners, emit)
+    }
+
+    private func changeRight(_ emit: (Delta) -> Void) {
+        var changes: [Change] = []
+        for delta in batches.right {
+            let encoded: EncodedKeys = right.encode(delta)
+            let ((entries, slots), leftSlots) = (right.store(delta, encoded), left.find(encoded))
+            for row in 0..<delta.count {
+                changes.append(
+                    Change(
+                        entry: entries[row], weight: delta.weight(at: row), slot: slots[row], leftSlot: leftSlots[row]))
+            }
+        }
+        let shown: [Shown] = reached(by: changes.filter { $0.leftSlot >= 0 })
+        for change in changes { right.add(change.entry, weight: change.weight, to: change.slot) }
+        for start in stride(from: 0, to: shown.count, by: Delta.rowsMax) {
+            var (numbers, weights, before, now): ([Int32], [Int64], [Int32], [Int32]) = ([], [], [], [])
+            for row in shown[start...].prefix(Delta.rowsMax) {
+                let found: Int32 = partner(of: row.entry.time, in: row.rightSlot)?.row ?? -1
+                guard found != row.partner else { continue }
+                numbers.append(row.entry.row)
+                weights.append(row.weight)
+                before.append(row.partner)
+                now.append(found)
+            }
+            guard !numbers.isEmpty else { continue }
+            let columns: [Column] = numbers.withUnsafeBufferPointer { left.rows.gather($0) }
+            let rows: Delta = Delta(columns: columns, weights: Column.bigints(weights), count: numbers.count)
+            show(rows.negated(), before, emit)
+            show(rows, now, emit)
+        }
+    }
+
+    /// The left rows whose partner may change: from the time of a change on, until they have a later partner than that.
+    private func reached(by changes: [Change]) -> [Shown] {
+        let sorted: [Change] = changes.sorted {
+            $0.slot != $1.slot ? $0.slot < $1.slot : times.compare($0.entry.time, $1.entry.time) < 0
+        }
+        var shown: [Shown] = []
+        // The last row of this key that is listed.
+        var last: (slot: Int32, entry: Entry)?
+        for change in sorted {
+            let (time, listed): (Int64, Entry?) = (change.entry.time, last?.slot == change.slot ? last?.entry : nil)
+            func isPassed(_ entry: Entry) -> Bool {
+                times.compare(time, entry.time) >= reach || listed.map { left.order(entry, $0) <= 0 } == true
+            }
+            left.bags[Int(change.leftSlot)].forEach(from: isPassed) { entry, weight in
+                let found: Entry? = partner(of: entry.time, in: change.slot)
+                if let found, times.compare(found.time, time) > 0 { return false }
+                shown.append(Shown(entry: entry, weight: weight, rightSlot: change.slot, partner: found?.row ?? -1))
+                last = (change.slot, entry)
+                return true
+            }
+        }
+        return shown
+    }
+
+    /// Emits left rows with their partners. −1 stands for none.
+    private func show(_ rows: Delta, _ partners: [Int32], _ emit: (Delta) -> Void) {
+        let found: [Int32] = partners.filter { $0 >= 0 }
+        if found.count < rows.count, spec.isOuter { showAlone(rows.kept { partners[$0] < 0 }, emit) }
+        guard !found.isEmpty else { return }
+        var pairs: Delta = found.count == rows.count ? rows : rows.kept { partners[$0] >= 0 }
+        pairs.columns += found.withUnsafeBufferPointer { right.rows.gather($0) }
+        emit(pairs)
+    }
+
+    private func showAlone(_ rows: Delta, _ emit: (Delta) -> Void) {
+        guard spec.isOuter else { return }
+        let missing: [Column] = right.rows.types.map { Column.repeating(.null, type: $0, count: rows.count) }
+        emit(Delta(columns: rows.columns + missing, weights: rows.weights, count: rows.count))
+    }
+
+    override var tables: [StateTable] { [left.table, right.table] }
+    override var stateEntries: Int { left.rows.count + right.rows.count }
+    override var stateBytes: Int { left.byteCount + right.byteCount + times.byteCount + batchBytes }
+}

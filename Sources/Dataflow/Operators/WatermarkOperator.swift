@@ -1,0 +1,35 @@
+/// Tells in every epoch how far this worker has read some tables: one row with a bigint for each.
+///
+/// A value is the least watermark of the worker's partitions. It is `Int64.min` while one of them has none, and
+/// `Int64.max` if the worker reads no partition of the table. The rows are messages, not changes: only gates read them.
+final class WatermarkOperator: Operator {
+    let watched: [RelationID]
+    /// Set before each flush.
+    var reached: [RelationID: Int64] = [:]
+
+    init(_ tables: [RelationID]) { watched = tables }
+
+    override func flush(_ emit: (Delta) -> Void) {
+        let marks: [Int64] = watched.map { table in reached[table].map { min($0, .max - 1) } ?? .max }
+        reached = [:]
+        emit(Delta(columns: marks.map { Column.bigints([$0]) }, count: 1))
+    }
+}
+
+/// Finds the watermark of an epoch in the rows of all workers' ``WatermarkOperator``.
+struct WatermarkTally {
+    private var least: [Int64] = []
+
+    mutating func add(_ rows: Delta) {
+        if least.isEmpty { least = rows.columns.map { _ in .max } }
+        for (table, column) in rows.columns.enumerated() {
+            least[table] = column.withValues(as: Int64.self) { $0.reduce(least[table], min) }
+        }
+    }
+
+    /// The least of all tables. `Int64.min` if one has no watermark, or if nobody reads it.
+    mutating func take() -> Int64 {
+        defer { least = [] }
+        return least.contains(.max) ? .min : least.min() ?? .min
+    }
+}

@@ -1,0 +1,69 @@
+extension OperatorKind {
+    /// Gives each left row the right row with the same keys whose time is nearest on one side of its own.
+    ///
+    /// Output: the left columns, then the right ones. A NULL key or time matches nothing.
+    package struct AsOf: Hashable, Sendable, Codable {
+        /// How the left time compares with that of its partner.
+        package enum Comparison: String, Hashable, Sendable, Codable {
+            case atOrAfter = ">="
+            case after = ">"
+            case atOrBefore = "<="
+            case before = "<"
+
+            package var looksBack: Bool { self == .atOrAfter || self == .after }
+            package var isStrict: Bool { self == .after || self == .before }
+        }
+
+        package var leftKeys: [Int]
+        package var rightKeys: [Int]
+        package var leftTime: Int
+        package var rightTime: Int
+        package var comparison: Comparison
+        /// A left row without a partner is shown with NULLs.
+        package var isOuter: Bool
+        /// Of right rows with the same time, the last one in this order is the partner.
+        package var tieBy: [SortKey] = []
+        /// A left row comes only once its partner is final. So it is not kept.
+        package var waits: Bool
+        /// When the partner of a left time is final. Only for a join that looks back.
+        package var leftExpiry: Expiry?
+        /// When no left row can come or go at a right time. Once both have passed, only the newest right row stays.
+        package var rightExpiry: Expiry?
+
+        package init(
+            leftKeys: [Int], rightKeys: [Int], leftTime: Int, rightTime: Int, comparison: Comparison, isOuter: Bool,
+            waits: Bool
+        ) {
+            (self.leftKeys, self.rightKeys, self.leftTime, self.rightTime) = (leftKeys, rightKeys, leftTime, rightTime)
+            (self.comparison, self.isOuter, self.waits) = (comparison, isOuter, waits)
+        }
+    }
+
+    /// A filter by the least watermark of some tables, as it is at the epoch's frontier.
+    ///
+    /// Input 0 has the rows. Input 1 has the rows of a ``OperatorKind/watermark(tables:)`` of all workers. A row's
+    /// moment is the earliest of its `moments`. If one is NULL, the row is never shown.
+    package struct Gate: Hashable, Sendable, Codable {
+        package enum Kind: String, Hashable, Sendable, Codable {
+            /// A row is shown from its moment on.
+            case waits
+            /// The same, and the planner has proved that the row is final then. No negative weight passes.
+            case closes
+            /// A row is shown until its moment.
+            case keeps
+        }
+
+        /// The timestamp in `column` plus `offset` microseconds.
+        package struct Moment: Hashable, Sendable, Codable {
+            package var column: Int
+            package var offset: Int64
+
+            package init(column: Int, offset: Int64) { (self.column, self.offset) = (column, offset) }
+        }
+
+        package var kind: Kind
+        package var moments: [Moment]
+
+        package init(kind: Kind, moments: [Moment]) { (self.kind, self.moments) = (kind, moments) }
+    }
+}

@@ -1,0 +1,189 @@
+internal import Dataflow
+
+/// `ASOF JOIN` and `JOIN … FOR SYSTEM_TIME AS OF`.
+extension QueryBinder {
+    /// One side, with the values that the join compares as further columns.
+    private struct Side {
+        var plan: Plan
+        /// Where its columns are among those of both sides.
+        let own: Range<Int>
+        var columns: [Expression]
+
+        init(_ source: Source, from first: Int) {
+            plan = QueryBinder.shown(source)
+            own = first..<first + source.scope.columns.count
+            columns = plan.columns
+        }
+
+        func reads(_ value: Expression) -> Bool {
+            !value.columnsUsed.isEmpty && value.columnsUsed.allSatisfy(own.contains)
+        }
+
+        func moved(_ value: Expression) -> Expression { value.mappingColumns { $0 - own.lowerBound } }
+
+        mutating func column(_ written: Expression) -> Int {
+            let value: Expression = moved(written)
+            if let known: Int = columns.firstIndex(of: value) { return known }
+            columns.append(value)
+            return columns.count - 1
+        }
+
+        var rows: Plan { columns.count == own.count ? plan : .project(plan, columns) }
+    }
+
+    /// A comparison of a left value with a right one.
+    private struct Comparison {
+        var symbol: String
+        var left: Expression
+        var right: Expression
+
+        init(_ symbol: String, _ left: Expression, _ right: Expression) {
+            (self.symbol, self.left, self.right) = (symbol, left, right)
+        }
+
+        init?(_ condition: Expression, _ left: Side, _ right: Side) {
+            guard case .call(let key, let values, _) = condition, values.count == 2, values[0].type == values[1].type,
+                let mirrored: String = Expression.mirrored[key.functionName]
+            else { return nil }
+            if left.reads(values[0]), right.reads(values[1]) {
+                self.init(key.functionName, values[0], values[1])
+            } else if left.reads(values[1]), right.reads(values[0]) {
+                self.init(mirrored, values[1], values[0])
+            } else {
+                return nil
+            }
+        }
+    }
+
+    private static let asOfHint: String =
+        "Write equalities and one comparison: ON t.symbol = q.symbol AND t.ts >= q.ts."
+
+    func asOf(_ first: Source, _ second: Source, _ syntax: AsOfSyntax) throws(Failure) -> Source {
+        let location: Int = syntax.right.location
+        guard syntax.kind == .inner || syntax.kind == .left else {
+            throw .unsupported("a RIGHT or FULL join as of a time", at: location, hint: "Use JOIN or LEFT JOIN.")
+        }
+        let isOuter: Bool = syntax.kind == .left
+        let marked: Source = isOuter ? Self.marked(second) : second
+        var scope: Scope = try Self.combine(first.scope, marked.scope)
+        var (left, right): (Side, Side) = (Side(first, from: 0), Side(marked, from: first.scope.columns.count))
+        let (conditions, common) = try self.conditions(syntax, first.scope, marked.scope, scope)
+        var (keys, rest): ([Comparison], [Expression]) = ([], [])
+        var time: Comparison? = try syntax.time.map { (moment) throws(Failure) in
+            try version(at: moment, first.scope, second.plan, from: right.own.lowerBound, at: location)
+        }
+        // In USING, the last column is the time.
+        for (place, condition) in conditions.enumerated() {
+            guard var found: Comparison = Comparison(condition, left, right) else {
+                rest.append(condition)
+                continue
+            }
+            if syntax.time == nil, place == common.count - 1 { found.symbol = ">=" }
+            if found.symbol == "=" {
+                keys.append(found)
+            } else if time == nil {
+                time = found
+            } else {
+                rest.append(condition)
+            }
+        }
+        guard let time, let comparison = OperatorKind.AsOf.Comparison(rawValue: time.symbol) else {
+            throw Failure(
+                .syntaxError, "ASOF JOIN needs a comparison of the times of both sides", at: location,
+                hint: Self.asOfHint)
+        }
+        if syntax.time == nil {
+            // These choose the rows among which the nearest is found. All others are checked on that row.
+            right.plan = .filtered(right.plan, rest.filter(right.reads).map(right.moved))
+            rest.removeAll(where: right.reads)
+            guard rest.allSatisfy({ $0.columnsUsed.allSatisfy(left.own.contains) }) else {
+                throw .unsupported(
+                    "a further condition on both sides of an ASOF JOIN", at: location,
+                    hint: "\(Self.asOfHint) WHERE can then check the row that was found.")
+            }
+        }
+        let join: OperatorKind.AsOf = OperatorKind.AsOf(
+            leftKeys: keys.map { left.column($0.left) }, rightKeys: keys.map { right.column($0.right) },
+            leftTime: left.column(time.left), rightTime: right.column(time.right), comparison: comparison,
+            isOuter: isOuter, waits: syntax.time != nil)
+        let shown: [Int] = Array(left.own) + right.own.map { $0 - left.own.count + left.columns.count }
+        let pairs: Plan = .selecting(.asOf(left.rows, right.rows, join), shown)
+        for column in right.own where isOuter {
+            (scope.columns[column].isNullable, scope.columns[column].isOptional) = (true, true)
+        }
+        let plan: Plan = isOuter ? Self.emptying(right.own, of: pairs, unless: rest) : .filtered(pairs, rest)
+        // The two times differ, so a common column is the left one.
+        return try merged(plan, scope, common, .left)
+    }
+
+    private func conditions(
+        _ syntax: AsOfSyntax, _ left: Scope, _ right: Scope, _ scope: Scope
+    ) throws(Failure) -> (conditions: [Expression], pairs: [(left: Int, right: Int)]) {
+        switch syntax.condition {
+        case .cross: return ([], [])
+        case .using(let names): return try equalities(names, left, right, scope)
+        case .natural: throw .unsupported("a NATURAL join as of a time", at: syntax.right.location, hint: "Use USING.")
+        case .on(let written):
+            let binder: ExpressionBinder = ExpressionBinder(scope: scope, clause: "JOIN conditions", queries: self)
+            let condition: Expression = try binder.condition(written, "JOIN/ON")
+            guard condition.subqueries.isEmpty else {
+                throw .unsupported("a sub-query in the condition of a join as of a time", at: written.location)
+            }
+            return (condition.conjuncts.filter { $0.literalValue != .boolean(true) }, [])
+        }
+    }
+
+    /// Compares the time of FOR SYSTEM_TIME AS OF with the event time of the versions.
+    private func version(
+        at moment: ExpressionSyntax, _ left: Scope, _ versions: Plan, from shift: Int, at location: Int
+    ) throws(Failure) -> Comparison {
+        // Of a window's bounds, this is its end.
+        guard let column: Int = versions.eventTimes.min(by: { $0.offset < $1.offset })?.column else {
+            throw Failure(
+                .wrongObjectType, "FOR SYSTEM_TIME AS OF needs a table with an event_time and without a primary key",
+                at: location,
+                hint:
+                    "A table with a key forgets its versions. Create another table over its records, WITH (topic = '…', event_time = '…'), or use ASOF JOIN."
+            )
+        }
+        let type: DataType = versions.types[column]
+        let bound: Bound = try ExpressionBinder(scope: left, clause: "FOR SYSTEM_TIME AS OF").bind(moment)
+        guard let time: Expression = try Coercion.coerce(bound, to: type) else {
+            throw Failure(
+                .datatypeMismatch,
+                "the time of FOR SYSTEM_TIME AS OF must be type \(type.name), not type \(bound.typeName)",
+                at: moment.location)
+        }
+        return Comparison(">=", time, .column(shift + column, type: type))
+    }
+
+    /// The rows, with NULL in some columns where the conditions do not hold.
+    private static func emptying(_ columns: Range<Int>, of rows: Plan, unless conditions: [Expression]) -> Plan {
+        guard let test: Expression = Plan.conjunction(conditions) else { return rows }
+        return .project(
+            rows,
+            rows.columns.enumerated().map { place, value in
+                guard columns.contains(place) else { return value }
+                return .branches(
+                    [Expression.Branch(condition: test, value: value)], otherwise: .literal(.null, type: value.type),
+                    type: value.type)
+            })
+    }
+}
+
+extension Plan {
+    /// The event times of a relation that filters and projections pass on unchanged.
+    fileprivate var eventTimes: [EventTimeColumn] {
+        switch self {
+        case .leaf(let leaf): leaf.eventTimes
+        case .filter(let input, _), .shared(let input, _): input.eventTimes
+        case .project(let input, let values):
+            input.eventTimes.compactMap { time in
+                values.firstIndex { $0.columnIndex == time.column }.map {
+                    EventTimeColumn(column: $0, offset: time.offset, sources: time.sources)
+                }
+            }
+        default: []
+        }
+    }
+}

@@ -1,0 +1,94 @@
+internal import Dataflow
+
+/// What `WITH (…)` and `EMIT ON WINDOW CLOSE` ask of a materialized view.
+struct ViewOptions {
+    private(set) var memory: Int?
+    private(set) var isBackground: Bool
+    /// For how many microseconds a closed window stays.
+    private var keep: (length: Int64, location: Int)?
+    private let emitsOnClose: Int?
+
+    init(_ create: CreateViewSyntax) throws(Failure) {
+        (emitsOnClose, isBackground) = (create.emitsOnClose, !create.waitsForRows)
+        for option in create.options {
+            switch option.name {
+            case "memory": memory = try ViewBinder.memory([option])
+            case "background":
+                guard let flag: Bool = option.flag else { throw Self.invalid(option, "It is true or false.") }
+                isBackground = flag
+            case "keep":
+                guard let length: Int64 = OptionType.microseconds(option.value) else {
+                    throw Self.invalid(option, "It is a length of time without months, such as '7 days'.")
+                }
+                keep = (length, option.location)
+            default:
+                throw Failure(
+                    .invalidParameterValue, "unknown option \"\(option.name)\" of a materialized view",
+                    at: option.location,
+                    hint: "Its options are memory = '512MB', keep = '7 days' and background = true.")
+            }
+        }
+        if let keep, keep.length == 0, emitsOnClose != nil {
+            throw Failure(
+                .invalidParameterValue, "with EMIT ON WINDOW CLOSE and a keep of zero, the view would never have a row",
+                at: keep.location)
+        }
+    }
+
+    private static func invalid(_ option: OptionSyntax, _ hint: String) -> Failure {
+        Failure(
+            .invalidParameterValue, "invalid value for option \"\(option.name)\": \"\(option.value)\"",
+            at: option.location, hint: hint)
+    }
+
+    /// The rows of the windows that the view shows.
+    func windows(of all: Lowered, _ lowering: Lowering) throws(Failure) -> Lowered {
+        var rows: Lowered = all
+        if let location: Int = emitsOnClose {
+            rows = lowering.gate(
+                .closes, rows, try lowering.closings(of: rows, for: "EMIT ON WINDOW CLOSE", at: location))
+        }
+        guard let keep else { return rows }
+        var moments: [EventTimeColumn] = try lowering.closings(of: rows, for: "keep", at: keep.location)
+        for place in moments.indices {
+            moments[place].offset = Int64(clamping: Int128(moments[place].offset) + Int128(keep.length))
+        }
+        return lowering.gate(.keeps, rows, moments)
+    }
+}
+
+extension OptionSyntax {
+    /// nil if the value is no boolean.
+    var flag: Bool? {
+        switch value.lowercased() {
+        case "true", "on", "yes", "1": true
+        case "false", "off", "no", "0": false
+        default: nil
+        }
+    }
+}
+
+extension StatementParser {
+    /// Parses a materialized view with `EMIT ON WINDOW CLOSE` behind its query. nil for all other statements.
+    mutating func viewWithEmit() throws(Failure) -> StatementSyntax? {
+        guard sees("CREATE") else { return nil }
+        var tail: StatementParser = self
+        while !tail.isAtEnd, !tail.sees("EMIT ON WINDOW") { tail.rest.removeFirst() }
+        guard !tail.isAtEnd else { return nil }
+        let (location, words): (Int, Int) = (tail.location, tail.rest.startIndex)
+        try tail.expect("EMIT ON WINDOW CLOSE")
+        var whole: StatementParser = self
+        whole.rest = rest[..<words]
+        let syntax: StatementSyntax = try whole.postgres(whole.rest.count) { reader, node throws(Failure) in
+            try reader.statement(node)
+        }
+        guard case .createView(var view) = syntax, view.isMaterialized else {
+            throw Failure(.syntaxError, "only a materialized view can EMIT ON WINDOW CLOSE", at: location)
+        }
+        if tail.take("WITH NO DATA") { view.waitsForRows = false } else { _ = tail.take("WITH DATA") }
+        guard tail.isAtEnd else { throw tail.unexpected() }
+        view.emitsOnClose = location
+        rest = []
+        return .createView(view)
+    }
+}

@@ -1,0 +1,107 @@
+internal import Dataflow
+
+/// Lowers ASOF joins, and filters by the watermark.
+extension Lowering {
+    func asOf(_ first: Lowered, _ second: Lowered, _ written: OperatorKind.AsOf) throws(Failure) -> Lowered {
+        var join: OperatorKind.AsOf = written
+        var (left, right) = colocated(first, second, join.leftKeys, join.rightKeys)
+        let isMaintained: Bool = mode == .maintained
+        let final: EventTimeColumn? =
+            isMaintained && join.comparison.looksBack ? right.eventTime(join.rightTime) : nil
+        // A query does not wait: it joins with the versions that there are.
+        join.waits = join.waits && isMaintained
+        if join.waits {
+            guard let final else {
+                throw .unsupported(
+                    "FOR SYSTEM_TIME AS OF over a relation whose old rows may change", at: nil, hint: "Use ASOF JOIN.")
+            }
+            left = waiting(left, join.leftTime, for: final, keepsNulls: join.isOuter)
+        }
+        var times: [EventTimeColumn] = []
+        if let final {
+            join.leftExpiry = Expiry(column: join.leftTime, offset: final.offset, sources: final.sources)
+            if let own: EventTimeColumn = left.eventTime(join.leftTime) {
+                join.rightExpiry = Expiry(column: join.rightTime, offset: own.offset, sources: own.sources)
+                times = [own.joined(with: final)]
+            }
+        }
+        let types: [DataType] = left.types + right.types
+        return Lowered(
+            id: node(.asOf(join), [left.id, right.id], types, title(join, left.names, right.names)), types: types,
+            names: left.names + right.names, isNullable: left.isNullable + right.isNullable.map { $0 || join.isOuter },
+            placement: left.placement, isAppendOnly: left.isAppendOnly && join.waits, eventTimes: times,
+            windowBounds: left.windowBounds.intersection(times.map(\.column)), keys: left.keys)
+    }
+
+    private func title(_ join: OperatorKind.AsOf, _ left: [String], _ right: [String]) -> String {
+        let on: [String] =
+            zip(join.leftKeys, join.rightKeys).map { "\(left[$0]) = \(right[$1])" }
+            + ["\(left[join.leftTime]) \(join.comparison.rawValue) \(right[join.rightTime])"]
+        let kept: String = join.waits ? "not kept" : expiryText(join.leftExpiry, left)
+        let versions: String =
+            join.rightExpiry == nil ? "state kept" : "\(expiryText(join.rightExpiry, right)), then the newest of a key"
+        return
+            "Asof \(join.isOuter ? "left " : "")join on \(on.joined(separator: " AND ")); left \(kept), right \(versions)"
+    }
+
+    /// Holds each row back until the other side is final at the row's time.
+    private func waiting(_ input: Lowered, _ time: Int, for final: EventTimeColumn, keepsNulls: Bool) -> Lowered {
+        let columns: [Expression] = input.types.enumerated().map { .column($0, type: $1) }
+        var (rows, moment): (Lowered, EventTimeColumn) = (input, final)
+        moment.column = time
+        if keepsNulls, input.isNullable[time] {
+            let type: DataType = input.types[time]
+            let first: Datum =
+                type == .timestamp ? .timestamp(Timestamp.negativeInfinity) : .timestamptz(Timestamp.negativeInfinity)
+            rows = project(input, columns + [.coalesce([columns[time], .literal(first, type: type)], type: type)])
+            moment.column = columns.count
+        }
+        rows = gate(.waits, rows, [moment])
+        rows.eventTimes = input.eventTime(time).map { [$0.joined(with: final)] } ?? []
+        rows.windowBounds = input.windowBounds.intersection(rows.eventTimes.map(\.column))
+        return rows.types.count == columns.count ? rows : project(rows, columns)
+    }
+
+    /// The proofs that say when a row's window is closed. Without a window, those of the event time.
+    func closings(of input: Lowered, for clause: String, at location: Int) throws(Failure) -> [EventTimeColumn] {
+        let bounds: [EventTimeColumn] = input.eventTimes.filter { input.windowBounds.contains($0.column) }
+        guard !input.eventTimes.isEmpty else {
+            throw Failure(
+                .invalidTableDefinition, "\(clause) needs a column that tells when a row's window is closed",
+                at: location,
+                hint:
+                    "Select window_end of a tumble, hop or session over the event_time of a table without a primary key."
+            )
+        }
+        return bounds.isEmpty ? input.eventTimes : bounds
+    }
+
+    /// Filters rows by the earliest of some moments. These are then all that is known of the rows' times.
+    func gate(_ kind: OperatorKind.Gate.Kind, _ input: Lowered, _ moments: [EventTimeColumn]) -> Lowered {
+        let tables: [RelationID] = Set(moments.flatMap(\.sources)).sorted()
+        let (names, types): ([String], [DataType]) = (catalog.names(of: tables), tables.map { _ in .bigint })
+        let marks: OperatorID = node(
+            .watermark(tables: tables), [], types, "Watermark of \(names.joined(separator: ", "))")
+        let all: OperatorID = node(.broadcast, [marks], types, "Broadcast to all workers")
+        let gate: OperatorKind.Gate = OperatorKind.Gate(
+            kind: kind, moments: moments.map { OperatorKind.Gate.Moment(column: $0.column, offset: $0.offset) })
+        let until: String = expiryText(
+            Expiry(column: moments[0].column, offset: moments[0].offset, sources: tables), input.names)
+        let what: String = kind == .keeps ? "Keep the newest rows" : kind == .closes ? "Emit on window close" : "Wait"
+        var result: Lowered = input
+        result.id = node(.gate(gate), [input.id, all], input.types, "\(what); \(until)")
+        result.isAppendOnly = kind == .closes || kind == .waits && input.isAppendOnly
+        result.eventTimes = moments.map { EventTimeColumn(column: $0.column, offset: $0.offset, sources: tables) }
+        result.windowBounds.formIntersection(moments.map(\.column))
+        result.sessions = nil
+        return result
+    }
+}
+
+extension EventTimeColumn {
+    /// The proof for this column if its rows also change until the other proof holds for the same time.
+    fileprivate func joined(with other: EventTimeColumn) -> EventTimeColumn {
+        EventTimeColumn(
+            column: column, offset: max(offset, other.offset), sources: Set(sources + other.sources).sorted())
+    }
+}

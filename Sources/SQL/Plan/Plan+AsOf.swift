@@ -1,0 +1,53 @@
+internal import Dataflow
+
+/// What the planner's rules do with an ASOF join. No condition may take a right row away: an older one would take its
+/// place.
+extension OperatorKind.AsOf {
+    var leftRead: Set<Int> { Set(leftKeys + [leftTime]) }
+    var rightRead: Set<Int> { Set(rightKeys + [rightTime] + tieBy.map(\.column)) }
+
+    func mappingColumns(left: (Int) -> Int, right: (Int) -> Int) -> OperatorKind.AsOf {
+        var join: OperatorKind.AsOf = self
+        (join.leftKeys, join.leftTime) = (leftKeys.map(left), left(leftTime))
+        (join.rightKeys, join.rightTime) = (rightKeys.map(right), right(rightTime))
+        join.tieBy = tieBy.map { $0.mappingColumn(right) }
+        return join
+    }
+}
+
+extension FilterPushdown {
+    /// Conditions on the left row go below the join. If one fixes a key, the right side needs only that key.
+    static func push(
+        _ conditions: [Expression], _ left: Plan, _ right: Plan, _ join: OperatorKind.AsOf
+    ) throws(Failure) -> Plan {
+        let width: Int = left.types.count
+        func isBelow(_ condition: Expression) -> Bool {
+            !condition.mayFail && condition.columnsUsed.allSatisfy { $0 < width }
+        }
+        let below: [Expression] = conditions.filter(isBelow)
+        let fixed: [Expression] = below.compactMap { condition in
+            guard let (column, value, _) = JoinSides.equality(condition), value.isConstant, !value.readsClock,
+                let place: Int = column.columnIndex.flatMap(join.leftKeys.firstIndex)
+            else { return nil }
+            return condition.mappingColumns { _ in join.rightKeys[place] }
+        }
+        return .filtered(
+            .asOf(try push(below, into: left), try push(fixed, into: right), join), conditions.filter { !isBelow($0) })
+    }
+}
+
+extension ArrivalOrder {
+    /// Rows keep the order of the left side. Of right rows with the same time, the one that came last counts.
+    func asOf(_ left: Plan, _ right: Plan, _ join: OperatorKind.AsOf, isOrdered: Bool) -> Ordered {
+        let first: Ordered =
+            isOrdered
+            ? ordered(left) : Ordered(plan: apply(left), place: Array(left.types.indices), keys: [], isByValue: true)
+        let second: Ordered = ordered(right)
+        var moved: OperatorKind.AsOf = join.mappingColumns(left: { first.place[$0] }, right: { second.place[$0] })
+        moved.tieBy = Self.completed([], second, moved.rightKeys + [moved.rightTime])
+        let shift: Int = first.plan.types.count
+        return Ordered(
+            plan: .asOf(first.plan, second.plan, moved), place: first.place + second.place.map { $0 + shift },
+            keys: first.keys, isByValue: first.isByValue)
+    }
+}

@@ -1,0 +1,88 @@
+internal import Coordination
+internal import Dataflow
+
+/// Tells a client that waits for views how far they have caught up with the log.
+struct BuildWatch {
+    private let views: [Relation]
+    private let coordinator: Coordinator
+    private let connection: OpenSession?
+    private let began: ContinuousClock.Instant = .now
+    /// How long after the beginning the next notice is due.
+    private var due: Duration = .seconds(1)
+
+    private static let lookInterval: Duration = .milliseconds(50)
+    /// Notices get rarer, up to this.
+    private static let silenceMax: Duration = .seconds(10)
+
+    init(_ views: [Relation], _ coordinator: Coordinator, _ connection: OpenSession?) {
+        (self.views, self.coordinator, self.connection) = (views, coordinator, connection)
+    }
+
+    /// Waits a moment, and tells the progress if that is due. Returns false if the task is cancelled.
+    mutating func pause() async -> Bool {
+        do { try await Task.sleep(for: Self.lookInterval) } catch { return false }
+        guard let connection, .now >= began + due else { return true }
+        due += min(due, Self.silenceMax)
+        for view in views {
+            guard let progress: Progress = await coordinator.buildProgress(of: view.id), progress.total > 0 else {
+                continue
+            }
+            let percent: Int = Int(Double(progress.done) * 100 / Double(progress.total))
+            connection.ask(
+                .notice("\"\(view.name)\" is being built: \(percent) % (\(progress.done) of \(progress.total) records)")
+            )
+        }
+        return true
+    }
+}
+
+extension Platform {
+    /// Makes a change, and tells the client how far its new views are. If the client cancels a change that only
+    /// creates, its relations are dropped again.
+    func watching(
+        _ operations: [CatalogOperation], _ change: @escaping @Sendable () async throws(SessionError) -> Void
+    ) async throws(SessionError) {
+        let created: [Relation] = operations.deployments.map(\.relation)
+        guard connection != nil, created.contains(where: \.isQueryable) else { return try await change() }
+        // A cancel must not reach it: whether the change is made would be in doubt.
+        let work: Task<SessionError?, Never> = Task {
+            do throws(SessionError) { try await change() } catch { return error }
+            return nil
+        }
+        let watch: Task<Void, Never> = Task {
+            var watch: BuildWatch = BuildWatch(created.filter(\.isQueryable), coordinator, connection)
+            while await watch.pause() {}
+        }
+        let undo: Task<Bool, Never> = Task {
+            await watch.value
+            return created.count == operations.count ? await withdraw(created) : false
+        }
+        let failure: SessionError? = await withTaskCancellationHandler {
+            await work.value
+        } onCancel: {
+            watch.cancel()
+        }
+        undo.cancel()
+        watch.cancel()
+        if await undo.value { throw .cancelled }
+        if let failure { throw failure }
+    }
+
+    /// Drops new relations once the catalog has them. Returns false if the task is cancelled first.
+    private func withdraw(_ created: [Relation]) async -> Bool {
+        while !Task.isCancelled {
+            let (catalog, version) = await catalog()
+            if created.allSatisfy({ catalog[$0.id]?.statement == $0.statement }) {
+                let dropped: Task<Bool, Never> = Task {
+                    do throws(SessionError) {
+                        try await change([.drop(created.reversed().map(\.id))], after: version)
+                    } catch { return false }
+                    return true
+                }
+                if await dropped.value { return true }
+            }
+            do { try await Task.sleep(for: .milliseconds(200)) } catch { break }
+        }
+        return false
+    }
+}
