@@ -133,6 +133,16 @@ package struct PartitionAppend: Sendable {
     /// The partition's records below this offset, and below the new ones, are no longer needed. The log may delete them
     /// with this append.
     package var neededFrom: Int64
+    /// If it is there, it takes the place of ``records``, which are empty.
+    package private(set) var packed: PackedRecords?
+
+    /// How many records it has.
+    package var count: Int { packed?.count ?? records.count }
+
+    package init(partition: TopicPartition, packed: PackedRecords) {
+        self.init(partition: partition, records: RecordSet())
+        self.packed = packed
+    }
 
     package init(partition: TopicPartition, records: RecordSet, neededFrom: Int64 = 0) {
         self.partition = partition
@@ -141,7 +151,7 @@ package struct PartitionAppend: Sendable {
     }
 }
 
-package struct AppendResult: Sendable, Equatable {
+package struct AppendResult: Sendable, Equatable, Codable {
     /// The offset of each append's first record.
     package var firstOffsets: [Int64]
     /// In microseconds since 1970. All records of the append share it.

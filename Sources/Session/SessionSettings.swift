@@ -17,6 +17,8 @@ package struct SessionSettings: Sendable {
     /// How long the client may be silent in a transaction, and outside of one, or ``noLimit``.
     package var idleInTransactionLimit: Duration = SessionSettings.noLimit
     package var idleLimit: Duration = SessionSettings.noLimit
+    /// Whether an INSERT replaces the row that has its key, as a push does. Otherwise it fails, as in PostgreSQL.
+    package var replacesRows: Bool = true
     /// The name that the client gives itself.
     package var applicationName = ""
     /// How values are read and printed.

@@ -313,7 +313,7 @@ package final class EmbeddedLog: EventLog {
                     .recordTooLarge,
                     "\(append.partition): a batch of \(content) bytes; the limit is \(BatchCodec.contentBytesMax)")
             }
-            let blob = BatchCodec.encode(append.records)
+            let blob = append.packed?.blob ?? BatchCodec.encode(append.records)
             bytes += blob.count
             blobs.append((append, blob))
         }

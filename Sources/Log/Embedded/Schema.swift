@@ -350,7 +350,7 @@ struct AppendTransaction {
         try connection.run("SELECT earliest, next FROM partitions WHERE topic = ? AND partition = ?", key) {
             row throws(LogError) in (earliest, first) = (row.integer(0), row.integer(1))
         }
-        let count = Int64(append.records.count)
+        let count = Int64(append.count)
         let place = BatchCodec.Place(
             topic: topic.id, partition: Int64(append.partition.partition), firstOffset: first, count: count,
             appendTime: time)

@@ -73,6 +73,12 @@ package struct AppendRanges: Sendable {
         entries.replaceSubrange(0..<half, with: merged)
     }
 
+    /// Where the last append to a partition ends, whether it is committed or not. 0 if none is known.
+    func end(of partition: TopicPartition) -> Int64 {
+        guard let number: Int = numbers[partition] else { return 0 }
+        return entries.lazy.flatMap(\.ranges).filter { $0.partition == number }.map(\.end).max() ?? 0
+    }
+
     /// The partitions of appends that the last known ends did not cover completely.
     package var openPartitions: Set<TopicPartition> {
         var found: Set<Int> = []

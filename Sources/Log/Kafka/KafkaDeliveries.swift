@@ -6,6 +6,10 @@ package struct KafkaAppend: Sendable {
     /// nil chooses the partition by the hash of each record's key, as Java clients do.
     package var partition: Int?
     package var records: RecordSet
+    /// If it is there, it takes the place of ``records``. It is unpacked only while it is being sent.
+    var packed: PackedRecords?
+
+    var count: Int { packed?.count ?? records.count }
 
     package init(topic: String, partition: Int?, records: RecordSet) {
         self.topic = topic
@@ -39,7 +43,7 @@ final class KafkaDeliveries: @unchecked Sendable {
 
     func begin(_ appends: [KafkaAppend]) {
         places = Array(repeating: KafkaPlaces(), count: appends.count)
-        missing = appends.map(\.records.count)
+        missing = appends.map(\.count)
         failures = [:]
         isIndefinite = false
     }

@@ -278,6 +278,18 @@ package final class KafkaLog: EventLog {
     package func confirmEnd(of partition: TopicPartition) async throws(LogError) {
         try await check(partition)
         try await asker.confirmLeaders(of: [kafka(partition)])
+        guard !partition.topic.hasPrefix(Self.ownPrefix) else { return }
+        // Another writer's open transaction can hide a committed one, but not its notice.
+        let notices: TopicPartition = kafka(TopicPartition(Self.noticeTopic, 0))
+        try await tail.reach(notices.topic, try await asker.offsets([notices], at: .end)[notices] ?? 0)
+        let noticed: Int64 = tail.seen.withLock { $0.ranges.end(of: partition) }
+        let deadline: ContinuousClock.Instant = .now + .milliseconds(2 * KafkaTransactions.timeoutMilliseconds)
+        while try await bounds([partition])[partition]?.end ?? 0 < noticed {
+            guard .now < deadline else {
+                throw LogError(.busy, "Kafka: a transaction in \(kafka(partition)) has not ended yet")
+            }
+            try await KafkaConsumer.pause(.milliseconds(10))
+        }
     }
 
     package func bounds(_ partitions: [TopicPartition]) async throws(LogError) -> [TopicPartition: PartitionBounds] {

@@ -279,8 +279,11 @@ final class KafkaTransactions: @unchecked Sendable {
         // librdkafka has one request of a partition under way, and spins while more records wait. So it gets them in rounds.
         var rests = Array(repeating: Rest(), count: appends.count)
         var open = Array(appends.indices)
-        let deadline = ContinuousClock.now + .milliseconds(Self.flushMilliseconds)
+        var deadline = ContinuousClock.now + .milliseconds(Self.flushMilliseconds)
+        let isLarge: Bool = appends.contains { $0.packed != nil }
         while !open.isEmpty, deliveries.failures.isEmpty {
+            // Only the brokers' limit of a transaction ends a large append that gets on.
+            if isLarge { deadline = .now + .milliseconds(Self.flushMilliseconds) }
             var rooms: [TopicPartition: Int] = [:]
             for number in open {
                 let append = appends[number]
@@ -290,7 +293,7 @@ final class KafkaTransactions: @unchecked Sendable {
                 rooms[partition] = room
             }
             flush(within: Int32(max(0, (deadline - .now) / .milliseconds(1))))
-            open.removeAll { rests[$0].record == appends[$0].records.count }
+            open.removeAll { rests[$0].record == appends[$0].count }
         }
         if let (number, code) = deliveries.failures.min(by: { $0.key < $1.key }) {
             let error = client.error(code, "cannot append to \(appends[number].topic)")
@@ -341,6 +344,7 @@ final class KafkaTransactions: @unchecked Sendable {
     private struct Rest {
         var record = 0
         var byte = 0
+        var unpacked: RecordSet?
     }
 
     /// About how many bytes of a partition librdkafka puts into one request, and how many it adds to each record.
@@ -354,7 +358,8 @@ final class KafkaTransactions: @unchecked Sendable {
             throw client.error(rd_kafka_last_error(), "cannot append to \(append.topic)")
         }
         let partition = append.partition.map(Int32.init) ?? RD_KAFKA_PARTITION_UA
-        let records = append.records
+        let records = try rest.unpacked ?? append.packed?.unpacked() ?? append.records
+        defer { rest.unpacked = rest.record < records.count ? records : nil }
         var messages: [rd_kafka_message_t] = []
         messages.reserveCapacity(min(records.count, Self.messagesAtOnce))
         records.bytes.withUnsafeBytes { bytes in

@@ -106,7 +106,9 @@ final class KafkaWriter: LogWriter {
         }
         var records = appends.map { append in
             let partition = log.kafka(append.partition)
-            return KafkaAppend(topic: partition.topic, partition: partition.partition, records: append.records)
+            var records = KafkaAppend(topic: partition.topic, partition: partition.partition, records: append.records)
+            records.packed = append.packed
+            return records
         }
         let claim = idempotency.map { log.claim($0, count: appends.count) }
         if let claim { records.append(claim.append) }

@@ -13,6 +13,9 @@ package struct QueryPlan: Hashable, Sendable, Codable {
     package var recursions: [Recursion]?
     /// Whether it names something of ``SystemObjects``; nil for no.
     package var readsSystem: Bool?
+    /// The tables whose turns it takes, because of FOR UPDATE or FOR SHARE; nil for none. Those with false it does not
+    /// wait for.
+    package var locks: [RelationID: Bool]?
 
     /// Rows that grow from themselves: `step` reads the newest rows, which it scans by `name`, and gives the next ones,
     /// until there are none.

@@ -12,6 +12,19 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     /// For an answer's column of a type of PostgreSQL's catalogue, such as `oid` or `name[]`: the OID of that type, or of
     /// its elements. ``type`` then only holds the values. It is never stored.
     package var alias: UInt32?
+    /// How statements number the rows that have no value here. nil if they do not.
+    package var identity: Identity?
+
+    package struct Identity: Hashable, Sendable, Codable {
+        package enum Kind: String, Sendable, Codable { case serial, byDefault, always }
+
+        package var kind: Kind
+        package var start: Int64 = 1
+        /// It is positive.
+        package var step: Int64 = 1
+
+        package init(_ kind: Kind) { self.kind = kind }
+    }
 
     package init(
         name: String, type: DataType, modifier: TypeModifier? = nil, isNullable: Bool = true,
@@ -33,7 +46,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     package var typeName: String { TypeModifier.describe(type, modifier) }
 
     private enum CodingKeys: String, CodingKey {
-        case name, type, modifier, isNullable, defaultValue, drawnDefault
+        case name, type, modifier, isNullable, defaultValue, drawnDefault, identity
         /// The key that columns of the first releases had instead of a modifier.
         case numeric
     }
@@ -46,6 +59,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
         modifier = try container.decodeIfPresent(TypeModifier.self, forKey: .modifier)
         defaultValue = try container.decodeIfPresent(Expression.self, forKey: .defaultValue)
         drawnDefault = try container.decodeIfPresent(Expression.self, forKey: .drawnDefault)
+        identity = try container.decodeIfPresent(Identity.self, forKey: .identity)
         if let numeric = try container.decodeIfPresent(NumericModifier.self, forKey: .numeric) {
             modifier = .numeric(numeric)
         }
@@ -59,6 +73,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
         try container.encodeIfPresent(modifier, forKey: .modifier)
         try container.encodeIfPresent(defaultValue, forKey: .defaultValue)
         try container.encodeIfPresent(drawnDefault, forKey: .drawnDefault)
+        try container.encodeIfPresent(identity, forKey: .identity)
     }
 }
 
