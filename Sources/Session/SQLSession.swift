@@ -131,7 +131,9 @@ package actor SQLSession {
         guard let first = statements.first else { return [] }
         try admit(first.command)
         do throws(SessionError) {
-            return try await execute(statements, first)
+            var results: [StatementResult] = try await execute(statements, first)
+            for place in results.indices { results[place].zone = settings.style.zone }
+            return results
         } catch {
             failTransaction()
             throw error

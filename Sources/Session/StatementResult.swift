@@ -23,6 +23,8 @@ package struct StatementResult: Sendable {
 
     package var effect: Effect
     package var notice: String?
+    /// The zone in which its rows show their times. nil for UTC.
+    package var zone: TimeZone?
     /// The rows of RETURNING.
     var returned: Rows?
     /// The epoch of the rows. nil if nothing was read.

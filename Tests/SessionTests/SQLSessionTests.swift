@@ -280,7 +280,7 @@ import Testing
             )
             #expect(texts(results) == ["60000ms", "SET", "2000ms", "RESET", "60000ms"])
             #expect(texts(try await session.execute("SET TimeZone TO 'UTC'; SHOW timezone")) == ["SET", "UTC"])
-            #expect(await refusal(session, "SET timezone = 'Europe/Berlin'")?.code == "22023")
+            #expect(await refusal(session, "SET timezone = 'Europe/Nowhere'")?.code == "22023")
             #expect(await refusal(session, "SET wrong_name = 1")?.code == "42704")
             // A relation of that name comes first, as it always did.
             try await session.execute("CREATE VIEW timezone AS SELECT id FROM v")
