@@ -56,9 +56,7 @@ enum DefinitionCases {
             "CREATE TABLE t (a bigint DEFAULT «true)", "42804",
             "column \"a\" is of type bigint but default expression is of type boolean"),
         Case("CREATE TABLE t (a bigint DEFAULT «'x')", "22P02", "invalid input syntax for type bigint: \"x\""),
-        Case(
-            "CREATE TABLE t (a uuid DEFAULT «gen_random_uuid())", "0A000", "function gen_random_uuid() is not supported"
-        ),
+        Case("CREATE TABLE t (a text DEFAULT «pg_sleep(1))", "0A000", "pg_sleep() in a default is not supported"),
         Case("CREATE TABLE «t ()", "42P16", "table \"t\" has no columns"),
         Case("CREATE TABLE «x.t (a bigint)", "0A000", "a schema in the name of a new relation is not supported"),
         Case("CREATE TABLE «\"a.dead\" (a bigint)", "42939", "relation name \"a.dead\" is reserved"),

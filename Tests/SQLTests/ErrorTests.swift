@@ -216,7 +216,9 @@ struct ErrorTests {
         Case(
             "SELECT «current_user", "0A000", "this name of the current user or database is not supported"),
         Case("SELECT 'a' «COLLATE \"en_US\"", "0A000", "collation \"en_US\" is not supported"),
-        Case("SELECT «random()", "0A000", "function random() is not supported"),
+        Case(
+            "CREATE MATERIALIZED VIEW a AS SELECT «random() FROM bid", "0A000",
+            "function random() in a materialized view or a sink is not supported"),
         Case("SELECT «xmlagg(n) FROM totals", "0A000", "aggregate function xmlagg is not supported"),
         Case("SELECT «ARRAY[]", "42P18", "cannot determine type of empty array"),
         Case("SELECT 1 «= ANY (2)", "42809", "op ANY/ALL (array) requires array on right side"),

@@ -1,4 +1,4 @@
-/// Casts between dates, times, timestamps and intervals. The session's time zone is UTC.
+/// Casts between dates, times, timestamps and intervals. For other zones than UTC, see ``ZonedFunctions``.
 enum TimeCasts {
     static let all: [ScalarFunction] = [
         Kernels.rowUnary("cast_timestamp", .date, .timestamp, "Midnight of the day.") {

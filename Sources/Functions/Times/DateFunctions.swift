@@ -97,17 +97,17 @@ enum DateFunctions {
 
     private static let zoned: [ScalarFunction] = [
         Kernels.rowBinary(
-            "+", .timestamptz, .interval, .timestamptz, "The time later by the interval, by UTC's calendar."
+            "+", .timestamptz, .interval, .timestamptz, "The time later by the interval, by the session's zone."
         ) {
             (a: Int64, b: Interval) throws(RowFailure) -> Int64 in try TimeFunctions.plus(a, b)
         },
         Kernels.rowBinary(
-            "+", .interval, .timestamptz, .timestamptz, "The time later by the interval, by UTC's calendar."
+            "+", .interval, .timestamptz, .timestamptz, "The time later by the interval, by the session's zone."
         ) {
             (a: Interval, b: Int64) throws(RowFailure) -> Int64 in try TimeFunctions.plus(b, a)
         },
         Kernels.rowBinary(
-            "-", .timestamptz, .interval, .timestamptz, "The time earlier by the interval, by UTC's calendar."
+            "-", .timestamptz, .interval, .timestamptz, "The time earlier by the interval, by the session's zone."
         ) {
             (a: Int64, b: Interval) throws(RowFailure) -> Int64 in try TimeFunctions.minus(a, b)
         },

@@ -34,7 +34,7 @@ enum TimeMakers {
         ) { (row) throws(RowFailure) -> Int64? in try timestamp(row) },
         RowKernels.value(
             "make_timestamptz", [.integer, .integer, .integer, .integer, .integer, .double], .timestamptz,
-            "The time in UTC of year (negative: BC), month, day, hour, minute and seconds."
+            "The time in the session's zone of year (negative: BC), month, day, hour, minute and seconds."
         ) { (row) throws(RowFailure) -> Int64? in try timestamp(row) },
         RowKernels.value(
             "make_timestamptz", [.integer, .integer, .integer, .integer, .integer, .double, .text], .timestamptz,

@@ -10,6 +10,7 @@ internal import Session
 /// statement.
 struct RowsAnswer: Sendable {
     private var rows: Rows?
+    private var style: TextStyle = TextStyle.standard
     private var lines: [String] = []
     private var epoch: Epoch?
     private var frontier: Frontier?
@@ -35,6 +36,7 @@ struct RowsAnswer: Sendable {
         case .rows(let rows, let query): lines.append(query == .select ? "SELECT \(rows.count)" : query.rawValue)
         }
         rows = result.rows ?? rows
+        if result.rows != nil { style = result.zone.map { TextStyle(zone: $0) } ?? .standard }
         if let notice = result.notice { lines.append("NOTICE: " + notice) }
         if let epoch = result.epoch {
             self.epoch = epoch
@@ -63,7 +65,7 @@ struct RowsAnswer: Sendable {
         // One write instead of three.
         if rows.count <= 1, deadline == nil {
             var buffer = ByteBuffer()
-            while let batch = rows.next() { buffer.writeBytes(Self.lines(batch, names)) }
+            while let batch = rows.next() { buffer.writeBytes(self.text(batch, names)) }
             return Response(status: .ok, headers: headers, body: ResponseBody(byteBuffer: buffer))
         }
         let body = ResponseBody { writer in
@@ -73,18 +75,20 @@ struct RowsAnswer: Sendable {
                 channel.eventLoop.scheduleTask(in: TimeAmount(deadline - .now)) { channel.close(promise: nil) }
             }
             defer { end?.cancel() }
-            while let batch = rows.next() { try await writer.write(ByteBuffer(bytes: Self.lines(batch, names))) }
+            while let batch = rows.next() { try await writer.write(ByteBuffer(bytes: self.text(batch, names))) }
             try await writer.finish(nil)
         }
         return Response(status: .ok, headers: headers, body: body)
     }
 
-    private static func lines(_ batch: Delta, _ names: [String]) -> [UInt8] {
+    private func text(_ batch: Delta, _ names: [String]) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(batch.count * names.count * 24)
-        for row in 0..<batch.count {
-            JSONFormat.appendRow(names, batch.columns, row: row, to: &bytes)
-            bytes.append(0x0A)
+        style.apply {
+            for row in 0..<batch.count {
+                JSONFormat.appendRow(names, batch.columns, row: row, to: &bytes)
+                bytes.append(0x0A)
+            }
         }
         return bytes
     }

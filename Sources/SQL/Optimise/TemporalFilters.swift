@@ -277,7 +277,7 @@ enum TemporalFilters {
                 return try offset(operands[0]) - (try length(interval))
             }
         case ("cast_timestamp", 1), ("cast_timestamptz", 1):
-            // The session's time zone is UTC, so both have the same microseconds.
+            // In UTC, both have the same microseconds.
             return try offset(operands[0])
         case ("timezone", 2) where operands[0].literalValue == .text("UTC"): return try offset(operands[1])
         default: break

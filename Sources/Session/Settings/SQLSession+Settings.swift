@@ -106,7 +106,10 @@ extension SQLSession {
         } else {
             guard var value: String = shown.text(of: name) else { return nil }
             // Over HTTP, this one has always been in milliseconds.
-            if !beginsImplicitly, name == "statement_timeout", let count: Int64 = Setting.milliseconds(value), count > 0 { value = "\(count)ms" }
+            if !beginsImplicitly, name == "statement_timeout", let count: Int64 = Setting.milliseconds(value), count > 0
+            {
+                value = "\(count)ms"
+            }
             (columns, rows) = ([beginsImplicitly ? Setting.named(name)?.name ?? name : name.lowercased()], [[value]])
         }
         if !beginsImplicitly, await platform.catalog().0[named: name] != nil { return nil }
