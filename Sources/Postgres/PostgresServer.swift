@@ -122,7 +122,9 @@ package final class PostgresServer: Sendable {
         guard hasRoom else {
             throw SessionError(
                 .overload, .tooManyConnections, "sorry, too many clients already",
-                hint: "This node takes \(sessionsMax) connections. Close some, or use a pool.")
+                hint:
+                    "This node takes \(sessionsMax) connections: half of its limit of open files, and at most 4096. Close some, or use a pool."
+            )
         }
     }
 

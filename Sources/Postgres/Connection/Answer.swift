@@ -81,7 +81,9 @@ extension Conversation {
                 style.apply { write(slice.batch, &slice.rows, &link.out) }
                 guard link.out.isFull else { continue }
                 await link.drain()
-                if Task.isCancelled { throw .cancelledByUser }
+                guard Task.isCancelled else { continue }
+                answer.cursor?.hasFailed = true
+                throw .cancelledByUser
             }
         }
         return (count, true)

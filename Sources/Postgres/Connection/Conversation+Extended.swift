@@ -150,7 +150,7 @@ extension Conversation {
         try begin(portal.source?.statement.statement.text ?? "FETCH FROM \(name)")
         if portal.answer != nil {
             try await session.admitWork()
-            guard portal.answer?.cursor != nil else {
+            guard portal.answer?.cursor?.hasFailed == false else {
                 throw SessionError(.statement, .objectNotInPrerequisiteState, "portal \"\(name)\" cannot be run")
             }
         } else {

@@ -82,7 +82,7 @@ extension Conversation {
     private func fetch(_ name: String, _ direction: FetchDirection, isMove: Bool) async throws(SessionError) -> Answer {
         guard let portal: Portal = portals[name] else { throw Self.noCursor(name) }
         if portal.source?.statement.layout != nil { try await run(portal) }
-        guard let cursor: Cursor = portal.answer?.cursor else {
+        guard let cursor: Cursor = portal.answer?.cursor, !cursor.hasFailed else {
             throw SessionError(.statement, .objectNotInPrerequisiteState, "portal \"\(name)\" cannot be run")
         }
         let answer: Answer = Answer("FETCH", counting: cursor)

@@ -163,7 +163,8 @@ final class Conversation {
         switch tag {
         case "SAVEPOINT": scope.isOpen = false
         case "DISCARD ALL": (portals, described) = ([:], [:])
-        case "CREATE ROLE", "ALTER ROLE", "CREATE IDENTITY PROVIDER": hasMadeUser = entry.client.identity == .anyone
+        case "CREATE ROLE", "ALTER ROLE", "CREATE IDENTITY PROVIDER":
+            hasMadeUser = entry.client.identity == .anyone && entry.lapse() != nil
         default: break
         }
     }

@@ -8,7 +8,8 @@ final class Cursor {
     typealias Slice = (batch: Delta, rows: Range<Int>)
 
     let columns: [ColumnSchema]
-    let isEndless: Bool
+    /// Reading it has failed or was cancelled. Rows may have been lost, so it gives no more.
+    var hasFailed: Bool = false
     /// nil after the last row has come.
     private var rows: Rows?
     /// The newest batch, or all of them if it scrolls. Each has the number of rows before it.
@@ -21,7 +22,7 @@ final class Cursor {
     private var position: Int = 0
 
     init(_ rows: Rows, scrollingWithin memory: MemoryBudget.Share? = nil) {
-        (columns, isEndless, self.rows, self.memory) = (rows.columns, rows.isEndless, rows, memory)
+        (columns, self.rows, self.memory) = (rows.columns, rows, memory)
     }
 
     /// Whether the next row belongs to an epoch that has yet to come.
@@ -85,6 +86,13 @@ final class Cursor {
 
     /// Pulls batches until this many rows have come, or all.
     private func load(_ count: Int) async throws(SessionError) {
+        do { try await pull(until: count) } catch {
+            hasFailed = true
+            throw error
+        }
+    }
+
+    private func pull(until count: Int) async throws(SessionError) {
         while known < count, let source: Rows = rows {
             if Task.isCancelled { throw .cancelledByUser }
             guard let batch: Delta = try await source.pull() else {
