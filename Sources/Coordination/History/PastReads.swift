@@ -1,0 +1,335 @@
+internal import Actors
+package import Dataflow
+package import Log
+internal import Logging
+internal import Synchronization
+
+extension Coordinator {
+    /// The rows of relations at an earlier point. The epoch of the answer is `.min` for a time.
+    ///
+    /// - Throws: as a read of the newest rows; `refused` if the point can no longer be read; `conflict` if it is still
+    ///   to come.
+    package func read(
+        _ relations: [RelationID], for query: QueryPlan?, at point: ReadPoint, timeout: Duration
+    ) async throws(CoordinationError) -> ViewRead {
+        try await pastReads.read(relations, for: query, at: point, timeout: timeout)
+    }
+
+    /// Waits for an epoch that covers `after`, and keeps it readable.
+    package func pin(after: Frontier, needsClock: Bool, timeout: Duration) async throws(CoordinationError)
+        -> PinnedEpoch
+    {
+        try await pastReads.pin(after: after, needsClock: needsClock, timeout: timeout)
+    }
+}
+
+/// Reads earlier epochs: from the shards while they have them, and else from a snapshot and the log.
+@NodeActor final class PastReads {
+    private let context: NodeContext
+    private let control: ControlLog
+    private let served: Served
+    private let holds: SnapshotHolds
+    private let snapshots: Snapshots
+    private let reads: Reads
+    private var pins: [Pin] = []
+    /// What was computed lately, the last one used last.
+    private var replays: [Replayed] = []
+    private var replayCount: Int = 0
+    /// A replay takes as much memory as its views, so one runs at a time.
+    private nonisolated let line: WaitingLine = WaitingLine()
+    /// Rings when there is something to release later.
+    private nonisolated let bell: Doorbell = Doorbell()
+
+    private struct Pin {
+        let lease: PinnedEpoch.Lease
+        let epoch: Epoch
+        /// How many records the epoch covers.
+        let records: Int64
+        let since: ContinuousClock.Instant = .now
+        var keepsShards: Bool = true
+        /// The snapshot that the epoch can be computed from, and the records behind it.
+        var held: Snapshots.Held?
+    }
+
+    private struct Replayed {
+        let views: Set<RelationID>
+        let moment: Moment
+        let result: PastReplay.Result
+        var used: ContinuousClock.Instant = .now
+    }
+
+    /// Shards keep a pinned epoch for so many later epochs and records. More would slow down other queries, and take
+    /// the memory of views.
+    private static let (pinnedEpochsMax, pinnedRecordsMax): (Int64, Int64) = (2_000, 1_000_000)
+    /// How long a pin keeps records from being deleted.
+    private static let holdLimit: Duration = .seconds(3_600)
+    /// How long computed rows wait for the next query, and how many such results at most.
+    private static let (replayedTime, replayedMax): (Duration, Int) = (.seconds(30), 8)
+    /// How far another node's epochs or clock may be ahead of this one's.
+    private static let aheadLimit: Duration = .seconds(2)
+
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, served: Served, holds: SnapshotHolds, snapshots: Snapshots,
+        reads: Reads
+    ) {
+        self.context = context
+        self.control = control
+        self.served = served
+        self.holds = holds
+        self.snapshots = snapshots
+        self.reads = reads
+        served.committed.listen(self) { part, _ in part.reviewPins() }
+    }
+
+    private var state: ControlState { control.state }
+
+    /// Releases what is no longer needed, until the task is cancelled.
+    func run() async {
+        while !Task.isCancelled {
+            if pins.isEmpty, replays.isEmpty { await bell.wait() } else { await bell.wait(atMost: .seconds(1)) }
+            reviewPins()
+            replays.removeAll { .now - $0.used > Self.replayedTime }
+        }
+        replays = []
+    }
+
+    // MARK: Pins
+
+    func pin(after: Frontier, needsClock: Bool, timeout: Duration) async throws(CoordinationError) -> PinnedEpoch {
+        _ = try await reads.read([], for: nil, after: after, needsClock: needsClock, timeout: timeout)
+        guard let moment: Moment = served.serving?.moment else { throw served.catchingUp }
+        let pinned: PinnedEpoch = PinnedEpoch(moment, time: (needsClock ? moment.clock : nil) ?? WallClock.microseconds)
+        served.pin(moment.epoch)
+        if pins.isEmpty { bell.ring() }
+        pins.append(Pin(lease: pinned.lease, epoch: moment.epoch, records: Self.records(below: moment.frontier)))
+        guard let snapshot: SnapshotManifest = state.snapshots.last(where: { $0.epoch <= moment.epoch }) else {
+            return pinned
+        }
+        do throws(CoordinationError) {
+            let held: Snapshots.Held = try await hold(snapshot, state.orderedTopics, for: "a transaction")
+            if let place: Int = pins.lastIndex(where: { $0.lease === pinned.lease }) {
+                pins[place].held = held
+            } else {
+                held.release()
+            }
+        } catch {
+            context.logger.debug("a transaction goes without a snapshot", metadata: ["reason": "\(error.message)"])
+        }
+        return pinned
+    }
+
+    private static func records(below frontier: Frontier) -> Int64 { frontier.offsets.values.reduce(0, &+) }
+
+    private func reviewPins() {
+        guard !pins.isEmpty else { return }
+        let now: Moment? = served.serving?.moment
+        let records: Int64 = Self.records(below: now?.frontier ?? Frontier())
+        pins = pins.compactMap { pin in
+            var pin: Pin = pin
+            let isOver: Bool = pin.lease.isOver.load(ordering: .relaxed) || .now - pin.since > Self.holdLimit
+            let isFar: Bool =
+                pin.epoch.distance(to: now?.epoch ?? pin.epoch) > Self.pinnedEpochsMax
+                || records &- pin.records > Self.pinnedRecordsMax
+            if pin.keepsShards, isOver || isFar {
+                served.release(pin.epoch)
+                pin.keepsShards = false
+            }
+            if isOver { pin.held?.release() }
+            return isOver ? nil : pin
+        }
+    }
+
+    /// Holds a snapshot, and the records of these topics behind it.
+    private func hold(_ snapshot: SnapshotManifest, _ topics: [ControlState.Topic], for reader: String)
+        async throws(CoordinationError) -> Snapshots.Held
+    {
+        let records: [String: [Int: Int64]] = Self.starts(of: topics, at: Frontier(token: snapshot.frontier))
+        return try await snapshots.hold(snapshot.epoch, records: records, for: reader)
+    }
+
+    private static func starts(of topics: [ControlState.Topic], at frontier: Frontier?) -> [String: [Int: Int64]] {
+        var starts: [String: [Int: Int64]] = [:]
+        for partition in topics.filter(\.plan.origin.isStored).flatMap(\.partitions) {
+            starts[partition.topic, default: [:]][partition.partition] = frontier?[partition] ?? 0
+        }
+        return starts
+    }
+
+    // MARK: Reads
+
+    func read(
+        _ relations: [RelationID], for query: QueryPlan?, at point: ReadPoint, timeout: Duration
+    ) async throws(CoordinationError) -> ViewRead {
+        try served.check()
+        let (moment, time): (Moment, Int64) = try await find(point, for: relations, timeout: timeout)
+        guard var past: Serving = served.serving else { throw served.catchingUp }
+        let views: [RelationID] = relations.filter(hasShards)
+        let lineage: Lineage = Lineage(of: views, state)
+        let hasDeadLetters: Bool = relations.contains { $0.ownerOfDeadLetters != nil }
+        // If nothing that they read has changed since, the newest rows are those of then.
+        let isSame: Bool = !hasDeadLetters && lineage.part(of: past.moment).hasInput(of: lineage.part(of: moment))
+        let epoch: Epoch = isSame ? past.epoch : moment.epoch
+        let owners: [RelationID] = relations.compactMap { $0.ownerOfDeadLetters.map { RelationID($0) } }
+        let isSeen: Bool =
+            views.allSatisfy { past.hasSeen(epoch, of: $0) }
+            && owners.allSatisfy { (past.activeSince[$0] ?? past.activeSince.values.min() ?? 0) <= epoch }
+        (past.epoch, past.frontier, past.clock) = (epoch, moment.frontier, time)
+        var read: ViewRead?
+        if isSeen {
+            do throws(CoordinationError) {
+                read = try await reads.read(relations, for: query, at: past)
+            } catch {
+                guard error.code == .superseded else { throw error }
+            }
+        }
+        if var read {
+            read.epoch = moment.epoch
+            return read
+        }
+        guard !hasDeadLetters else {
+            throw CoordinationError(.refused, "dead letters can only be read as they are now, or were just now")
+        }
+        if !views.isEmpty {
+            let result: PastReplay.Result = try await replay(Set(views), at: moment)
+            (past.group, past.epoch) = (result.group, result.epoch)
+        }
+        var replayed: ViewRead = try await reads.read(relations, for: query, at: past)
+        replayed.epoch = moment.epoch
+        return replayed
+    }
+
+    /// Whether workers keep the relation's rows.
+    func hasShards(_ id: RelationID) -> Bool {
+        state.nodes.contains { if case .view(let view) = $0.kind { view.id == id } else { false } }
+    }
+
+    /// The moment of a point, which a committed epoch covers, and what `now()` is there.
+    private func find(_ point: ReadPoint, for relations: [RelationID], timeout: Duration)
+        async throws(CoordinationError) -> (Moment, Int64)
+    {
+        switch point {
+        case .pinned(let pinned): return (pinned.moment, pinned.time)
+        case .past(.epoch(let epoch)):
+            let end: ContinuousClock.Instant = .now + (context.cluster == nil ? .zero : min(timeout, Self.aheadLimit))
+            while let newest: Epoch = served.serving?.epoch, newest < epoch {
+                guard .now < end, !Task.isCancelled else {
+                    throw CoordinationError(.conflict, "epoch \(epoch) is still to come; the newest is \(newest)")
+                }
+                await Doorbell().wait(atMost: .milliseconds(5))
+            }
+            let (moment, time): (Moment, Int64) = try await Timeline(context: context, state: state).moment(of: epoch)
+            if moment.clock == nil, moment.frontier[PlatformTopic.clock] > 0, Lineage(of: relations, state).readsClock {
+                throw CoordinationError(.refused, "an earlier release has not recorded the time of epoch \(epoch)")
+            }
+            return (moment, time)
+        case .past(.time(let time)):
+            let ahead: Duration = .microseconds(time - WallClock.microseconds)
+            guard ahead < Self.aheadLimit else {
+                throw CoordinationError(.conflict, "\(TextFormat.string(.timestamptz(time))) is still to come")
+            }
+            if ahead > .zero { await Doorbell().wait(atMost: ahead) }
+            let moment: Moment = try await Timeline(context: context, state: state)
+                .moment(at: time, of: Lineage(of: relations, state))
+            guard await served.gate.wait(for: moment.frontier, atMost: timeout) else {
+                throw CoordinationError(.timeout, "no committed epoch covered that time within \(timeout)")
+            }
+            return (moment, time)
+        }
+    }
+
+    /// All rows of one view at a committed moment.
+    func rows(of view: RelationID, at moment: Moment) async throws(CoordinationError) -> [Delta] {
+        if let serving: Serving = served.serving, serving.hasSeen(moment.epoch, of: view) {
+            do throws(CoordinationError) {
+                return try await serving.group.rows(.views, of: view, asOf: moment.epoch)
+            } catch {
+                guard error.code == .superseded else { throw error }
+            }
+        }
+        let result: PastReplay.Result = try await replay([view], at: moment)
+        return try await result.group.rows(.views, of: view, asOf: result.epoch)
+    }
+
+    // MARK: Replays
+
+    private func replay(_ views: Set<RelationID>, at whole: Moment) async throws(CoordinationError) -> PastReplay.Result
+    {
+        let lineage: Lineage = Lineage(of: Array(views), state)
+        let moment: Moment = lineage.part(of: whole)
+        if let result: PastReplay.Result = known(views, at: moment, lineage) { return result }
+        return try await line.serve { () async throws(CoordinationError) -> PastReplay.Result in
+            try await compute(views, at: moment, lineage)
+        }
+    }
+
+    private func known(_ views: Set<RelationID>, at moment: Moment, _ lineage: Lineage) -> PastReplay.Result? {
+        let place: Int? = replays.lastIndex {
+            $0.views.isSuperset(of: views) && lineage.part(of: $0.moment).hasInput(of: moment)
+        }
+        guard let place else { return nil }
+        var found: Replayed = replays.remove(at: place)
+        found.used = .now
+        replays.append(found)
+        return found.result
+    }
+
+    private func compute(_ views: Set<RelationID>, at moment: Moment, _ lineage: Lineage)
+        async throws(CoordinationError) -> PastReplay.Result
+    {
+        if let result: PastReplay.Result = known(views, at: moment, lineage) { return result }
+        if let gone: RelationID = views.first(where: { !hasShards($0) }) {
+            throw CoordinationError(.relationUnknown, "\"\(gone.label)\" no longer exists")
+        }
+        while replays.count >= Self.replayedMax
+            || replays.reduce(0, { $0 + $1.result.memory.bytes }) > context.configuration.memory.others / 4
+        {
+            replays.removeFirst()
+        }
+        let result: PastReplay.Result = try await run(PastReplay(views, at: moment, state, context), lineage)
+        replays.append(Replayed(views: views, moment: moment, result: result))
+        bell.ring()
+        return result
+    }
+
+    /// Tries the newest snapshot that fits, then older ones, and then the log alone.
+    private func run(_ replay: PastReplay, _ lineage: Lineage) async throws(CoordinationError) -> PastReplay.Result {
+        let pinned: Set<SnapshotManifest> = Set(pins.compactMap(\.held?.manifest))
+        let kept: [SnapshotManifest] = state.snapshots.filter { replay.cutTable(behind: $0) == nil }
+        var failure: CoordinationError?
+        for snapshot in pinned.union(kept).filter(replay.follows).sorted(by: { $0.epoch > $1.epoch }) {
+            do throws(CoordinationError) {
+                let held: Snapshots.Held? =
+                    pinned.contains(snapshot) ? nil : try await hold(snapshot, lineage.topics, for: "a query")
+                defer { held?.release() }
+                let store: SnapshotStore = try snapshots.storeAside()
+                let content: SnapshotContent = try await snapshots.content(of: snapshot, store)
+                return try await replay.run(
+                    from: PastReplay.Baseline(manifest: snapshot, content: content, store: store), in: newLane())
+            } catch {
+                if error.code == .tooLarge || Task.isCancelled { throw error }
+                // A snapshot that was given up just now is no fault.
+                if error.code != .relationUnknown { failure = failure ?? error }
+            }
+        }
+        if let table: RelationID = replay.cutTable(behind: nil) {
+            let oldest: String? = kept.first.map {
+                "; the oldest is of epoch \($0.epoch), at \(TextFormat.string(.timestamptz($0.time)))"
+            }
+            throw failure
+                ?? CoordinationError(
+                    .refused,
+                    "the rows of that time can no longer be computed: the first records of \"\(state.catalog.name(of: table))\" were deleted, and no snapshot from before is kept\(oldest ?? "")"
+                )
+        }
+        let hold: SnapshotHold = SnapshotHold(reader: "a query", records: Self.starts(of: lineage.topics, at: nil))
+        await holds.take(hold)
+        defer { holds.release(hold) }
+        return try await replay.run(from: nil, in: newLane())
+    }
+
+    /// File readers are told apart by lane. No generation, table read or check has this one.
+    private func newLane() -> LaneID {
+        replayCount += 1
+        return LaneID(.min + replayCount)
+    }
+}

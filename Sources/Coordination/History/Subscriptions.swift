@@ -1,0 +1,273 @@
+internal import Actors
+package import Dataflow
+internal import Log
+
+/// What a subscriber gets before the changes of later epochs.
+package enum SubscriptionStart: Sendable, Equatable {
+    case rows
+    case nothing
+    /// The net change since this token.
+    case after(String)
+}
+
+extension Coordinator {
+    /// Close the subscriber when its client has gone.
+    ///
+    /// - Throws: as a read of the view; `refused` if the token is too old; `conflict` if it is none of this view.
+    package func subscribe(to view: RelationID, from start: SubscriptionStart, budget: Int, timeout: Duration)
+        async throws(CoordinationError) -> Subscriber
+    {
+        try await subscriptions.subscribe(to: view, from: start, budget: budget, timeout: timeout)
+    }
+}
+
+/// Fetches each epoch's change of a view once, and hands it to all subscribers of this node.
+@NodeActor final class Subscriptions {
+    private let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private let generation: CurrentGeneration
+    private let served: Served
+    private let past: PastReads
+    private var feeds: [RelationID: Feed] = [:]
+    /// A late resume compares two whole versions of a view. After a restart, all subscribers want that at once.
+    private nonisolated let comparisons: WaitingLine = WaitingLine()
+
+    /// One view's way through the epochs.
+    @NodeActor private final class Feed {
+        let view: RelationID
+        let name: String
+        let tokens: ResumeTokens
+        /// How far the subscribers have got the changes. Its epoch is pinned.
+        var moment: Moment
+        /// The moment of their last token.
+        var told: Moment
+        var subscribers: [Subscriber] = []
+        /// How many clients are about to subscribe.
+        var joining: Int = 0
+        /// Whether subscribers must look at their rights.
+        var isWakeDue: Bool = false
+        var end: CoordinationError?
+        nonisolated let bell: Doorbell = Doorbell()
+        nonisolated let gate: CommitGate = CommitGate()
+
+        init(_ view: Relation, _ state: ControlState, at moment: Moment) {
+            (self.view, name, tokens) = (view.id, view.name, ResumeTokens(for: view, state))
+            (self.moment, told) = (moment, moment)
+            gate.commit(moment.frontier, isOpen: true)
+        }
+    }
+
+    /// How often subscribers of a quiet view are woken, and get a newer token if there is one.
+    private static let beat: Duration = .seconds(5)
+    /// How long subscribers wait for a node or a view that is not ready. Then they can try another node.
+    private static let patience: Duration = .seconds(30)
+
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        past: PastReads
+    ) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generation = generation
+        self.served = served
+        self.past = past
+        served.committed.listen(self) { part, _ in
+            for feed in part.feeds.values { feed.bell.ring() }
+        }
+        control.accepted.listen(self) { part, accepted in
+            for feed in part.feeds.values {
+                if case .access = accepted.record { feed.isWakeDue = true }
+                feed.bell.ring()
+            }
+        }
+    }
+
+    private var state: ControlState { control.state }
+
+    // MARK: Beginning
+
+    func subscribe(to view: RelationID, from start: SubscriptionStart, budget: Int, timeout: Duration)
+        async throws(CoordinationError) -> Subscriber
+    {
+        let serving: Serving = try serving(of: view, named: state.catalog.name(of: view))
+        let feed: Feed = try feeds[view] ?? begin(view, at: serving.moment)
+        feed.joining += 1
+        defer { feed.joining -= 1 }
+        var since: Moment?
+        if case .after(let token) = start {
+            since = feed.tokens.moment(of: token)
+            guard since != nil else {
+                throw CoordinationError(.conflict, "\"\(token.prefix(60))\" is not a token of \"\(feed.name)\"")
+            }
+        }
+        guard await feed.gate.wait(for: serving.frontier.merging(since?.frontier ?? Frontier()), atMost: timeout) else {
+            throw feed.end ?? CoordinationError(.timeout, "this node did not reach that epoch within \(timeout)")
+        }
+        if let subscriber: Subscriber = try await join(feed, start, since: since, compares: false, budget: budget) {
+            return subscriber
+        }
+        let late: Subscriber? = try await comparisons.serve { [since] () async throws(CoordinationError) in
+            try await join(feed, start, since: since, compares: true, budget: budget)
+        }
+        guard let late else { preconditionFailure("a comparison needs no kept changes") }
+        return late
+    }
+
+    /// Adds a subscriber at the feed's moment. nil if the shards have forgotten `since`, unless it `compares` rows.
+    private func join(_ feed: Feed, _ start: SubscriptionStart, since: Moment?, compares: Bool, budget: Int)
+        async throws(CoordinationError) -> Subscriber?
+    {
+        if let end: CoordinationError = feed.end { throw end }
+        let (subscriber, now): (Subscriber, Moment) = (Subscriber(budget: budget, in: memory), feed.moment)
+        var hasBegun: Bool = false
+        feed.subscribers.append(subscriber)
+        served.pin(now.epoch)
+        defer {
+            served.release(now.epoch)
+            if !hasBegun { subscriber.close(CoordinationError(.stopped, "it has not begun")) }
+        }
+        var (rows, before): ([Delta], [Delta]) = ([], [])
+        if start == .rows || compares { rows = try await past.rows(of: feed.view, at: now) }
+        if let since, compares {
+            before = try await past.rows(of: feed.view, at: since)
+        } else if let since, !feed.tokens.lineage.part(of: now).hasInput(of: since) {
+            guard let kept: [Delta] = try await keptChanges(of: feed.view, after: since.epoch, upTo: now.epoch) else {
+                return nil
+            }
+            rows = kept
+        }
+        let epoch: Epoch = max(now.epoch, since?.epoch ?? .min)
+        let first: ViewChanges = await ViewChanges.make(
+            rows, without: before, epoch: epoch, token: feed.tokens.token(of: now), in: memory)
+        guard first.fits else { throw CoordinationError(.tooLarge, first.memory.refusal("the subscription's start")) }
+        subscriber.begin(with: first)
+        hasBegun = true
+        return subscriber
+    }
+
+    private var memory: MemoryBudget { context.configuration.memory }
+
+    private func begin(_ view: RelationID, at moment: Moment) throws(CoordinationError) -> Feed {
+        guard let relation: Relation = state.catalog[view] else {
+            throw CoordinationError(.notReady, "\"\(view.label)\" is being replaced")
+        }
+        let feed: Feed = Feed(relation, state, at: moment)
+        feeds[view] = feed
+        served.pin(moment.epoch)
+        Task { await self.follow(feed) }
+        return feed
+    }
+
+    /// What queries see, if that has the view's rows.
+    ///
+    /// - Throws: `notReady` for what may pass by itself. Anything else is final.
+    private func serving(of view: RelationID, named name: String) throws(CoordinationError) -> Serving {
+        try served.check()
+        guard served.catalog[view] != nil else { throw CoordinationError(.relationUnknown, "\"\(name)\" was dropped") }
+        if let reason: String = state.suspension(of: view) { throw CoordinationError(.notWritable, reason) }
+        try generation.progress.checkNotLost(view, state)
+        guard seat.holdsLease else {
+            throw CoordinationError(.notReady, "this node has lost touch with the control log")
+        }
+        guard let serving: Serving = served.serving, serving.hasSeen(serving.epoch, of: view) else {
+            throw CoordinationError(.notReady, "\"\(name)\" is being built", progress: served.buildProgress(view))
+        }
+        return serving
+    }
+
+    // MARK: Following
+
+    private func follow(_ feed: Feed) async {
+        var (well, woken): (ContinuousClock.Instant, ContinuousClock.Instant) = (.now, .now)
+        var end: CoordinationError = CoordinationError(.stopped, "nobody subscribes any more")
+        while feed.joining > 0 || feed.subscribers.contains(where: { !$0.isOver }) {
+            var wait: Duration = .seconds(1)
+            do throws(CoordinationError) {
+                try await advance(feed)
+                well = .now
+            } catch {
+                end = error
+                guard [.notReady, .superseded, .logBusy].contains(error.code), .now - well < Self.patience else { break }
+                wait = .milliseconds(100)
+            }
+            if feed.isWakeDue || .now - woken >= Self.beat {
+                (feed.isWakeDue, woken) = (false, .now)
+                beat(feed)
+            }
+            await feed.bell.wait(atMost: wait)
+        }
+        (feeds[feed.view], feed.end) = (nil, end)
+        served.release(feed.moment.epoch)
+        feed.gate.close()
+        for subscriber in feed.subscribers { subscriber.end(end) }
+    }
+
+    /// Brings the subscribers to the newest epoch.
+    private func advance(_ feed: Feed) async throws(CoordinationError) {
+        var next: Moment = try serving(of: feed.view, named: feed.name).moment
+        guard next.epoch > feed.moment.epoch else { return }
+        served.pin(next.epoch)
+        defer { served.release(next.epoch) }
+        var (rows, before): ([Delta], [Delta]) = ([], [])
+        let lineage: Lineage = feed.tokens.lineage
+        if lineage.part(of: next).hasInput(of: lineage.part(of: feed.moment)) {
+            // Only other views have changed.
+        } else if let kept: [Delta] = try await keptChanges(of: feed.view, after: feed.moment.epoch, upTo: next.epoch) {
+            rows = kept
+        } else {
+            before = try await past.rows(of: feed.view, at: feed.moment)
+            // That may have taken longer than shards keep an epoch.
+            let newest: Serving = try serving(of: feed.view, named: feed.name)
+            served.release(next.epoch)
+            next = newest.moment
+            served.pin(next.epoch)
+            rows = try await newest.group.rows(.views, of: feed.view, asOf: next.epoch)
+        }
+        var changes: ViewChanges?
+        if !rows.isEmpty || !before.isEmpty {
+            changes = await ViewChanges.make(
+                rows, without: before, epoch: next.epoch, token: feed.tokens.token(of: next), in: memory)
+        }
+        // From here on, nothing is awaited. So whoever joins has either the old moment and these changes, or neither.
+        served.pin(next.epoch)
+        served.release(feed.moment.epoch)
+        feed.moment = next
+        if let changes, !changes.rows.isEmpty { tell(changes, feed) }
+        feed.gate.commit(next.frontier, isOpen: true)
+    }
+
+    /// nil if the shards do not have the first epoch.
+    ///
+    /// - Throws: `superseded` if they cannot be reached.
+    private func keptChanges(of view: RelationID, after epoch: Epoch, upTo end: Epoch) async throws(CoordinationError)
+        -> [Delta]?
+    {
+        guard let serving: Serving = served.serving, epoch < end, serving.hasSeen(epoch, of: view) else { return nil }
+        do throws(CoordinationError) {
+            return try await serving.group.changes(ofView: view, after: epoch, upTo: end)
+        } catch {
+            guard error.code == .superseded else { throw error }
+            // A node that is gone gives the same error. Then this fails too, and no replay would help.
+            _ = try await serving.group.changes(ofView: view, after: end, upTo: end)
+            return nil
+        }
+    }
+
+    private func tell(_ changes: ViewChanges, _ feed: Feed) {
+        feed.told = feed.moment
+        for subscriber in feed.subscribers { subscriber.add(changes) }
+    }
+
+    /// Records that do not change the view move the token on as well, so that it never needs old records.
+    private func beat(_ feed: Feed) {
+        feed.subscribers.removeAll(where: \.isOver)
+        let lineage: Lineage = feed.tokens.lineage
+        guard lineage.part(of: feed.told).hasInput(of: lineage.part(of: feed.moment)) else {
+            let token: String = feed.tokens.token(of: feed.moment)
+            return tell(ViewChanges([], epoch: feed.moment.epoch, token: token, in: memory), feed)
+        }
+        for subscriber in feed.subscribers { subscriber.wake() }
+    }
+}

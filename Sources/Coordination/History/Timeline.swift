@@ -1,0 +1,118 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// Finds the prefix of the log that belongs to an epoch or a time.
+struct Timeline: Sendable {
+    let context: NodeContext
+    let state: ControlState
+
+    /// The moment of an epoch, and when it began.
+    ///
+    /// - Throws: `refused` if neither its record nor a snapshot of it is kept.
+    func moment(of epoch: Epoch) async throws(CoordinationError) -> (moment: Moment, time: Int64) {
+        let bounds: PartitionBounds = try await bounds()
+        var (low, high): (Int64, Int64) = (bounds.earliest, bounds.end)
+        var oldest: Epoch?
+        while low < high {
+            let middle: Int64 = low + (high - low) / 2
+            guard let found: Found = try await record(from: middle) else {
+                high = middle
+                continue
+            }
+            if found.moment.epoch == epoch { return (found.moment, found.time) }
+            if found.moment.epoch < epoch { low = middle + 1 } else { (high, oldest) = (middle, found.moment.epoch) }
+        }
+        if let snapshot: SnapshotManifest = state.snapshots.first(where: { $0.epoch == epoch }),
+            let frontier: Frontier = Frontier(token: snapshot.frontier)
+        {
+            return (Moment(epoch: epoch, frontier: frontier, clock: snapshot.clock), snapshot.time)
+        }
+        throw CoordinationError(
+            .refused,
+            "epoch \(epoch) is no longer known: the log has those from \(oldest ?? epoch + 1) on; name a time, or the epoch of a snapshot"
+        )
+    }
+
+    /// The records of these topics that were appended up to a time.
+    ///
+    /// - Throws: `refused` if that is no longer known.
+    func moment(at time: Int64, of lineage: Lineage) async throws(CoordinationError) -> Moment {
+        var frontier: Frontier = Frontier()
+        for topic in lineage.topics {
+            // Only epochs say how far a file or a topic of others was read.
+            let epoch: Frontier? = topic.plan.origin.outside == nil ? nil : try await epoch(at: time, for: topic)
+            for partition in topic.partitions {
+                if let epoch {
+                    frontier[partition] = epoch[partition]
+                } else if let computed = topic.plan.origin.computed {
+                    guard time >= topic.createdTime, state.isRead(topic) else { continue }
+                    frontier[partition] = computed.end(of: partition.partition, after: time - topic.createdTime)
+                } else {
+                    frontier[partition] = try await context.once { () async throws(LogError) in
+                        try await context.log.offset(partition, atOrAfter: time + 1)
+                    }
+                }
+            }
+            // The log answers with its first offset for all times of deleted records.
+            for table in topic.tables where !topic.trimmed.isEmpty {
+                guard let relation: Relation = state.catalog[table.schema.id],
+                    let since: Int64 = state.catalog.since(relation), time < since
+                else { continue }
+                throw CoordinationError(
+                    .refused,
+                    "the records of \"\(relation.name)\" up to \(TextFormat.string(.timestamptz(since))) were deleted; name a later time"
+                )
+            }
+        }
+        return Moment(epoch: .min, frontier: frontier, clock: time)
+    }
+
+    /// The frontier of the last epoch that began up to a time.
+    private func epoch(at time: Int64, for topic: ControlState.Topic) async throws(CoordinationError) -> Frontier {
+        guard time >= topic.createdTime else { return Frontier() }
+        let end: Int64 = try await context.once { () async throws(LogError) in
+            try await context.log.offset(PlatformTopic.epochs, atOrAfter: time + 1)
+        }
+        let batches: [RecordBatch] = try await context.once { () async throws(LogError) in
+            try await context.log.last(1, of: PlatformTopic.epochs, below: end)
+        }
+        if let value: [UInt8] = batches.last?.records.records.last?.value,
+            let record: EpochRecord = try ControlCodec.decodeEpoch(value)
+        {
+            return record.frontier
+        }
+        if try await bounds().earliest == 0 { return Frontier() }
+        throw CoordinationError(
+            .refused,
+            "it is no longer known how far the virtual topic \"\(topic.plan.name)\" had been read then; name a later time, or the epoch of a snapshot"
+        )
+    }
+
+    private typealias Found = (moment: Moment, time: Int64)
+
+    private func bounds() async throws(CoordinationError) -> PartitionBounds {
+        let all: [TopicPartition: PartitionBounds] = try await context.once { () async throws(LogError) in
+            try await context.log.bounds([PlatformTopic.epochs])
+        }
+        return all[PlatformTopic.epochs] ?? PartitionBounds(earliest: 0, end: 0)
+    }
+
+    /// The first epoch from an offset on. nil if there is none, or if it was deleted just now.
+    private func record(from offset: Int64) async throws(CoordinationError) -> Found? {
+        let batches: [RecordBatch]
+        do throws(LogError) {
+            batches = try await context.log.read(PlatformTopic.epochs, from: offset, bytesMax: 1)
+        } catch {
+            if error.code == .offsetOutOfRange { return nil }
+            throw CoordinationError(error)
+        }
+        for batch in batches {
+            for (index, stored) in batch.records.records.enumerated() where batch.firstOffset + Int64(index) >= offset {
+                guard let record: EpochRecord = try ControlCodec.decodeEpoch(stored.value ?? []) else { continue }
+                return (Moment(epoch: record.epoch, frontier: record.frontier, clock: record.clock), batch.appendTime)
+            }
+        }
+        return nil
+    }
+}

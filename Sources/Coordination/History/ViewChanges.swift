@@ -1,0 +1,96 @@
+package import Dataflow
+package import Log
+internal import Synchronization
+
+/// How a view has changed up to an epoch. All subscribers of a node share it, and what they make of it.
+package final class ViewChanges: Sendable {
+    package let epoch: Epoch
+    /// Resumes behind these changes.
+    package let token: String
+    /// The retractions, and then the insertions.
+    package let rows: [Delta]
+    package let byteCount: Int
+    /// Whether the node had room for it.
+    let fits: Bool
+    let memory: MemoryBudget.Share
+    private let made: Mutex<[any Sendable]> = Mutex([])
+
+    /// Adds up the rows of `parts`, which may cancel each other.
+    init(_ parts: [Delta], epoch: Epoch, token: String, in budget: MemoryBudget) {
+        (self.epoch, self.token) = (epoch, token)
+        var parts: [Delta] = parts.filter { $0.count > 0 }
+        let retracts: Bool = parts.contains { part in
+            part.weights?.withValues(as: Int64.self) { $0.contains { $0 < 0 } } == true
+        }
+        if retracts {
+            if parts.count > 1 { parts = Consolidation.consolidate(parts, types: parts[0].columns.map(\.type)) }
+            parts = parts.map { Self.rows(of: $0, retracted: true) } + parts.map { Self.rows(of: $0, retracted: false) }
+        }
+        rows = parts.filter { $0.count > 0 }
+        byteCount = rows.reduce(0) { $0 + $1.byteCount }
+        memory = budget.share(.answers)
+        fits = memory.set(byteCount)
+    }
+
+    /// The same away from the node's actor. The rows of `before` are taken back.
+    @concurrent static func make(
+        _ parts: [Delta], without before: [Delta] = [], epoch: Epoch, token: String, in budget: MemoryBudget
+    ) async -> ViewChanges {
+        ViewChanges(before.map { $0.negated() } + parts, epoch: epoch, token: token, in: budget)
+    }
+
+    private static func rows(of part: Delta, retracted: Bool) -> Delta {
+        guard let weights: Column = part.weights else { return part.kept { _ in !retracted } }
+        return weights.withValues(as: Int64.self) { values in part.kept { (values[$0] < 0) == retracted } }
+    }
+
+    /// What a protocol makes of the changes. It is made once for each type.
+    package func shared<Value: Sendable>(_ make: @Sendable (ViewChanges) -> Value) -> Value {
+        made.withLock { made in
+            for case let value as Value in made { return value }
+            let value: Value = make(self)
+            made.append(value)
+            return value
+        }
+    }
+}
+
+/// Writes and reads the tokens of one view's subscriptions. A token is a moment, so it needs nothing that a node keeps.
+struct ResumeTokens: Sendable {
+    let lineage: Lineage
+    /// Tells the view from all others, also from those of other logs.
+    private let identity: UInt64
+
+    init(for view: Relation, _ state: ControlState) {
+        lineage = Lineage(of: [view.id], state)
+        let created: [String] = lineage.topics.map { "\($0.createdTime)" }.sorted()
+        identity = Self.hash("\(view.id.rawValue) \(view.sequence) \(created)", from: 0xcbf2_9ce4_8422_2325)
+    }
+
+    func token(of moment: Moment) -> String {
+        let part: Moment = lineage.part(of: moment)
+        return signed("s1.\(part.epoch).\(part.clock.map { String($0) } ?? "").\(part.frontier.token)")
+    }
+
+    /// nil unless it is a token of this view.
+    func moment(of token: String) -> Moment? {
+        guard let end: String.Index = token.lastIndex(of: "."), signed(String(token[..<end])) == token else {
+            return nil
+        }
+        let fields: [Substring] = token[..<end].split(separator: ".", maxSplits: 3, omittingEmptySubsequences: false)
+        let sane: Range<Int64> = 0..<(1 << 60)
+        guard fields.count == 4, fields[0] == "s1", let epoch: Int64 = Int64(fields[1]), sane.contains(epoch),
+            fields[2].isEmpty || sane.contains(Int64(fields[2]) ?? -1),
+            let frontier: Frontier = Frontier(token: String(fields[3]))
+        else { return nil }
+        return lineage.part(of: Moment(epoch: Epoch(epoch), frontier: frontier, clock: Int64(fields[2])))
+    }
+
+    /// With a sum that shows a token that is cut, or of another view. It is no secret.
+    private func signed(_ text: String) -> String { text + "." + String(Self.hash(text, from: identity), radix: 36) }
+
+    /// FNV-1a.
+    private static func hash(_ text: String, from start: UInt64) -> UInt64 {
+        text.utf8.reduce(start) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+    }
+}

@@ -1,0 +1,93 @@
+internal import Actors
+package import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// Reads of earlier epochs: `as_of`, and the epoch that a transaction has pinned.
+extension SQLSession {
+    /// Whether queries see the newest epoch.
+    package var readsNewest: Bool { settings.asOf == nil && !pinsEpoch }
+
+    private var pinsEpoch: Bool {
+        guard let transaction else { return false }
+        return transaction.isolation == .repeatableRead || transaction.isolation == .serializable
+    }
+
+    /// Where a query reads. nil for the newest epoch. The first query of a transaction may pin it.
+    func readPoint(for relations: [RelationID], needsClock: Bool, timeout: Duration) async throws(SessionError)
+        -> ReadPoint?
+    {
+        if let asOf: AsOf = settings.asOf { return relations.isEmpty ? nil : .past(asOf) }
+        guard pinsEpoch, let transaction else { return nil }
+        if let pin: PinnedEpoch = transaction.pin { return .pinned(pin) }
+        do throws(CoordinationError) {
+            let pin: PinnedEpoch = try await platform.coordinator.pin(
+                after: settings.after.merging(seen), needsClock: needsClock, timeout: timeout)
+            transaction.pin = pin
+            return .pinned(pin)
+        } catch { throw SessionError(error) }
+    }
+
+    /// Refuses a write if the transaction has pinned an epoch, and the table has got records since, up to `frontier`.
+    func requireUnchanged(table: RelationID, upTo frontier: Frontier) async throws(SessionError) {
+        guard let pinned: Frontier = transaction?.pin?.frontier,
+            let schema: TableSchema = await platform.catalog().0[table]?.schema,
+            frontier.offsets.contains(where: { $0.key.topic == schema.topic && $0.value > pinned[$0.key] })
+        else { return }
+        throw SessionError(
+            .node(.conflict), .serializationFailure, "could not serialize access due to concurrent update",
+            hint: "\"\(schema.name)\" has changed since the transaction's first query. Run the transaction again.")
+    }
+
+    func refuseInThePast(_ statement: String) throws(SessionError) {
+        guard settings.asOf != nil else { return }
+        throw SessionError(
+            .statement, .readOnlySQLTransaction, "cannot execute \(statement) while as_of is set",
+            hint: "RESET as_of first.")
+    }
+}
+
+extension AsOf {
+    /// Reads an epoch, a time, or a negative interval that is counted from now.
+    package init?(_ text: String) {
+        if let number: Int64 = Int64(text) {
+            guard number > 0 else { return nil }
+            self = .epoch(Epoch(number))
+        } else if text.hasPrefix("-"), let age: Int64 = OptionType.microseconds(String(text.dropFirst())) {
+            self = .time(max(WallClock.microseconds - age, 0))
+        } else {
+            do throws(RowError) {
+                guard case .timestamptz(let time) = try TextFormat.parse(text, as: .timestamptz), time < 1 << 60 else {
+                    return nil
+                }
+                self = .time(max(time, 0))
+            } catch { return nil }
+        }
+    }
+
+    package static let forms: String = "It is an epoch, a time such as '2026-01-31 12:00:00+00', or '-5 minutes'."
+
+    /// What SHOW answers.
+    var text: String {
+        switch self {
+        case .epoch(let epoch): epoch.description
+        case .time(let time): TextFormat.string(.timestamptz(time))
+        }
+    }
+}
+
+extension SQLState {
+    static var snapshotTooOld: SQLState { "72000" }
+}
+
+extension SessionError {
+    /// An error of a read of the past, or of a subscription.
+    init(ofThePast error: CoordinationError) {
+        switch error.code {
+        case .refused: self.init(.execution, .snapshotTooOld, error.message)
+        case .conflict: self.init(.statement, .invalidParameterValue, error.message)
+        default: self.init(error)
+        }
+    }
+}
