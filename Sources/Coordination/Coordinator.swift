@@ -59,6 +59,10 @@ package import Logging
         reads = Reads(
             context, control: control, seat: seat, generation: generation, served: served, ticks: ticks,
             connectors: sourceTasks, tableReads: tableReads)
+        pastReads = PastReads(
+            context, control: control, served: served, holds: readers, snapshots: snapshots, reads: reads)
+        subscriptions = Subscriptions(
+            context, control: control, seat: seat, generation: generation, served: served, past: pastReads)
         sinks = Sinks(context, control: control, seat: seat, generation: generation, served: served)
         changes = CatalogChanges(
             context, control: control, seat: seat, generation: generation, served: served, snapshots: snapshots,
@@ -92,6 +96,7 @@ package import Logging
             group.addTask { await self.context.watchRoom() }
             group.addTask { await self.sourceTasks.run() }
             group.addTask { await self.ticks.run() }
+            group.addTask { await self.pastReads.run() }
             let floors: Floors = Floors(context, control: control, generation: generation, appends: appends)
             group.addTask { await floors.run() }
             do throws(CoordinationError) {

@@ -49,10 +49,10 @@ struct Platform: Sendable {
     private static let watchInterval = Duration.milliseconds(250)
 
     /// Waits up to `timeout` for the rows, and reads them unless `watched` ends first. A look-up by key is not watched:
-    /// it takes no time, and watching it would take longer.
+    /// it takes no time, and watching it would take longer. A read at a `point` must be watched.
     func read(
         _ relations: [RelationID], for query: QueryPlan?, after: Frontier, needsClock: Bool, timeout: Duration,
-        watched: RunningQuery?
+        watched: RunningQuery?, at point: ReadPoint? = nil
     ) async throws(SessionError) -> ViewRead {
         guard let watched else {
             do throws(CoordinationError) {
@@ -63,11 +63,14 @@ struct Platform: Sendable {
         let read = await withTaskGroup(of: Result<ViewRead, SessionError>.self) { group in
             group.addTask {
                 do throws(CoordinationError) {
+                    if let point {
+                        return .success(try await coordinator.read(relations, for: query, at: point, timeout: timeout))
+                    }
                     return .success(
                         try await coordinator.read(
                             relations, for: query, after: after, needsClock: needsClock, timeout: timeout))
                 } catch {
-                    return .failure(SessionError(error))
+                    return .failure(point == nil ? SessionError(error) : SessionError(ofThePast: error))
                 }
             }
             group.addTask {

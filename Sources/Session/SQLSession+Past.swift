@@ -9,10 +9,7 @@ extension SQLSession {
     /// Whether queries see the newest epoch.
     package var readsNewest: Bool { settings.asOf == nil && !pinsEpoch }
 
-    private var pinsEpoch: Bool {
-        guard let transaction else { return false }
-        return transaction.isolation == .repeatableRead || transaction.isolation == .serializable
-    }
+    private var pinsEpoch: Bool { transaction?.isolation.pinsEpoch == true }
 
     /// Where a query reads. nil for the newest epoch. The first query of a transaction may pin it.
     func readPoint(for relations: [RelationID], needsClock: Bool, timeout: Duration) async throws(SessionError)

@@ -45,11 +45,13 @@ extension SQLSession {
         defer { queries.leave(query) }
         var read: ViewRead
         do throws(SessionError) {
+            let point: ReadPoint? = try await readPoint(
+                for: relations, needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now))
             read = try await platform.read(
                 relations.filter { own[$0]?.replacesAll != true }, for: isExplained || !own.isEmpty ? nil : plan,
                 after: settings.after.merging(seen),
                 needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now),
-                watched: isLookUp ? nil : query)
+                watched: isLookUp && point == nil ? nil : query, at: point)
         } catch {
             throw error.origin == .node(.timeout) && .now >= deadline ? .late : error
         }
@@ -63,7 +65,7 @@ extension SQLSession {
         let answer = try await queries.run(query, read.query ?? plan.at(clock: read.clock), read.rows)
         seen = seen.merging(read.frontier)
         var result = StatementResult(.rows(answer.rows, of: .select))
-        result.epoch = read.epoch
+        result.epoch = read.epoch == .min ? nil : read.epoch
         result.frontier = read.frontier
         result.stoppedTables = read.stoppedTables
         result.limit(to: rights, reading: relations)

@@ -1,3 +1,4 @@
+package import Coordination
 package import Dataflow
 package import Log
 internal import SQL
@@ -19,6 +20,8 @@ package struct SessionSettings: Sendable {
     package var idleLimit: Duration = SessionSettings.noLimit
     /// Whether an INSERT replaces the row that has its key, as a push does. Otherwise it fails, as in PostgreSQL.
     package var replacesRows: Bool = true
+    /// The earlier point at which queries read. nil for the newest epoch.
+    package var asOf: AsOf?
     /// The name that the client gives itself.
     package var applicationName = ""
     /// How values are read and printed.

@@ -24,6 +24,8 @@ final class Transaction {
     var hasBegunWork: Bool = false
     var work: TransactionWork = TransactionWork()
     var savepoints: [Savepoint] = []
+    /// The epoch that all its queries read, once the first has pinned it.
+    var pin: PinnedEpoch?
     /// What its statements have needed. COMMIT asks again.
     var needed: [(demands: [Demand], catalog: Catalog)] = []
     /// They are called in reverse order at the end, and with false when a savepoint from before them is rolled back to.

@@ -61,7 +61,7 @@ package struct StartCheck: Sendable {
 
     private static func lastEpoch(_ outline: LogOutline) throws(CoordinationError) -> (EpochRecord, Int64)? {
         var last: (record: EpochRecord, time: Int64)?
-        for (_, time, value) in outline.values(of: PlatformTopic.epochs) {
+        for (_, time, value) in outline.values(of: PlatformTopic.epochs).suffix(16) {
             guard let next = try ControlCodec.decodeEpoch(value), last == nil || next.follows(last?.record) else {
                 continue
             }

@@ -17,6 +17,8 @@ package struct EpochRecord: Hashable, Sendable, Codable {
     /// Relations that are being built. After a restart they are built aside again, so that they do not hold up others.
     /// nil if there are none.
     package var building: [RelationID]?
+    /// The last tick below the frontier, because old ticks are deleted. nil without one, and from earlier releases.
+    package var clock: Int64?
 
     package init(epoch: Epoch, frontier: Frontier, controlVersion: Int64, generation: Generation, term: Term) {
         self.epoch = epoch
@@ -35,7 +37,7 @@ package struct EpochRecord: Hashable, Sendable, Codable {
 
 extension EpochRecord {
     private enum Keys: String, CodingKey {
-        case epoch, frontier, controlVersion, generation, term, building
+        case epoch, frontier, controlVersion, generation, term, building, clock
     }
 
     package init(from decoder: any Decoder) throws {
@@ -51,6 +53,7 @@ extension EpochRecord {
             generation: try values.decode(Generation.self, forKey: .generation),
             term: try values.decode(Term.self, forKey: .term))
         building = try values.decodeIfPresent([RelationID].self, forKey: .building)
+        clock = try values.decodeIfPresent(Int64.self, forKey: .clock)
     }
 
     package func encode(to encoder: any Encoder) throws {
@@ -61,5 +64,6 @@ extension EpochRecord {
         try values.encode(generation, forKey: .generation)
         try values.encode(term, forKey: .term)
         try values.encodeIfPresent(building, forKey: .building)
+        try values.encodeIfPresent(clock, forKey: .clock)
     }
 }

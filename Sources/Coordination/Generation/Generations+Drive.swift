@@ -247,10 +247,13 @@ extension Generations {
         guard let epochWriter = current.epochWriter else {
             preconditionFailure("epochs begin after the writer is open")
         }
+        var record: EpochRecord = record
+        record.clock = try await ticks.time(at: record.frontier)
+        let value: [UInt8] = try ControlCodec.encode(record)
         var records = RecordSet()
-        records.append(value: try ControlCodec.encode(record))
-        let append = PartitionAppend(
-            partition: PlatformTopic.epochs, records: records, neededFrom: epochsEnd - Self.epochsKept)
+        records.append(value: value)
+        let kept: Int64 = max(Self.epochsKept, min(Self.epochsNamed, Self.epochBytesKept / Int64(value.count)))
+        let append = PartitionAppend(partition: PlatformTopic.epochs, records: records, neededFrom: epochsEnd - kept)
         let result = try await context.retrying { () async throws(LogError) in
             do throws(LogError) {
                 return try await epochWriter.append([append], idempotency: nil)
@@ -271,8 +274,11 @@ extension Generations {
         epochsEnd = (result.firstOffsets.first ?? 0) + 1
     }
 
-    /// How many epoch records stay in the log. A new generation begins from the newest one, and merges those before it.
+    /// How many epoch records stay in the log at least. A new generation begins from the newest one, and merges those
+    /// before it.
     private static let epochsKept: Int64 = 16
+    /// So many stay for `as_of`, as far as they fit into so many bytes.
+    private static let (epochsNamed, epochBytesKept): (Int64, Int64) = (10_000, 4 << 20)
 }
 
 extension CoordinatorConfiguration {

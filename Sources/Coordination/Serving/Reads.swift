@@ -148,6 +148,13 @@ package struct ViewRead: Sendable {
         return nil
     }
 
+    /// The same at an epoch that the caller names, on its workers. It neither waits nor tries again.
+    func read(_ relations: [RelationID], for query: QueryPlan?, at serving: Serving) async throws(CoordinationError)
+        -> ViewRead
+    {
+        try await read(relations.filter { !isTable($0) }, relations.filter { isTable($0) }, query, at: serving)
+    }
+
     private func read(
         _ relations: [RelationID], _ tables: [RelationID], _ query: QueryPlan?, at serving: Serving
     ) async throws(CoordinationError) -> ViewRead {

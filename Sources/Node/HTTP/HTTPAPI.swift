@@ -39,6 +39,7 @@ struct HTTPAPI {
         router.add(middleware: GateMiddleware(gate: gate, coordinator: coordinator))
         router.add(middleware: StartMiddleware(coordinator: coordinator))
         QueryRoutes(sessions: sessions, coordinator: coordinator, bodies: bodies).add(to: router)
+        ChangeRoutes(coordinator: coordinator).add(to: router)
         RecordRoutes(sessions: sessions, coordinator: coordinator, bodies: bodies).add(to: router)
         AdminRoutes(coordinator: coordinator, sessions: sessions).add(to: router)
         StatusRoutes(

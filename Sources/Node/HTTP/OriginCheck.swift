@@ -91,7 +91,7 @@ struct OriginCheck: Sendable {
         status: .noContent,
         headers: [
             .accessControlAllowMethods: "GET, POST",
-            .accessControlAllowHeaders: "Authorization, Content-Type, Content-Encoding, Idempotency-Key",
+            .accessControlAllowHeaders: "Authorization, Content-Type, Content-Encoding, Idempotency-Key, Last-Event-ID",
             .accessControlMaxAge: "600",
         ])
 

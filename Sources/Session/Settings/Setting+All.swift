@@ -1,3 +1,4 @@
+internal import Coordination
 internal import Dataflow
 internal import SQL
 
@@ -20,6 +21,12 @@ extension Setting {
             "idle_in_transaction_session_timeout", \.idleInTransactionLimit,
             "How long a client may be silent in a transaction."),
         limit("idle_session_timeout", \.idleLimit, "How long a client may be silent outside of a transaction."),
+        Setting(name: "as_of", summary: "The earlier point at which queries read. " + AsOf.forms) {
+            $0.asOf?.text ?? ""
+        } change: { settings, text in
+            settings.asOf = text.isEmpty ? nil : settings.style.apply { AsOf(text) }
+            return text.isEmpty || settings.asOf != nil
+        },
         Setting(name: "application_name", summary: "The name that the client gives itself.") {
             $0.applicationName
         } change: { settings, text in

@@ -24,6 +24,8 @@ struct Action: StatementAction {
     /// Whether it changes nothing. Only then may it run inside a transaction, because ROLLBACK cannot take it back.
     let isReadOnly: Bool
     var auditsItself: Bool = false
+    /// The columns of its rows, for clients that ask before it runs.
+    var columns: [ColumnSchema]?
     let body: @Sendable (Context) async throws -> StatementResult
 
     /// For the audit log.

@@ -4,7 +4,7 @@ extension SQLSession {
     /// The statements that Dataprism has besides PostgreSQL's.
     package static let ownStatements: [any OwnStatement.Type] =
         SQLCompiler.definitions + [
-            ResumeView.self, Rename.self, SetDeadLetters.self, OrderSink.self,
+            ResumeView.self, Rename.self, SetDeadLetters.self, OrderSink.self, Subscribe.self,
             Vacuum.self, Analyze.self, Checkpoint.self, RefreshView.self,
             CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self, GrantStatement.self,
             RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,

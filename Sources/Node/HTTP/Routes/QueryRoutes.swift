@@ -23,7 +23,7 @@ struct QueryRoutes {
 
     private func sql(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         let parameters = request.parameters
-        try parameters.check(single: ["timeout", "query_timeout"], repeated: ["after", "arg"])
+        try parameters.check(single: ["timeout", "query_timeout", "as_of"], repeated: ["after", "arg"])
         let body = try await bodies.read(request, context, max: SQLSession.textBytesMax)
         guard let text = String(validating: body, as: UTF8.self) else {
             throw Failure(.badRequest(SQLState.characterNotInRepertoire.text), "the body is not valid UTF-8")
@@ -38,7 +38,14 @@ struct QueryRoutes {
             guard !results.isEmpty else {
                 throw Failure(.statement(SQLState.syntaxError.text, 400), "the text has no statement")
             }
-            while let result = try await results.next() { answer.add(result) }
+            while let result = try await results.next() {
+                guard result.rows?.isEndless != true else {
+                    throw Failure(
+                        .statement(SQLState.featureNotSupported.text, 400), "SUBSCRIBE is not supported over HTTP",
+                        hint: "Use GET /views/{view}/changes, or a client of PostgreSQL.")
+                }
+                answer.add(result)
+            }
             guard await !session.isInTransaction else {
                 throw Failure(
                     .statement(SQLState.invalidTransactionState.text, 400),
@@ -64,7 +71,7 @@ struct QueryRoutes {
         }
         if let relation { try await context.require(.read(relation.id), coordinator, for: "query") }
         try parameters.check(
-            single: ["where", "order", "limit", "timeout", "query_timeout"], repeated: ["after", "key"])
+            single: ["where", "order", "limit", "timeout", "query_timeout", "as_of"], repeated: ["after", "key"])
         var query = RowQuery(relation: name)
         query.values = try Self.key(keys, of: name, relation)
         query.condition = parameters.get("where")
@@ -119,7 +126,7 @@ struct QueryRoutes {
         -> Response?
     {
         let settings = try Self.settings(parameters)
-        guard settings.deadline == nil,
+        guard settings.deadline == nil, settings.asOf == nil,
             let result = await sessions.find(lookUp, after: settings.after, rights: context.rights)
         else {
             return nil
@@ -142,12 +149,12 @@ struct QueryRoutes {
             return answer
         }
         // A look-up is over before its client could leave.
-        let isWatched = !isLookUp || !settings.after.offsets.isEmpty
+        let isWatched = !isLookUp || !settings.after.offsets.isEmpty || settings.asOf != nil
         let answer = isWatched ? try await context.whileConnected(run) : try await run()
         return answer.response(until: settings.deadline, context.channel)
     }
 
-    /// Reads the parameters `after`, `timeout` and `query_timeout`.
+    /// Reads the parameters `after`, `as_of`, `timeout` and `query_timeout`.
     static func settings(_ parameters: QueryParameters) throws(Failure) -> SessionSettings {
         var settings = SessionSettings()
         for token in parameters.getAll("after") {
@@ -157,6 +164,13 @@ struct QueryRoutes {
                     hint: "Pass the token exactly as the node returned it.")
             }
             settings.after = settings.after.merging(frontier)
+        }
+        if let text: String = parameters.get("as_of") {
+            // A plus sign in an address stands for a blank, so that of a zone often comes as one.
+            settings.asOf = AsOf(text) ?? AsOf(String(text.map { $0 == " " ? "+" : $0 }))
+            guard settings.asOf != nil else {
+                throw Failure(.badRequest("as_of"), "as_of=\(text.prefix(60)) cannot be read", hint: AsOf.forms)
+            }
         }
         if let limit = try parameters.duration("timeout", max: waitSecondsMax) { settings.waitLimit = limit }
         if let limit = try parameters.duration("query_timeout", max: querySecondsMax) {
