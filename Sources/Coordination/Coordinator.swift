@@ -23,6 +23,8 @@ package import Logging
     let sources: Sources
     let sourceTasks: SourceTasks
     nonisolated let reads: Reads
+    let pastReads: PastReads
+    let subscriptions: Subscriptions
     let sinks: Sinks
     let changes: CatalogChanges
     let checks: SnapshotChecks

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Dataflow
 package import Log
 internal import Synchronization

@@ -92,7 +92,7 @@ extension Coordinator {
         async throws(CoordinationError) -> Subscriber
     {
         let serving: Serving = try serving(of: view, named: state.catalog.name(of: view))
-        let feed: Feed = try feeds[view] ?? begin(view, at: serving.moment)
+        let feed: Feed = try feed(of: view, at: serving.moment)
         feed.joining += 1
         defer { feed.joining -= 1 }
         var since: Moment?
@@ -149,7 +149,9 @@ extension Coordinator {
 
     private var memory: MemoryBudget { context.configuration.memory }
 
-    private func begin(_ view: RelationID, at moment: Moment) throws(CoordinationError) -> Feed {
+    /// A new one begins at `moment`.
+    private func feed(of view: RelationID, at moment: Moment) throws(CoordinationError) -> Feed {
+        if let feed: Feed = feeds[view] { return feed }
         guard let relation: Relation = state.catalog[view] else {
             throw CoordinationError(.notReady, "\"\(view.label)\" is being replaced")
         }
