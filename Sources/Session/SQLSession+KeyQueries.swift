@@ -7,7 +7,8 @@ internal import SQL
 extension SQLSession {
     /// nil if the statement must run as a query.
     func lookUp(_ plan: KeptPlan, _ values: [Datum]) async -> StatementResult? {
-        guard connection != nil, let entry: KeptPlan.Entry = plan.entry, let query: KeyQuery = entry.keyQuery,
+        guard connection != nil, readsNewest, let entry: KeptPlan.Entry = plan.entry,
+            let query: KeyQuery = entry.keyQuery,
             entry.fits(values), let key: [Datum] = query.key(for: values)
         else { return nil }
         let began: ContinuousClock.Instant = .now

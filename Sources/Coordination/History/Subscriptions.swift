@@ -191,7 +191,9 @@ extension Coordinator {
                 well = .now
             } catch {
                 end = error
-                guard [.notReady, .superseded, .logBusy].contains(error.code), .now - well < Self.patience else { break }
+                guard [.notReady, .superseded, .logBusy].contains(error.code), .now - well < Self.patience else {
+                    break
+                }
                 wait = .milliseconds(100)
             }
             if feed.isWakeDue || .now - woken >= Self.beat {
