@@ -74,10 +74,6 @@ extension AsOf {
     }
 }
 
-extension SQLState {
-    static var snapshotTooOld: SQLState { "72000" }
-}
-
 extension SessionError {
     /// An error of a read of the past, or of a subscription.
     init(ofThePast error: CoordinationError) {

@@ -120,6 +120,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var idleSessionTimeout: SQLState { "57P05" }
     package static var ioError: SQLState { "58030" }
     package static var undefinedFile: SQLState { "58P01" }
+    package static var snapshotTooOld: SQLState { "72000" }
     package static var internalError: SQLState { "XX000" }
 }
 
