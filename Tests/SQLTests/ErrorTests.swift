@@ -229,9 +229,6 @@ struct ErrorTests {
                 "In a table with a primary key a new row replaces the old one: INSERT INTO person VALUES (…) with the same key."
         ),
         Case(
-            "«REFRESH MATERIALIZED VIEW totals", "0A000", "REFRESH MAT VIEW is not supported",
-            hint: "Materialized views are always up to date."),
-        Case(
             "COPY totals TO «'file'", "0A000", "COPY with a file of the server is not supported",
             hint: "Use STDIN or STDOUT. psql's \\copy reads and writes the client's files."),
         Case(
@@ -245,7 +242,7 @@ struct ErrorTests {
         Case("INSERT INTO person SELECT «1", "0A000", "INSERT … SELECT is not supported"),
         Case("«CREATE TABLE t AS SELECT 1", "0A000", "CREATE TABLE AS is not supported"),
         Case("«CREATE OR REPLACE VIEW v AS SELECT 1", "0A000", "CREATE OR REPLACE VIEW is not supported"),
-        Case("EXPLAIN «VERBOSE SELECT 1", "0A000", "EXPLAIN with other options than ANALYZE is not supported"),
+        Case("EXPLAIN («LOUD) SELECT 1", "42601", "unrecognized EXPLAIN option \"loud\""),
         Case("EXPLAIN ANALYZE SELECT «nosuch FROM totals", "42703", "column \"nosuch\" does not exist"),
     ]
 

@@ -115,6 +115,8 @@ struct Build: Sendable {
     /// Where each partition is read from.
     let start: [TopicPartition: Int64]
     var position: [TopicPartition: Int64]
+    /// The position before its running step.
+    var finished: [TopicPartition: Int64] = [:]
     var step: Int64 = 0
     var reports = SourceReports()
     /// When its last step began, and the most records that it took from one partition.
@@ -153,7 +155,7 @@ struct Build: Sendable {
         var progress = Progress(done: 0, total: 0)
         for (partition, position) in position {
             let from = start[partition] ?? 0
-            progress.done += position - from
+            progress.done += (finished[partition] ?? from) - from
             progress.total += max(frontier[partition], position) - from
         }
         return progress

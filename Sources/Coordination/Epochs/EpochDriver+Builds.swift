@@ -52,6 +52,7 @@ extension EpochDriver {
         }
         builds[lane]?.reports.take(stepReports)
         guard let build = builds[lane] else { preconditionFailure("nothing is built in lane \(lane.rawValue)") }
+        builds[lane]?.finished = build.position
         if case .changing(.closingUp(lane)) = phase { return takeOver(lane, &turn) }
         if build.isCancelled || build.isOvergrown || isNearlyDone(build, turn.now) {
             builds[lane]?.isEnding = true
@@ -94,17 +95,22 @@ extension EpochDriver {
         turn.effects.append(.hurry)
     }
 
+    private static let stepRecordsMin: Double = 16_384
+
     private mutating func runStep(of lane: LaneID, _ turn: inout Turn) {
         guard var build = builds[lane] else { return }
+        // Steps of about a second, so that progress is visible, but none too small to be worth a step.
+        let perSecond: Double = Double(build.stepRecords) * 1e6 / Double(max(turn.now - build.began, 1))
+        let records: Int64 = Int64(min(Double(settings.limits.recordsMax), max(perSecond, Self.stepRecordsMin)))
         build.step += 1
         build.began = turn.now
         let stop = build.course?.stops.first
         let departs: Bool = stop == nil && build.course?.departure != nil
         let target: Frontier = stop?.frontier ?? (departs ? Frontier() : clock.frontier)
-        build.stepRecords = min(build.lag(to: target), settings.limits.recordsMax)
+        build.stepRecords = min(build.lag(to: target), records)
         var bounds: [TopicPartition: SourceBound] = [:]
         for (partition, position) in build.position {
-            let end = min(max(position, target[partition]), position + settings.limits.recordsMax)
+            let end = min(max(position, target[partition]), position + records)
             bounds[partition] = SourceBound(end: end, readAheadEnd: clock.frontier[partition])
             build.position[partition] = end
         }

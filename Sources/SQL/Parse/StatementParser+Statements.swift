@@ -37,7 +37,6 @@ extension StatementParser {
     }
 
     private mutating func plain(_ own: [any OwnStatement.Type]) throws(Failure) -> StatementSyntax {
-        if let view: StatementSyntax = try viewWithEmit() { return view }
         var missed: [(form: String, error: Failure)] = []
         // Queries and INSERTs are most of what comes, and are never ours.
         for statement in begins("select") || begins("insert") ? [] : own {
@@ -53,9 +52,11 @@ extension StatementParser {
                 missed.append((statement.form, error))
             }
         }
+        let whole: StatementParser = self
         do throws(Failure) {
             return try postgres(rest.count) { reader, node throws(Failure) in try reader.statement(node) }
         } catch {
+            if error.code == .syntaxError, let view: StatementSyntax = try whole.viewWithEmit() { return view }
             throw Self.best(of: missed, or: error)
         }
     }

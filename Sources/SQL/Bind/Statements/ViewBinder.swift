@@ -54,6 +54,7 @@ enum ViewBinder {
         if binder.bindings.contains(where: { $0.key != $0.value.label }) { relation.bindings = binder.bindings }
         relation.memory = options.memory
         var deployment: Deployment = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
+        deployment.notice = deployment.watermarkNotice(catalog)
         if options.isBackground { deployment.isBackground = true }
         return (deployment, lowering)
     }

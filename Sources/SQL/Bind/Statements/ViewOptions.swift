@@ -57,6 +57,21 @@ struct ViewOptions {
     }
 }
 
+extension Deployment {
+    /// A view that waits for a watermark may stay empty for a reason that few would think of.
+    func watermarkNotice(_ catalog: Catalog) -> String? {
+        for node in graph.nodes {
+            guard case .watermark(let tables) = node.kind else { continue }
+            for schema in tables.compactMap({ catalog[$0]?.schema })
+            where schema.connector == "http" && schema.options["partitions"] != "1" {
+                return
+                    "\"\(relation.name)\" follows the watermark of \"\(catalog.name(of: schema.id))\": the time that all its partitions have reached. Pushes and INSERTs take turns among them"
+            }
+        }
+        return nil
+    }
+}
+
 extension OptionSyntax {
     /// nil if the value is no boolean.
     var flag: Bool? {
@@ -70,8 +85,7 @@ extension OptionSyntax {
 
 extension StatementParser {
     /// Parses a materialized view with `EMIT ON WINDOW CLOSE` behind its query. nil for all other statements.
-    mutating func viewWithEmit() throws(Failure) -> StatementSyntax? {
-        guard sees("CREATE") else { return nil }
+    func viewWithEmit() throws(Failure) -> StatementSyntax? {
         var tail: StatementParser = self
         while !tail.isAtEnd, !tail.sees("EMIT ON WINDOW") { tail.rest.removeFirst() }
         guard !tail.isAtEnd else { return nil }
@@ -88,7 +102,6 @@ extension StatementParser {
         if tail.take("WITH NO DATA") { view.waitsForRows = false } else { _ = tail.take("WITH DATA") }
         guard tail.isAtEnd else { throw tail.unexpected() }
         view.emitsOnClose = location
-        rest = []
         return .createView(view)
     }
 }
