@@ -213,8 +213,6 @@ struct ErrorTests {
         Case(
             "SELECT «rank(2) WITHIN GROUP (ORDER BY n) FROM totals", "0A000", "rank(…) WITHIN GROUP is not supported"),
         Case("SELECT («generate_series(1, 2)).*", "0A000", "(…).* of an expression is not supported"),
-        Case(
-            "SELECT «current_user", "0A000", "this name of the current user or database is not supported"),
         Case("SELECT 'a' «COLLATE \"en_US\"", "0A000", "collation \"en_US\" is not supported"),
         Case(
             "CREATE MATERIALIZED VIEW a AS SELECT «random() FROM bid", "0A000",

@@ -20,6 +20,7 @@ struct Scope {
         var isOptional = false
         /// Whether it is never NULL if its row exists.
         var isFirm = false
+        var label: TypeLabel = TypeLabel()
         /// The schema of its relation, which may stand before the table's name. nil if the element has an alias.
         var schema: String?
 

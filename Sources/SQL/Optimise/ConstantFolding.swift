@@ -82,6 +82,10 @@ enum ConstantFolding {
                 RowError(row: 0, code: .featureNotSupported, message: "now() where a constant must be is not supported")
             )
         }
+        guard !expression.callsSystem else {
+            let message: String = "a function of the catalogue where a constant must be is not supported"
+            return .failure(RowError(row: 0, code: .featureNotSupported, message: message))
+        }
         do throws(GraphError) {
             var errors: [RowError] = []
             let compiled: CompiledExpression = try CompiledExpression(expression)

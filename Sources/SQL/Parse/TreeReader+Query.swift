@@ -181,6 +181,11 @@ extension TreeReader {
             if location < 0 { location = Int(call.location) }
             calls.append(try self.call(call))
         }
+        if calls.count == 1, range.ordinality == 0,
+            let rows: FromSyntax = RecordCalls.source(calls[0], alias(range.alias), at: location)
+        {
+            return rows
+        }
         var definition: [ColumnSyntax] = []
         for node in Self.list(range.coldeflist, range.n_coldeflist) {
             definition.append(try column(node.pointee.column_def.pointee))

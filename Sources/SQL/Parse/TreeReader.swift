@@ -245,9 +245,12 @@ struct TreeReader {
             case PG_QUERY__SQLVALUE_FUNCTION_OP__SVFOP_LOCALTIME,
                 PG_QUERY__SQLVALUE_FUNCTION_OP__SVFOP_LOCALTIME_N:
                 ("localtime", "time")
-            default:
-                throw .unsupported(
-                    "this name of the current user or database", at: location, hint: "SHOW ACCESS says who you are.")
+            case PG_QUERY__SQLVALUE_FUNCTION_OP__SVFOP_CURRENT_CATALOG: ("current_catalog", "name")
+            case PG_QUERY__SQLVALUE_FUNCTION_OP__SVFOP_CURRENT_SCHEMA: ("current_schema", "name")
+            case PG_QUERY__SQLVALUE_FUNCTION_OP__SVFOP_CURRENT_ROLE: ("current_role", "name")
+            case PG_QUERY__SQLVALUE_FUNCTION_OP__SVFOP_SESSION_USER: ("session_user", "name")
+            case PG_QUERY__SQLVALUE_FUNCTION_OP__SVFOP_USER: ("user", "name")
+            default: ("current_user", "name")
             }
         let call = ExpressionSyntax.Kind.call(CallSyntax(name: name, arguments: []))
         // −1 means that no precision is written.
@@ -409,7 +412,7 @@ struct TreeReader {
             orderBy: try sort(Self.list(call.agg_order, call.n_agg_order)), isWithinGroup: call.agg_within_group != 0)
         result.isVariadic = call.func_variadic != 0
         if let window = call.over?.pointee { result.over = try self.window(window) }
-        return result
+        return RecordCalls.unnested(result, at: location)
     }
 
     mutating func sort(_ nodes: [Node]) throws(Failure) -> [SortSyntax] {

@@ -66,6 +66,7 @@ extension ExpressionBinder {
                     : call.filter == nil ? "ORDER BY specified" : "FILTER specified"
             throw Failure(.wrongObjectType, "\(what), but \(call.name) is not an aggregate function", at: location)
         }
+        if let own: Bound = try systemCall(call, location) { return own }
         return Bound(expression: ConstantFolding.fold(try function(call, location)), location: location)
     }
 
@@ -112,7 +113,7 @@ extension ExpressionBinder {
 
     private func function(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression {
         let name = call.name
-        var operands = try placed(call, try bindAll(call.arguments), location)
+        var operands = try placed(call, try printed(try bindAll(call.arguments), call.arguments, for: name), location)
         if name == "age", operands.count == 1 {
             // Measured from the last midnight.
             let type = operands[0].type == .timestamp ? DataType.timestamp : .timestamptz

@@ -25,6 +25,7 @@ final class ExpressionBinder {
     var subqueries: [SubqueryUse] = []
     /// The column names of scalar sub-queries, by their place.
     var subqueryNames: [Int: String] = [:]
+    var subqueryLabels: [Int: TypeLabel] = [:]
     var isInAggregate = false
     /// The reason in PostgreSQL's words if functions that return sets are not allowed here.
     var setRefusal: String?
@@ -104,6 +105,7 @@ final class ExpressionBinder {
     private func field(_ base: ExpressionSyntax, _ name: String, _ location: Int) throws(Failure) -> Bound {
         if let row = try wholeRow(base) { return try named(row.table, name, location) }
         if let part = Self.member(name, of: base) { return try bind(part) }
+        if let part = RecordCalls.field(name, of: base) ?? numberedField(name, of: base) { return try bind(part) }
         throw Failure(
             .wrongObjectType,
             "column notation .\(name) applied to type \(try bind(base).typeName), which is not a composite type",
@@ -199,7 +201,7 @@ final class ExpressionBinder {
                         "No operator matches the given name and argument types. You might need to add explicit type casts."
                 )
             }
-            return try operation(symbol, try pair(left, right), location)
+            return try operation(symbol, try printed(try pair(left, right), [left, right], for: symbol), location)
         case .and(let operands): return .and(try conditions(operands, "AND"))
         case .or(let operands): return .or(try conditions(operands, "OR"))
         case .not(let operand): return .not(try condition(operand, "NOT"))
@@ -390,6 +392,7 @@ final class ExpressionBinder {
     // MARK: casts
 
     private func cast(_ operand: ExpressionSyntax, _ syntax: TypeSyntax, _ location: Int) throws(Failure) -> Bound {
+        if let own: Bound = try systemCast(operand, syntax, location) { return own }
         let target = try TypeNames.resolve(syntax)
         var bound: Bound
         if case .array(let elements) = operand.kind, let element = target.type.element {
@@ -397,6 +400,7 @@ final class ExpressionBinder {
                 expression: try array(elements, element: element, operand.location), location: operand.location)
         } else {
             bound = try bind(operand, for: target.type)
+            if (target.type.element ?? target.type) == .text { bound = try printed(bound, label(of: operand)) }
         }
         guard let value = try Coercion.coerce(bound, to: target.type, .explicit, modifier: target.modifier) else {
             throw Failure(.cannotCoerce, "cannot cast type \(bound.typeName) to \(target.type.name)", at: location)

@@ -148,7 +148,7 @@ extension QueryBinder {
         let bound = try bind(query, isTop: false)
         return (
             bound.visiblePlan,
-            bound.columns.map { Scope.Column(name: $0.name, type: $0.type, isNullable: $0.isNullable) }
+            bound.columns.map { Scope.Column(name: $0.name, type: $0.type, isNullable: $0.isNullable, label: $0.label) }
         )
     }
 

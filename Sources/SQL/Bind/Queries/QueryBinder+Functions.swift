@@ -44,9 +44,10 @@ extension QueryBinder {
     }
 
     /// Whether a call returns one value. Unknown functions are reported elsewhere.
-    private static func isScalar(_ call: CallSyntax) -> Bool {
+    private func isScalar(_ call: CallSyntax) -> Bool {
         TableFunctionRegistry.candidates(named: call.name).isEmpty
-            && (ExpressionBinder.isClock(call) || FunctionRegistry.functionNames.contains(call.name))
+            && (ExpressionBinder.isClock(call) || catalog.system.functions[call.name] != nil
+                || FunctionRegistry.functionNames.contains(call.name))
     }
 
     /// The left side's rows, each with the value of a function that returns one value.
@@ -60,7 +61,8 @@ extension QueryBinder {
         }.place(left.plan, own + [value])
         let name = alias?.name ?? call.name
         var right = try Self.scope(
-            [Scope.Column(name: name, type: value.type, isNullable: true)], alias, default: name, at: location)
+            [Scope.Column(name: name, type: value.type, isNullable: true, label: binder.label(of: call))], alias,
+            default: name, at: location)
         right.columns[0].isWhole = true
         return (.project(plan, values), try Self.combine(left.scope, right))
     }
@@ -74,12 +76,12 @@ extension QueryBinder {
         var calls: [OperatorKind.Expand.Call] = []
         var columns: [Scope.Column] = []
         let named = Self.unnested(syntax.calls)
-        if named.count == 1, !syntax.hasOrdinality, syntax.definition.isEmpty, Self.isScalar(named[0]) {
+        if named.count == 1, !syntax.hasOrdinality, syntax.definition.isEmpty, isScalar(named[0]) {
             return try value(left, named[0], alias, location, binder)
         }
         for call in named {
             guard !TableFunctionRegistry.candidates(named: call.name).isEmpty else {
-                if Self.isScalar(call) {
+                if isScalar(call) {
                     throw .unsupported(
                         "function \(call.name), which returns one value, with others or WITH ORDINALITY in FROM",
                         at: location, hint: "Put it into a sub-query: (SELECT \(call.name)(…)).")
@@ -97,7 +99,8 @@ extension QueryBinder {
                 // If a function's only column has no name of its own, the function's alias names it, too.
                 let isOnly = function.columns.count == 1 && column.name == function.name
                 let name = isOnly ? (named.count == 1 ? alias?.name : nil) ?? call.name : column.name
-                columns.append(Scope.Column(name: name, type: column.type, isNullable: true))
+                columns.append(
+                    Scope.Column(name: name, type: column.type, isNullable: true, label: binder.label(of: call)))
             }
         }
         let (plan, arguments) = try SubqueryPlacement(uses: binder.subqueries) { (expression) throws(Failure) in

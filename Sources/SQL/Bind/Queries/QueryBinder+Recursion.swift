@@ -14,17 +14,30 @@ extension QueryBinder {
     func recursive(_ table: CommonTableSyntax, at location: Int) throws(Failure) -> BoundQuery? {
         let query = table.query
         guard case .set(.union, let isAll, let parts) = query.body, let last = parts.last else { return nil }
-        let outer = frames
-        frames = []
-        defer { frames = outer }
-        do throws(Failure) {
-            return try recursive(table, query, isAll, parts.dropLast(), last, at: location)
-        } catch {
-            guard !outer.isEmpty, error.code == .undefinedColumn || error.code == .undefinedTable else { throw error }
+        return try recursive(table, query, isAll, parts.dropLast(), last, at: location)
+    }
+
+    /// A part of a table, with a column after its own for each of the `outers`, which are values of the query around it.
+    /// The table is made once for all such values, so the part may only compare them with its columns.
+    private func carrying(_ outers: [Int], _ part: BoundQuery, at location: Int) throws(Failure) -> BoundQuery {
+        if part.plan.outerColumns.isEmpty { return part }
+        let around: Plan = rows("", []).plan
+        let correlations: [Expression] = Unnesting.identified(frames.last?.correlations ?? [])
+        let unnested: Unnested = try Unnesting(outer: around, correlations: correlations).whole(part.plan)
+        let carried: [Int] = outers.compactMap { unnested.column(of: $0)?.column }
+        guard mode == .adHoc, carried.count == outers.count, carried.count == unnested.carried.count,
+            !unnested.plan.scans("")
+        else {
             throw .unsupported(
                 "WITH RECURSIVE over columns of the query around it", at: location,
                 hint: "Take them into the table's own columns, and compare these outside.")
         }
+        var result: BoundQuery = part
+        result.plan = .selecting(unnested.plan, Array(part.columns.indices) + carried)
+        result.columns += result.plan.types.suffix(carried.count).map {
+            BoundQuery.Column(name: "", type: $0, isNullable: true, location: location)
+        }
+        return result
     }
 
     private func recursive(
@@ -43,7 +56,8 @@ extension QueryBinder {
         try Self.rename(&shown, table.columns, of: table.name, at: table.location)
         let name = "\(table.name) (recursive\(recursions.isEmpty ? "" : " \(recursions.count + 1)"))"
         for index in shown.indices { (shown[index].isNullable, shown[index].isOpen) = (true, false) }
-        let own = rows(name, shown)
+        let outers: [Int] = base.plan.outerColumns.sorted()
+        let own = rows(name, shown, for: outers)
         commonTables[commonTables.count - 1][table.name] = own
         let before = recursions.count
         recursionUses[name] = []
@@ -54,7 +68,8 @@ extension QueryBinder {
             recursions.removeSubrange(known...)
             return nil
         }
-        guard recursions.count == before else {
+        let inner: ArraySlice<Recursion> = recursions[before...]
+        guard !inner.contains(where: { $0.name == name || $0.base.plan.scans(name) || $0.step.plan.scans(name) }) else {
             throw .unsupported(
                 "WITH RECURSIVE in the recursive part of another one", at: location,
                 hint: "Make the inner one a table of its own before it.")
@@ -79,6 +94,8 @@ extension QueryBinder {
                 "recursive query \"\(table.name)\" column \(index + 1) has type \(column.type.name) in non-recursive term but type \(first.columns[index].type.name) overall",
                 at: column.location, hint: "Cast the output of the non-recursive term to the correct type.")
         }
+        first = try carrying(outers, first, at: location)
+        second = try carrying(outers, second, at: location)
         if mode == .maintained {
             guard RecursionLevels.reads(.shared(own.plan), in: second.plan) == 1 else {
                 throw .unsupported(
@@ -104,15 +121,30 @@ extension QueryBinder {
 
     private static let outside = "Write it in the query that reads the table."
 
-    /// The rows scanned under a name, ordered by their number in an extra last column.
-    private func rows(_ name: String, _ columns: [BoundQuery.Column]) -> BoundQuery {
+    /// The rows scanned under a name, ordered by their number in an extra last column. They are those for the present
+    /// values of the `outers`.
+    private func rows(_ name: String, _ columns: [BoundQuery.Column], for outers: [Int] = []) -> BoundQuery {
+        let values: [Expression] = outers.compactMap { outer in
+            frames.last.map { .slot(.outer, outer, type: $0.correlations[outer].type) }
+        }
+        let types: [DataType] = columns.map(\.type) + values.map(\.type)
         let leaf = Plan.Leaf(
-            id: RelationID(name), name: name, node: nil, names: columns.map(\.name) + ["place"],
-            types: columns.map(\.type) + [.bigint],
-            isNullable: columns.map { _ in true } + [false], isAppendOnly: false, key: [], eventTimes: [],
-            arrival: [columns.count])
+            id: RelationID(name), name: name, node: nil,
+            names: columns.map(\.name) + values.map { _ in "outer" } + ["place"], types: types + [.bigint],
+            isNullable: types.map { _ in true } + [false], isAppendOnly: false, key: [], eventTimes: [],
+            arrival: [types.count])
+        let tests: [Expression] = values.enumerated().map { place, value in
+            Unnested.equal(.column(columns.count + place, type: value.type), value, isStrict: true)
+        }
         return BoundQuery(
-            plan: .selecting(.leaf(leaf), Array(columns.indices)), columns: columns, recursion: name)
+            plan: .selecting(.filtered(.leaf(leaf), tests), Array(columns.indices)), columns: columns, recursion: name)
+    }
+}
+
+extension Plan {
+    fileprivate func scans(_ name: String) -> Bool {
+        if case .leaf(let leaf) = self { return leaf.id == RelationID(name) }
+        return inputs.contains { $0.scans(name) }
     }
 }
 

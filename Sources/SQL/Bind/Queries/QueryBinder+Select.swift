@@ -162,7 +162,9 @@ extension QueryBinder {
                     let column = scope.columns[index]
                     items.append(binder.reference(index, at: location))
                     columns.append(
-                        BoundQuery.Column(name: column.name, type: column.type, isNullable: true, location: location))
+                        BoundQuery.Column(
+                            name: column.name, type: column.type, isNullable: true, location: location,
+                            label: column.label))
                 }
                 continue
             }
@@ -173,7 +175,7 @@ extension QueryBinder {
                     name: alias ?? syntax.columnName(binder.subqueryNames).name, type: bound.expression.type,
                     isNullable: true,
                     location: location,
-                    isOpen: bound.isUnknown))
+                    isOpen: bound.isUnknown, label: binder.label(of: syntax).fitted(to: bound.expression.type)))
         }
         return (columns, items)
     }

@@ -54,6 +54,9 @@ extension QueryBinder {
             }
             plans[0][index] = values[0]
             plans[1][index] = values[1]
+            let isAlike: Bool = first.columns[index].type == type || first.columns[index].isOpen
+            first.columns[index].label =
+                isAlike ? TypeLabel.common(first.columns[index], second.columns[index]).fitted(to: type) : TypeLabel()
             first.columns[index].type = type
             second.columns[index].type = type
         }

@@ -11,19 +11,45 @@ extension QueryBinder {
             ?? path.compactMap { catalog.system.relation(name.name, in: $0) }.first
         guard let relation: SystemRelation = found else { return nil }
         try useSystem("\(relation.schema).\(relation.name)", at: name.location)
-        let columns: [Scope.Column] = relation.columns.enumerated().map { index, column in
+        var columns: [Scope.Column] = relation.columns.enumerated().map { index, column in
             Scope.Column(
-                name: column.name, type: column.type, isNullable: column.isNullable, isKey: relation.key.contains(index)
-            )
+                name: column.name, type: column.type, isNullable: column.isNullable,
+                isKey: relation.key.contains(index),
+                label: TypeLabel(column))
         }
         let types: [DataType] = relation.columns.map(\.type)
+        columns.append(
+            Scope.Column(
+                name: "tableoid", type: .bigint, isNullable: false, isHidden: true,
+                label: TypeLabel(alias: PostgresType[named: "oid"])))
         // The query of a view that is not materialized is bound only to find errors.
-        guard mode == .adHoc else { return (.values([], types: types), columns) }
+        guard mode == .adHoc else { return (.values([], types: types + [.bigint]), columns) }
         let leaf: Plan.Leaf = Plan.Leaf(
             id: relation.id, name: "\(relation.schema).\(relation.name)", node: nil,
             names: relation.columns.map(\.name), types: types, isNullable: relation.columns.map(\.isNullable),
             isAppendOnly: true, key: relation.key, eventTimes: [])
-        return (.leaf(leaf), columns)
+        let names: [Expression] = [leaf.name, "regclass"].map { .literal(.text($0), type: .text) }
+        let rows: Plan = .leaf(leaf)
+        return (.project(rows, rows.columns + [.system(SystemSignature.toOID, names, type: .bigint)]), columns)
+    }
+
+    /// A whole query, with the texts of its columns of types such as `regclass`. They are still ordered by their values.
+    func printed(_ query: BoundQuery) throws(Failure) -> BoundQuery {
+        guard query.columns.contains(where: \.label.printsOtherwise) else { return query }
+        let binder: ExpressionBinder = ExpressionBinder(scope: Scope(), clause: "SELECT", queries: self)
+        var result: BoundQuery = query
+        var values: [Expression] = query.plan.columns
+        for (index, column) in query.columns.enumerated() where column.label.printsOtherwise {
+            let value: Bound = Bound(expression: values[index], location: column.location)
+            for key in query.orderBy.indices where query.orderBy[key].column == index {
+                result.orderBy[key].column = values.count
+                values.append(value.expression)
+            }
+            values[index] = try binder.printed(value, column.label).expression
+            result.columns[index].type = values[index].type
+        }
+        result.plan = .project(query.plan, values)
+        return result
     }
 
     /// Notes that the query depends on the moment, and refuses that where rows are kept.

@@ -9,6 +9,7 @@ struct BoundQuery {
         var location: Int
         /// Whether it is a quoted literal or NULL. A UNION may then still decide its type.
         var isOpen = false
+        var label: TypeLabel = TypeLabel()
     }
 
     var plan: Plan
@@ -135,7 +136,7 @@ final class QueryBinder {
             var isNullable = false
             for (row, expression) in expressions.enumerated() {
                 items[row].append(expression)
-                guard expression.isConstant, !expression.readsClock else {
+                guard expression.isConstant, !expression.readsClock, !expression.callsSystem else {
                     isNullable = true
                     continue
                 }
@@ -148,7 +149,8 @@ final class QueryBinder {
             }
             columns.append(
                 BoundQuery.Column(
-                    name: "column\(index + 1)", type: type, isNullable: isNullable, location: rows[0][index].location))
+                    name: "column\(index + 1)", type: type, isNullable: isNullable, location: rows[0][index].location,
+                    label: TypeLabel(alias: binder.label(of: rows[0][index]).fitted(to: type).alias)))
         }
         return BoundQuery(plan: try plan(ofValues: items, columns.map(\.type), binder), columns: columns)
     }
@@ -258,7 +260,9 @@ final class QueryBinder {
             if let recursion = table.recursion { recursionUses[recursion, default: []].append(name.location) }
             return (
                 .shared(table.plan),
-                table.columns.map { Scope.Column(name: $0.name, type: $0.type, isNullable: $0.isNullable) }
+                table.columns.map {
+                    Scope.Column(name: $0.name, type: $0.type, isNullable: $0.isNullable, label: $0.label)
+                }
             )
         }
         try count(1, at: name.location)
@@ -320,7 +324,7 @@ final class QueryBinder {
     }
 
     private static func scopeColumn(_ column: ColumnSchema) -> Scope.Column {
-        Scope.Column(name: column.name, type: column.type, isNullable: column.isNullable)
+        Scope.Column(name: column.name, type: column.type, isNullable: column.isNullable, label: TypeLabel(column))
     }
 
     private func leaf(_ id: RelationID, _ columns: [ColumnSchema], _ relation: Relation? = nil) -> Plan {
@@ -383,7 +387,7 @@ final class QueryBinder {
             return (
                 .shared(query.visiblePlan, isFence: hides),
                 zip(relation.columns, query.columns).map {
-                    Scope.Column(name: $0.name, type: $1.type, isNullable: $1.isNullable)
+                    Scope.Column(name: $0.name, type: $1.type, isNullable: $1.isNullable, label: $1.label)
                 }
             )
         } catch {

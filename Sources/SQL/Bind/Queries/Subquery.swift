@@ -77,6 +77,10 @@ final class OuterFrame {
     /// The only column of the function with this alias. nil if there is none.
     func whole(_ alias: String, _ location: Int) -> Bound? { binder.whole(alias, location).map(correlated) }
 
+    func label(ofColumn name: String, in qualifier: String?) -> TypeLabel {
+        binder.label(ofColumn: name, in: qualifier)
+    }
+
     // MARK: aggregates
 
     /// How much was read of a frame and of its query.
@@ -144,6 +148,7 @@ extension ExpressionBinder {
         }
         let name = bound.columns[column].name
         subqueryNames[location] = name
+        subqueryLabels[location] = bound.columns[column].label
         return add(
             SubqueryUse(
                 kind: .scalar, plan: .selecting(bound.visiblePlan, [column]), correlations: frame.correlations,
@@ -160,6 +165,7 @@ extension ExpressionBinder {
         guard bound.columns.count == 1 else {
             throw Failure(.syntaxError, "subquery must return only one column", at: location)
         }
+        subqueryLabels[location] = bound.columns[0].label
         let type = AggregateTypes.collection(.arrayAgg, of: bound.columns[0].type)
         let call = AggregateCall(
             function: .arrayAgg, argument: 0, orderBy: bound.orderBy.isEmpty ? nil : bound.orderBy, type: type)

@@ -98,8 +98,11 @@ enum ViewBinder {
         plan: QueryPlan, relations: [RelationID], Lowering
     ) {
         let binder = QueryBinder(catalog: catalog, mode: .adHoc)
-        let query = try binder.bind(syntax, isTop: true)
+        let query = try binder.printed(try binder.bind(syntax, isTop: true))
         var (plan, lowering) = try self.plan(query, catalog)
+        for (index, column) in query.columns.enumerated() {
+            (plan.columns[index].alias, plan.columns[index].modifier) = (column.label.alias?.oid, column.label.modifier)
+        }
         if !binder.recursions.isEmpty {
             var recursions: [QueryPlan.Recursion] = []
             for part in binder.recursions {

@@ -1,0 +1,114 @@
+internal import Dataflow
+
+/// What clients are told about the type of a value besides its ``DataType``: that a bigint is an `oid`, or that a text
+/// is a `varchar(20)`. Plans know nothing of it.
+struct TypeLabel: Hashable {
+    /// For an array that is no vector, it is that of the elements.
+    var alias: PostgresType?
+    var modifier: TypeModifier?
+    /// Whether the value is a row of `_pg_expandarray`, held as an array of the element and its number.
+    var isNumbered: Bool = false
+
+    /// Whether the value prints otherwise than its ``DataType``.
+    var printsOtherwise: Bool { alias.map { $0.isReference || $0.isVector } ?? false }
+
+    /// The label of an array's elements.
+    fileprivate var ofElements: TypeLabel {
+        guard let alias, alias.isVector else { return TypeLabel(alias: alias) }
+        return TypeLabel(alias: alias.name == "oidvector" ? PostgresType[named: "oid"] : nil)
+    }
+
+    /// Itself, if a value of this type can have it.
+    func fitted(to type: DataType) -> TypeLabel {
+        guard let alias, alias.type != type, alias.type != type.element else { return self }
+        return TypeLabel()
+    }
+
+    /// The label of a column of two queries together. A quoted literal or NULL has no say.
+    static func common(_ first: BoundQuery.Column, _ second: BoundQuery.Column) -> TypeLabel {
+        if first.isOpen { return second.label }
+        if second.isOpen || first.label == second.label { return first.label }
+        // Any other text makes it a text, but whole numbers become OIDs.
+        return first.label.alias?.type == .bigint ? first.label : TypeLabel()
+    }
+}
+
+extension TypeLabel {
+    init(_ column: ColumnSchema) {
+        self.init(alias: column.alias.flatMap { PostgresType[oid: $0] }, modifier: column.modifier)
+    }
+}
+
+/// Finds labels from the text of an expression, after that was bound.
+extension ExpressionBinder {
+    /// Functions whose value is one of their first argument's values, or is made of these.
+    private static let passing: Set<String> = [
+        "min", "max", "unnest", "array_agg", "first_value", "last_value", "nth_value", "lag", "lead", "array_remove",
+        "array_append", "array_cat",
+    ]
+
+    func label(of syntax: ExpressionSyntax) -> TypeLabel {
+        switch syntax.kind {
+        case .column(let qualifier, let name): return label(ofColumn: name, in: qualifier)
+        case .cast(_, let type): return Self.label(of: type)
+        case .collated(let operand), .nullIf(let operand, _): return label(of: operand)
+        case .element(let base, _): return label(of: base).ofElements
+        case .subquery, .arrayOf: return subqueryLabels[syntax.location] ?? TypeLabel()
+        case .coalesce(let operands), .array(let operands), .extreme(_, let operands): return label(ofAll: operands)
+        case .branches(_, let branches, let otherwise):
+            return label(ofAll: branches.map(\.value) + [otherwise].compactMap { $0 })
+        case .field(let base, let name): return RecordCalls.field(name, of: base).map(label(of:)) ?? TypeLabel()
+        case .call(let call): return label(of: call)
+        default: return TypeLabel()
+        }
+    }
+
+    func label(of call: CallSyntax) -> TypeLabel {
+        if call.name == RecordCalls.expandArray { return TypeLabel(isNumbered: true) }
+        if let function: SystemSignature = queries?.catalog.system.functions[call.name] {
+            return TypeLabel(function.result)
+        }
+        guard Self.passing.contains(call.name), let first: ExpressionSyntax = call.arguments.first else {
+            return TypeLabel()
+        }
+        return label(of: first).ofElements
+    }
+
+    func label(ofColumn name: String, in qualifier: String?) -> TypeLabel {
+        let found: Scope.Column? = scope.columns.first { column in
+            guard let qualifier else { return column.name == name && !column.isMerged }
+            return column.name == name && column.table == qualifier
+        }
+        return found?.label ?? outer?.label(ofColumn: name, in: qualifier) ?? TypeLabel()
+    }
+
+    private func label(ofAll operands: [ExpressionSyntax]) -> TypeLabel {
+        var aliases: Set<PostgresType?> = []
+        for operand in operands {
+            switch operand.kind {
+            case .null, .string, .integer: continue
+            default: aliases.insert(label(of: operand).alias)
+            }
+        }
+        return TypeLabel(alias: aliases.count == 1 ? aliases.first ?? nil : nil)
+    }
+
+    private static func label(of type: TypeSyntax) -> TypeLabel {
+        if let alias: PostgresType = PostgresType.ofCatalogue(type.name) { return TypeLabel(alias: alias) }
+        let alias: PostgresType? = type.name == "varchar" ? PostgresType[named: "varchar"] : nil
+        if type.modifiers.isEmpty { return TypeLabel(alias: alias) }
+        do throws(Failure) {
+            return TypeLabel(alias: alias, modifier: try TypeNames.resolve(type).modifier)
+        } catch {
+            return TypeLabel()
+        }
+    }
+}
+
+extension PostgresType {
+    /// A type that only the catalogue's columns and casts have.
+    static func ofCatalogue(_ name: String) -> PostgresType? {
+        guard let found: PostgresType = PostgresType[named: name] else { return nil }
+        return found.isReference || found.isVector || ["oid", "name", "char"].contains(name) ? found : nil
+    }
+}

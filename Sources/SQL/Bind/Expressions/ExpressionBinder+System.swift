@@ -1,0 +1,116 @@
+internal import Dataflow
+
+/// The functions and types of PostgreSQL's catalogue.
+extension ExpressionBinder {
+    /// nil if ``SystemObjects`` has no function with this name.
+    func systemCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
+        if let row: ExpressionSyntax = RecordCalls.numbered(call, at: location) { return try bind(row) }
+        guard let queries, let function: SystemSignature = queries.catalog.system.functions[call.name] else {
+            return nil
+        }
+        try queries.useSystem("\(call.name)()", at: location)
+        let operands: [Bound] = try bindAll(call.arguments)
+        var values: [Expression] = []
+        for (operand, parameter) in zip(operands, function.parameters) {
+            let own: DataType = operand.type ?? .text
+            let type: DataType = parameter ?? (own == .smallint || own == .integer ? .bigint : own)
+            if let value: Expression = try Coercion.coerce(operand, to: type) { values.append(value) }
+        }
+        guard values.count == operands.count, values.count >= function.required else {
+            throw Failure(
+                .undefinedFunction, "function \(callSignature(call.name, operands)) does not exist", at: location,
+                hint:
+                    "No function matches the given name and argument types. You might need to add explicit type casts.")
+        }
+        return Bound(expression: .system(call.name, values, type: function.result.type), location: location)
+    }
+
+    /// A cast to `oid`, `name`, `"char"`, `regclass` and their kin. nil for other types.
+    func systemCast(_ operand: ExpressionSyntax, _ syntax: TypeSyntax, _ location: Int) throws(Failure) -> Bound? {
+        guard let alias: PostgresType = PostgresType.ofCatalogue(syntax.name) else { return nil }
+        guard alias.isReference else {
+            var plain: TypeSyntax = syntax
+            plain.name = alias.type == .text ? "varchar" : alias.name == "int2vector" ? "int2" : "int8"
+            plain.isArray = syntax.isArray || alias.isVector
+            if alias.name == "char" { plain.modifiers = [ExpressionSyntax(kind: .integer(1), location: location)] }
+            var operand: ExpressionSyntax = operand
+            if alias.isVector, case .string(let text) = operand.kind {
+                let parts: [Substring] = text.split(separator: " ")
+                operand.kind = .string(
+                    parts.isEmpty ? "{}" : "[0:\(parts.count - 1)]={\(parts.joined(separator: ","))}")
+            }
+            return try bind(ExpressionSyntax(kind: .cast(operand, plain), location: location))
+        }
+        let bound: Bound = try bind(operand)
+        let (names, oids): (DataType, DataType) =
+            syntax.isArray ? (.array(of: .text), .array(of: .bigint)) : (.text, .bigint)
+        if let text: Expression = try Coercion.coerce(bound, to: names) {
+            return try reference(SystemSignature.toOID, text, alias, oids, location)
+        }
+        guard let oid: Expression = try Coercion.coerce(bound, to: oids) else {
+            throw Failure(.cannotCoerce, "cannot cast type \(bound.typeName) to \(alias.name)", at: location)
+        }
+        try useSystem(alias, at: location)
+        return Bound(expression: oid, location: location)
+    }
+
+    /// The text of a value that prints otherwise than its ``DataType``. Other values stay as they are.
+    func printed(_ bound: Bound, _ label: TypeLabel) throws(Failure) -> Bound {
+        guard let type: DataType = bound.type, let alias: PostgresType = label.fitted(to: type).alias,
+            label.printsOtherwise
+        else { return bound }
+        guard alias.isReference else {
+            let blank: Bound = Bound(expression: .literal(.text(" "), type: .text), location: bound.location)
+            return Bound(
+                expression: try apply("array_to_string", [bound, blank], bound.location), location: bound.location)
+        }
+        return try reference(
+            SystemSignature.toName, bound.expression, alias, type.element == nil ? .text : .array(of: .text),
+            bound.location)
+    }
+
+    /// Functions and operators that use the texts of values of any type.
+    private static let printing: Set<String> = [
+        "||", "format", "concat", "concat_ws", "quote_literal", "quote_nullable", "array_to_string", "to_json",
+        "to_jsonb", "json_build_object", "jsonb_build_object", "json_build_array", "jsonb_build_array",
+    ]
+
+    /// The operands of a function, with names instead of OIDs if it prints them.
+    func printed(_ operands: [Bound], _ syntaxes: [ExpressionSyntax], for name: String) throws(Failure) -> [Bound] {
+        guard queries?.readsSystem == true, Self.printing.contains(name),
+            name != "||" || operands.allSatisfy({ $0.type?.element == nil })
+        else { return operands }
+        var result: [Bound] = []
+        for (operand, syntax) in zip(operands, syntaxes) {
+            let label: TypeLabel = label(of: syntax)
+            result.append(label.alias?.isReference == true ? try printed(operand, label) : operand)
+        }
+        return result
+    }
+
+    /// `(keys).x` or `(keys).n`, of a column that holds rows of `_pg_expandarray`. nil for other expressions.
+    func numberedField(_ name: String, of base: ExpressionSyntax) -> ExpressionSyntax? {
+        guard label(of: base).isNumbered, name == "x" || name == "n" else { return nil }
+        let place: ExpressionSyntax = ExpressionSyntax(kind: .integer(name == "x" ? 1 : 2), location: base.location)
+        return ExpressionSyntax(kind: .element(base, [.index(place)]), location: base.location)
+    }
+
+    private func reference(
+        _ function: String, _ operand: Expression, _ alias: PostgresType, _ type: DataType, _ location: Int
+    ) throws(Failure) -> Bound {
+        try useSystem(alias, at: location)
+        let kind: Expression = .literal(.text(alias.name), type: .text)
+        return Bound(expression: .system(function, [operand, kind], type: type), location: location)
+    }
+
+    private func useSystem(_ alias: PostgresType, at location: Int) throws(Failure) {
+        guard let queries else { throw .unsupported("type \(alias.name) in \(clause)", at: location) }
+        try queries.useSystem("type \(alias.name)", at: location)
+    }
+}
+
+extension SystemSignature {
+    /// The casts of references. Their second operand is the type's name, such as `regclass`.
+    package static let toOID: String = "oid_of"
+    package static let toName: String = "name_of"
+}
