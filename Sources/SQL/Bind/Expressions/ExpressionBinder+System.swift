@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 /// The functions and types of PostgreSQL's catalogue.
 extension ExpressionBinder {
@@ -113,4 +113,21 @@ extension SystemSignature {
     /// The casts of references. Their second operand is the type's name, such as `regclass`.
     package static let toOID: String = "oid_of"
     package static let toName: String = "name_of"
+}
+
+extension Expression {
+    /// The names of the functions of ``SystemObjects`` that it calls.
+    package var systemNames: [String] { [systemName].compactMap { $0 } + children.flatMap(\.systemNames) }
+
+    private var systemName: String? {
+        guard case .call(let key, _, _) = self, key.hasPrefix(SystemSignature.keyPrefix) else { return nil }
+        return String(key.functionName.dropFirst(SystemSignature.keyPrefix.count))
+    }
+
+    /// Replaces the calls of such functions, the innermost first. What becomes constant by that is computed.
+    package func replacingSystemCalls(_ replace: (_ name: String, [Expression], DataType) -> Expression) -> Expression {
+        guard callsSystem else { return self }
+        let operands: [Expression] = children.map { $0.replacingSystemCalls(replace) }
+        return systemName.map { replace($0, operands, type) } ?? ConstantFolding.fold(with(children: operands))
+    }
 }

@@ -1,0 +1,88 @@
+package import Dataflow
+
+/// Types and defaults as the catalogue prints them.
+extension PostgresType {
+    /// The name that SQL has for it.
+    package var title: String {
+        if name == "varchar" { return "character varying" }
+        if name == "char" { return "\"char\"" }
+        return type.oid == oid ? type.name : name
+    }
+
+    /// As `format_type` gives it. nil for a type that we do not have.
+    package static func title(oid: UInt32, typmod: Int?) -> String? {
+        guard oid != 0, let found: PostgresType = all.first(where: { $0.oid == oid || $0.arrayOID == oid }) else {
+            return nil
+        }
+        let suffix: String = found.oid == oid ? "" : "[]"
+        // Without a length, SQL's `character` would mean one character.
+        if found.type == .character, let typmod, typmod < 4 { return found.name + suffix }
+        guard let typmod, let modifier: TypeModifier = found.modifier(typmod) else { return found.title + suffix }
+        return TypeModifier.describe(found.type, modifier) + suffix
+    }
+
+    /// The reverse of ``ColumnSchema/typmod``.
+    private func modifier(_ typmod: Int) -> TypeModifier? {
+        guard typmod >= 0 else { return nil }
+        switch name {
+        case "varchar", "bpchar": return typmod < 4 ? nil : .length(typmod - 4)
+        case "time", "timestamp", "timestamptz": return .fraction(typmod)
+        case "numeric":
+            let scale: Int = ((typmod - 4) & 0x7FF ^ 0x400) - 0x400
+            return typmod < 4 ? nil : .numeric(NumericModifier(precision: (typmod - 4) >> 16 & 0xFFFF, scale: scale))
+        case "interval":
+            let (mask, digits): (Int, Int) = (typmod >> 16 & 0x7FFF, min(typmod & 0xFFFF, 6))
+            let fields: [IntervalFields.Field] = TypeNames.intervalFields.filter { mask & Int($0.bit) != 0 }.map(\.field)
+            guard mask != 0x7FFF, let first = fields.first, let last = fields.last else { return .fraction(digits) }
+            return .fields(IntervalFields(first: first, last: last, digits: digits))
+        default: return nil
+        }
+    }
+
+    private static let spellings: [String: String] = [
+        "int": "int4", "decimal": "numeric", "dec": "numeric", "float": "float8", "char": "bpchar",
+        "char varying": "varchar",
+    ]
+
+    /// The OID of a type as a person writes it, such as `INT[]` or `pg_catalog."timestamp"(3)`.
+    package static func oid(written text: String) -> UInt32? {
+        let bytes: [UInt8] = Array(text.utf8)
+        var (words, depth, isArray, isQuoted): ([String], Int, Bool, Bool) = ([], 0, false, false)
+        for token in Lexer.tokens(bytes) {
+            if token.isSymbol("(") || token.isSymbol("[") {
+                (depth, isArray) = (depth + 1, isArray || token.isSymbol("["))
+            } else if token.isSymbol(")") || token.isSymbol("]") {
+                depth -= 1
+            } else if token.isSymbol("."), words == ["pg_catalog"] {
+                (words, isQuoted) = ([], true)
+            } else if depth == 0 {
+                guard token.range.count > 2, let word: String = token.identifier(in: bytes) else { return nil }
+                if case .quotedIdentifier = token.kind { isQuoted = true }
+                words.append(word)
+            }
+        }
+        var name: String = words.joined(separator: " ")
+        if name.hasPrefix("_"), !isArray { (name, isArray) = (String(name.dropFirst()), true) }
+        if !isQuoted { name = spellings[name] ?? all.first { $0.title == name }?.name ?? name }
+        guard depth == 0, let found: PostgresType = PostgresType[named: name] else { return nil }
+        return !isArray ? found.oid : found.arrayOID == 0 ? nil : found.arrayOID
+    }
+}
+
+extension ColumnSchema {
+    /// Its ``defaultValue`` as SQL.
+    package var defaultText: String? {
+        guard var value: Expression = defaultValue else { return nil }
+        // The casts of the assignment were not written.
+        while case .call(let key, let operands, _) = value, key.hasPrefix("cast_") || key.hasPrefix("numeric_scale(") {
+            value = operands[0]
+        }
+        guard case .literal(let datum, _) = value else { return ExpressionText.describe(value, []) }
+        if datum.isNull { return nil }
+        let text: String = TextFormat.string(datum)
+        if type == .boolean || type.isNumeric && text.utf8.allSatisfy({ (0x2E...0x39).contains($0) }) {
+            return ExpressionText.describe(value, [])
+        }
+        return "\(SQLText.literal(text))::\(PostgresType.title(oid: oid, typmod: -1) ?? type.name)"
+    }
+}

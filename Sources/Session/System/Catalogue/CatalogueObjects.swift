@@ -1,0 +1,254 @@
+internal import Dataflow
+internal import SQL
+internal import Synchronization
+
+/// A catalog as PostgreSQL would have it: schemas, classes and constraints, with OIDs. It is the same for all clients.
+///
+/// An OID is a function of the object's id. So it is the same on all nodes, and after a restart or a rename.
+final class CatalogueObjects: Sendable {
+    struct Schema: Sendable {
+        let oid: Int
+        let name: String
+        var owner: String?
+        var comment: String?
+    }
+
+    /// A row of `pg_class`.
+    final class Class: Sendable {
+        enum Kind: String {
+            case table = "r"
+            case view = "v"
+            case materializedView = "m"
+            case index = "i"
+            case sequence = "S"
+        }
+
+        let oid: Int
+        let name: String
+        let schema: Schema
+        let kind: Kind
+        let columns: [Attribute]
+        /// The relation that it is, or belongs to. nil for the system's own.
+        let relation: Relation?
+        let index: Index?
+        /// For an index or a sequence, the OID of its table. For a view, that of its row in `pg_rewrite`.
+        let partner: Int
+        /// For a sequence, the place of its column.
+        let column: Int
+
+        init(
+            _ oid: Int, _ name: String, _ schema: Schema, _ kind: Kind, _ columns: [Attribute], _ relation: Relation?,
+            index: Index? = nil, partner: Int = 0, column: Int = 0
+        ) {
+            (self.oid, self.name, self.schema, self.kind, self.columns) = (oid, name, schema, kind, columns)
+            (self.relation, self.index, self.partner, self.column) = (relation, index, partner, column)
+        }
+
+        var hasRows: Bool { kind != .index && kind != .sequence }
+        var isView: Bool { kind == .view || kind == .materializedView }
+        var comment: String? { hasRows ? relation?.comment : nil }
+    }
+
+    struct Attribute: Sendable {
+        let column: ColumnSchema
+        let type: CatalogueType
+        var comment: String?
+        /// Its row of `pg_attrdef`.
+        var standard: (oid: Int, text: String)?
+
+        init(_ column: ColumnSchema) { (self.column, type) = (column, CatalogueType.of(column)) }
+    }
+
+    struct Index: Sendable {
+        /// An expression has the column −1.
+        let keys: [SortKey]
+        let isUnique: Bool
+        var isPrimary: Bool = false
+        var hasNullKeys: Bool = false
+        /// Such as `USING btree (a, b DESC)`.
+        let definition: String
+    }
+
+    /// A row of `pg_constraint`.
+    struct Rule: Sendable {
+        let oid: Int
+        let table: Class
+        let constraint: Constraint
+        /// A key that may be NULL counts as UNIQUE.
+        let kind: Constraint.Kind
+        /// The OID of its index, or 0.
+        let index: Int
+    }
+
+    let catalog: Catalog
+    let schemas: [Schema]
+    let classes: [Class]
+    let rules: [Rule]
+    let byOID: [Int: Class]
+    let byID: [RelationID: Class]
+    let rulesByOID: [Int: Rule]
+    /// By schema, then by name.
+    let byName: [String: [String: Class]]
+
+    private static let newest: Mutex<CatalogueObjects?> = Mutex(nil)
+
+    /// Tools send many queries in a row, so the objects of the last catalog are kept.
+    static func of(_ catalog: Catalog) -> CatalogueObjects {
+        if let kept: CatalogueObjects = newest.withLock({ $0 }), kept.catalog == catalog { return kept }
+        let made: CatalogueObjects = CatalogueObjects(catalog)
+        newest.withLock { $0 = made }
+        return made
+    }
+
+    private init(_ given: Catalog) {
+        var catalog: Catalog = given
+        catalog.refusal = nil
+        var maker: Maker = Maker()
+        for namespace in catalog.namespaces.values.sorted(by: { $0.number < $1.number }) {
+            let oid: Int = namespace.number == 0 ? 2200 : maker.oid(namespace.id, number: namespace.number)
+            maker.schemas[namespace.name] = Schema(
+                oid: oid, name: namespace.name, owner: namespace.owner, comment: namespace.comment)
+        }
+        for relation in catalog.ordered where relation.kind != .sink { maker.add(relation) }
+        self.catalog = catalog
+        schemas = maker.schemas.values.sorted { $0.oid < $1.oid }
+        (classes, rules, byID, byName) = (maker.classes, maker.rules, maker.byID, maker.byName)
+        byOID = Dictionary(maker.classes.map { ($0.oid, $0) }) { first, _ in first }
+        rulesByOID = Dictionary(maker.rules.map { ($0.oid, $0) }) { first, _ in first }
+    }
+
+    /// PostgreSQL's first OID for the objects of users.
+    static let firstOID: Int = 16_384
+
+    /// An OID from 2³⁰ to 2³¹ for what has no number. Some clients hold OIDs in signed integers.
+    static func hashed(_ key: String) -> Int {
+        let hash: UInt64 = key.utf8.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 }
+        return 1 << 30 + Int((hash ^ hash >> 32) & 0x3FFF_FFFF)
+    }
+}
+
+extension CatalogueObjects {
+    fileprivate struct Maker {
+        var schemas: [String: Schema] = [:]
+        var classes: [Class] = []
+        var rules: [Rule] = []
+        var byID: [RelationID: Class] = [:]
+        var byName: [String: [String: Class]] = [:]
+        private var used: Set<Int> = []
+
+        init() {
+            for (oid, name) in [(11, "pg_catalog"), (13_000, "information_schema"), (13_001, "dataprism")] {
+                schemas[name] = Schema(oid: oid, name: name)
+            }
+            for (place, table) in SystemTable.all.enumerated() {
+                guard let schema: Schema = schemas[table.relation.schema] else { continue }
+                append(
+                    Class(
+                        table.oid ?? 12_000 + place, table.relation.name, schema, table.oid == nil ? .view : .table,
+                        table.relation.columns.map(Attribute.init), nil))
+            }
+        }
+
+        /// If two keys have the same hash, the older object keeps it.
+        mutating func oid(_ key: String, number: Int? = nil) -> Int {
+            var oid: Int = number.map { firstOID + $0 } ?? hashed(key)
+            while oid >= 1 << 31 || !used.insert(oid).inserted { oid = hashed("\(key) \(oid)") }
+            return oid
+        }
+
+        private mutating func append(_ made: Class) {
+            classes.append(made)
+            // The name of a relation comes before one that was made up for a key or a sequence.
+            if made.hasRows || byName[made.schema.name]?[made.name] == nil {
+                byName[made.schema.name, default: [:]][made.name] = made
+            }
+        }
+
+        mutating func add(_ relation: Relation) {
+            guard let schema: Schema = schemas[relation.schemaName] else { return }
+            let id: String = relation.id.rawValue
+            let number: Int? = relation.hasNumber ? id.split(separator: "#").last.flatMap { Int($0) } : nil
+            let own: Int = oid(id, number: number)
+            var columns: [Attribute] = relation.columns.map(Attribute.init)
+            for (place, column) in relation.columns.enumerated() {
+                var text: String? = column.defaultText
+                if column.identity != nil {
+                    let name: String = "\(relation.localName)_\(column.name)_seq"
+                    append(
+                        Class(
+                            oid("\(id) sequence \(place)"), name, schema, .sequence, [], relation, partner: own,
+                            column: place))
+                    let written: String = SQLText.literal(SQLText.typed(name, in: schema.name))
+                    text = column.identity?.kind == .serial ? "nextval(\(written)::regclass)" : nil
+                }
+                if let text { columns[place].standard = (oid("\(id) default \(place)"), text) }
+                columns[place].comment = relation.columnComments?[column.name]
+                // A view may be proved to have no NULL, but that is no constraint.
+                if relation.schema == nil { columns[place] = columns[place].asPart(keepsComment: true) }
+            }
+            let kind: Class.Kind = relation.schema != nil ? .table : relation.kind == .view ? .view : .materializedView
+            let table: Class = Class(
+                own, relation.localName, schema, kind, columns, relation, partner: kind == .table ? 0 : oid("\(id) rule"))
+            append(table)
+            byID[relation.id] = table
+            for constraint in relation.allConstraints { add(constraint, of: table, relation) }
+            for index in relation.indexes ?? [] {
+                let keys: [SortKey] =
+                    index.keys.isEmpty ? [SortKey(column: -1, descending: false, nullsFirst: false)] : index.keys
+                let described: Index = Index(keys: keys, isUnique: index.isUnique, definition: index.definition)
+                add(described, oid("\(id) index \(index.name)"), index.name, of: table)
+            }
+        }
+
+        private mutating func add(_ constraint: Constraint, of table: Class, _ relation: Relation) {
+            let isKey: Bool = constraint.kind == .primaryKey
+            let key: String = "\(relation.id.rawValue) \(isKey ? "key" : "constraint \(constraint.name)")"
+            let hasNulls: Bool = isKey && relation.schema?.hasNullKeys == true
+            var index: Int = 0
+            if isKey || constraint.kind == .unique {
+                index = oid("\(key) index")
+                let list: String = constraint.columns.map { SQLText.typed(relation.columns[$0].name) }.joined(separator: ", ")
+                let described: Index = Index(
+                    keys: constraint.columns.map { SortKey(column: $0, descending: false, nullsFirst: false) },
+                    isUnique: true, isPrimary: isKey && !hasNulls, hasNullKeys: hasNulls,
+                    definition: "USING btree (\(list))" + (hasNulls ? " NULLS NOT DISTINCT" : ""))
+                add(described, index, constraint.name, of: table)
+            }
+            rules.append(
+                Rule(
+                    oid: oid(key), table: table, constraint: constraint, kind: hasNulls ? .unique : constraint.kind,
+                    index: index))
+        }
+
+        private mutating func add(_ index: Index, _ oid: Int, _ name: String, of table: Class) {
+            let columns: [Attribute] = index.keys.map { key in
+                key.column < 0 ? Attribute(ColumnSchema(name: "expr", type: .text)) : table.columns[key.column].asPart()
+            }
+            append(Class(oid, name, table.schema, .index, columns, table.relation, index: index, partner: table.oid))
+        }
+    }
+}
+
+extension CatalogueObjects.Attribute {
+    /// Only its name and its type.
+    fileprivate func asPart(keepsComment: Bool = false) -> Self {
+        var part: Self = Self(ColumnSchema(name: column.name, type: column.type, modifier: column.modifier))
+        part.comment = keepsComment ? comment : nil
+        return part
+    }
+}
+
+extension CatalogueObjects.Index {
+    var method: String { String(definition.split(separator: " ").dropFirst().first ?? "btree") }
+
+    /// The condition of a partial index.
+    var predicate: String? { definition.firstRange(of: ") WHERE ").map { String(definition[$0.upperBound...]) } }
+
+    /// What stands in the brackets of an index that has no plain columns.
+    var expressions: String? {
+        guard keys[0].column < 0 else { return nil }
+        let end: String.Index =
+            definition.firstRange(of: ") WHERE ")?.lowerBound ?? definition.lastIndex(of: ")") ?? definition.endIndex
+        return String(definition[..<end].drop { $0 != "(" }.dropFirst())
+    }
+}

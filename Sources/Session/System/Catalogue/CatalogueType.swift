@@ -1,0 +1,150 @@
+internal import Dataflow
+internal import SQL
+
+/// A row of `pg_type`.
+final class CatalogueType: Sendable {
+    let oid: Int
+    let name: String
+    /// Itself, or the type of its elements.
+    let scalar: PostgresType
+    let isArray: Bool
+
+    private init(_ scalar: PostgresType, isArray: Bool) {
+        (self.scalar, self.isArray) = (scalar, isArray)
+        (oid, name) = isArray ? (Int(scalar.arrayOID), "_" + scalar.name) : (Int(scalar.oid), scalar.name)
+    }
+
+    static let all: [CatalogueType] =
+        PostgresType.all.map { CatalogueType($0, isArray: false) }
+        + PostgresType.all.filter { $0.arrayOID != 0 }.map { CatalogueType($0, isArray: true) }
+
+    static let byOID: [Int: CatalogueType] = Dictionary(uniqueKeysWithValues: all.map { ($0.oid, $0) })
+
+    static func of(_ column: ColumnSchema) -> CatalogueType { byOID[Int(column.oid)] ?? all[0] }
+
+    var title: String { scalar.title + (isArray ? "[]" : "") }
+    var length: Int { isArray ? -1 : Int(scalar.length) }
+    var isByValue: Bool { (1...8).contains(length) }
+    var isRange: Bool { !isArray && scalar.type.bound != nil }
+    var storage: String { length > 0 || !isArray && scalar.isVector ? "p" : name == "numeric" ? "m" : "x" }
+
+    var alignment: String {
+        if !isArray, [1, 2, 64].contains(length) || name == "uuid" { return length == 2 ? "s" : "c" }
+        let isWide: Bool = scalar.length == 8 || ["interval", "int8range", "tsrange", "tstzrange"].contains(scalar.name)
+        return isWide ? "d" : "i"
+    }
+
+    /// The OID of its collation, or 0.
+    var collation: Int {
+        switch scalar.name {
+        case "text", "varchar", "bpchar": 100
+        case "name": 950
+        default: 0
+        }
+    }
+
+    var element: Int {
+        if isArray { return Int(scalar.oid) }
+        return ["int2vector": 21, "oidvector": 26, "name": 18][name] ?? 0
+    }
+
+    var category: String {
+        if isArray || scalar.isVector { return "A" }
+        if name == "void" || name == "char" { return name == "void" ? "P" : "Z" }
+        switch scalar.type {
+        case .boolean: return "B"
+        case .text, .character: return "S"
+        case .date, .time, .timestamp, .timestamptz: return "D"
+        case .interval: return "T"
+        case .range: return "R"
+        default: return scalar.type.isNumeric ? "N" : "U"
+        }
+    }
+
+    /// The name of one of its functions `in`, `out`, `recv` and `send`. Drivers recognise arrays and ranges by them.
+    func function(_ ending: String) -> String {
+        if isArray || isRange { return (isArray ? "array_" : "range_") + ending }
+        let isJoined: Bool = ["B", "N", "S", "Z", "A"].contains(category) && name != "numeric" || name == "bytea"
+        return name + (isJoined ? "" : "_") + ending
+    }
+
+    /// The OID of its operator class for indexes.
+    var operatorClass: Int { 14_000 + (Self.all.firstIndex { $0 === self } ?? 0) }
+}
+
+/// A row of `pg_proc`.
+struct CatalogueRoutine: Sendable {
+    var oid: Int = 0
+    let name: String
+    /// As in `prokind` and `provolatile`.
+    var kind: String = "f"
+    var volatility: String = "i"
+    var isStrict: Bool = true
+    var returnsSet: Bool = false
+    /// nil stands for any type.
+    let arguments: [CatalogueType?]
+    let result: CatalogueType?
+    var comment: String?
+
+    var argumentsText: String { arguments.map { $0?.title ?? "\"any\"" }.joined(separator: ", ") }
+    var resultText: String { (returnsSet ? "SETOF " : "") + (result?.title ?? "\"any\"") }
+
+    /// The OID that stands for any type.
+    static let anyOID: Int = 2276
+    private static let firstOID: Int = 7_000
+
+    static subscript(oid oid: Int) -> CatalogueRoutine? {
+        oid >= firstOID && oid - firstOID < all.count ? all[oid - firstOID] : nil
+    }
+
+    static let byName: [String: [CatalogueRoutine]] = Dictionary(grouping: all, by: \.name)
+
+    static let all: [CatalogueRoutine] = (ofTypes + ofQueries + ofSystem).enumerated().map { place, routine in
+        var numbered: CatalogueRoutine = routine
+        numbered.oid = firstOID + place
+        return numbered
+    }
+
+    private static func type(_ type: DataType?) -> CatalogueType? { type.flatMap { CatalogueType.byOID[Int($0.oid)] } }
+
+    private static var ofTypes: [CatalogueRoutine] {
+        Set(CatalogueType.all.flatMap { ["in", "out", "recv", "send"].map($0.function) }).sorted().map {
+            CatalogueRoutine(name: $0, arguments: [nil], result: nil, comment: "I/O")
+        }
+    }
+
+    private static var ofQueries: [CatalogueRoutine] {
+        let names: Set<String> = Set(FunctionRegistry.functionNames)
+        var routines: [CatalogueRoutine] = FunctionRegistry.all.filter { names.contains($0.name) }.map {
+            CatalogueRoutine(
+                name: $0.name, isStrict: $0.isStrict, arguments: $0.arguments.map(type), result: type($0.result),
+                comment: $0.documentation)
+        }
+        for template in FunctionRegistry.templates where names.contains(template.name) {
+            let arguments: [DataType?] = template.parameters.map { if case .type(let own) = $0 { own } else { nil } }
+            routines.append(
+                CatalogueRoutine(
+                    name: template.name, arguments: arguments.map(type), result: type(DataType(name: template.result)),
+                    comment: template.documentation))
+        }
+        for function in TableFunctionRegistry.names.flatMap(TableFunctionRegistry.candidates) {
+            routines.append(
+                CatalogueRoutine(
+                    name: function.name, returnsSet: true, arguments: function.arguments.map(type),
+                    result: function.columns.count == 1 ? type(function.columns[0].type) : nil,
+                    comment: function.documentation))
+        }
+        return routines
+            + AggregateCall.Function.allCases.map {
+                CatalogueRoutine(name: $0.rawValue, kind: "a", isStrict: false, arguments: [nil], result: nil)
+            }
+    }
+
+    private static var ofSystem: [CatalogueRoutine] {
+        SystemFunction.all.map {
+            CatalogueRoutine(
+                name: $0.signature.name, volatility: $0.isVolatile ? "v" : "s", isStrict: $0.isStrict,
+                arguments: $0.signature.parameters.map(type), result: CatalogueType.of($0.signature.result))
+        }
+    }
+}
