@@ -69,10 +69,19 @@ extension PostgresType {
     }
 }
 
+extension SQLText {
+    package static var reservedWords: [String] { Token.reserved.sorted() }
+
+    /// The parts of a name such as `sales."Orders"`. nil if it is no such name.
+    package static func parts(of text: String) -> [String]? {
+        names(listed: text, by: ".").flatMap { $0.isEmpty ? nil : $0 }
+    }
+}
+
 extension ColumnSchema {
-    /// Its ``defaultValue`` as SQL.
+    /// Its default as SQL.
     package var defaultText: String? {
-        guard var value: Expression = defaultValue else { return nil }
+        guard var value: Expression = defaultValue ?? drawnDefault else { return nil }
         // The casts of the assignment were not written.
         while case .call(let key, let operands, _) = value, key.hasPrefix("cast_") || key.hasPrefix("numeric_scale(") {
             value = operands[0]

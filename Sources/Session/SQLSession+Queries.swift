@@ -63,6 +63,7 @@ extension SQLSession {
             } catch { throw SessionError(error) }
         }
         let answer = try await queries.run(query, read.query ?? plan.at(clock: read.clock), read.rows)
+        try applyConfigured()
         seen = seen.merging(read.frontier)
         var result = StatementResult(.rows(answer.rows, of: .select))
         result.epoch = read.epoch == .min ? nil : read.epoch

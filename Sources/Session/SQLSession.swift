@@ -58,6 +58,8 @@ package actor SQLSession {
     /// The statement that is running.
     var text = ""
     var transaction: Transaction?
+    /// What `set_config` is asked to do in the running query.
+    var configured: SettingChanges?
     /// Whether a statement outside of a transaction begins an implicit one.
     var beginsImplicitly: Bool = false
     var prepared: Preparations = Preparations()

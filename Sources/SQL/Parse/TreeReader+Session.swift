@@ -95,7 +95,7 @@ extension StatementParser {
 
 extension SQLText {
     /// The names in a list such as `"$user", public`. nil if it is no such list.
-    package static func names(listed text: String) -> [String]? {
+    package static func names(listed text: String, by separator: Unicode.Scalar = ",") -> [String]? {
         var (names, name): ([String], [UInt8]) = ([], [])
         var (isQuoted, isGiven, previous): (Bool, Bool, UInt8) = (false, false, 0)
         for byte in text.utf8 {
@@ -104,7 +104,7 @@ extension SQLText {
                 (isQuoted, isGiven) = (!isQuoted, true)
             } else if isQuoted {
                 name.append(byte)
-            } else if byte == UInt8(ascii: ",") {
+            } else if byte == UInt8(ascii: separator) {
                 guard isGiven else { return nil }
                 names.append(String(decoding: name, as: UTF8.self))
                 (name, isGiven) = ([], false)

@@ -47,6 +47,13 @@ extension Array: Cell where Element: Cell {
     }
 }
 
+/// A value that takes time, and is made only if the query reads its column.
+struct LateCell: Cell {
+    let make: @Sendable () -> String?
+
+    func datum(_ type: DataType) -> Datum { make().datum(type) }
+}
+
 extension ColumnSchema {
     /// `type` is a name of `pg_type`, perhaps with `[]`.
     init(_ name: String, catalogued type: Substring) {

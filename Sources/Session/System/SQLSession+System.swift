@@ -10,13 +10,14 @@ extension SQLSession {
         configured = nil
         guard plan.readsSystem == true else { return (plan, nil) }
         let committed: Catalog = await platform.catalogForQueries()
-        var catalog: Catalog = (transaction?.work.catalog ?? committed).limited(to: rights)
+        var catalog: Catalog = (transaction?.work.catalog ?? committed).limited(to: rights).with(SystemTable.objects)
+        // The node's own schema has the name of the usual user, but is not that user's.
         catalog.searchPath = settings.searchPath.compactMap { name in
             name != "$user" ? name : catalog.namespaces[settings.user]?.name
         }
         let context: SystemContext = SystemContext(
             coordinator: platform.coordinator, queries: queries, rights: rights, catalog: catalog,
-            settings: shownSettings, sessions: connected, own: connection, changes: SettingChanges(shownSettings))
+            settings: shownSettings, sessions: connected, own: connection, prepared: prepared.named, changes: SettingChanges(shownSettings))
         configured = context.changes
         let loan: FunctionLoan = FunctionLoan()
         return (try await context.fill(plan, loan), loan)

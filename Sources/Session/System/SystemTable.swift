@@ -10,14 +10,16 @@ struct SystemTable: Sendable {
 
     let relation: SystemRelation
     let rows: Rows
+    /// The OID that PostgreSQL has for it, if it is a table there.
+    var oid: Int?
 
     /// To add one, add it to the list of its schema.
-    static let all: [SystemTable] = []
+    static let all: [SystemTable] = ofRelations + ofTypes + ofServer + empty + ofStandard
 
     static let byID: [RelationID: SystemTable] = Dictionary(uniqueKeysWithValues: all.map { ($0.relation.id, $0) })
 
     /// What the binder must know of all tables and functions.
-    static let objects: SystemObjects = SystemObjects(relations: all.map(\.relation))
+    static let objects: SystemObjects = SystemObjects(relations: all.map(\.relation), functions: SystemFunction.all.map(\.signature))
 }
 
 extension SystemTable {
@@ -42,6 +44,12 @@ struct SystemContext: Sendable {
     /// With the changes of the session's transaction. Its `shown` relations are those that the client may see.
     let catalog: Catalog
     let settings: SessionSettings
+    let sessions: OpenSessions
+    /// nil over HTTP.
+    let own: OpenSession?
+    let prepared: [String: PreparedStatement]
+    let changes: SettingChanges
+    var memo: CatalogueMemo = CatalogueMemo()
 
     func allows(_ demand: Demand) -> Bool { rights?.allows(demand, in: catalog) ?? true }
 }

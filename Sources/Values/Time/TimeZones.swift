@@ -20,6 +20,8 @@ package enum TimeZones {
         return names
     }()
 
+    package static var allNames: [String] { names.values.sorted() }
+
     /// The zones read so far: at most as many as the directory has names.
     private static let zones = Mutex<[String: TimeZone]>([:])
 

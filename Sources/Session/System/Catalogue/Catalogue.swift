@@ -74,9 +74,10 @@ struct Catalogue: Sendable {
     }
 
     /// The query of a view, as `pg_get_viewdef` gives it.
-    func query(of view: Class) -> String? {
-        guard view.isView, let relation: Relation = view.relation else { return nil }
-        return " \(SQLText.query(of: relation, in: objects.catalog));"
+    func query(of view: Class) -> LateCell {
+        LateCell { [objects] in
+            view.isView ? view.relation.map { " \(SQLText.query(of: $0, in: objects.catalog));" } : nil
+        }
     }
 
     func definition(of index: Class, isQualified: Bool) -> String? {

@@ -102,7 +102,7 @@ final class CatalogueObjects: Sendable {
 
     private init(_ given: Catalog) {
         var catalog: Catalog = given
-        catalog.refusal = nil
+        (catalog.refusal, catalog.searchPath) = (nil, [Namespace.standard])
         var maker: Maker = Maker()
         for namespace in catalog.namespaces.values.sorted(by: { $0.number < $1.number }) {
             let oid: Int = namespace.number == 0 ? 2200 : maker.oid(namespace.id, number: namespace.number)

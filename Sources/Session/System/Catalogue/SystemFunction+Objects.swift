@@ -49,7 +49,7 @@ extension SystemFunction {
         },
         plain("pg_get_expr(text, oid, bool?) text") { _, given in given[0] },
         reading("pg_get_viewdef(any, any?) text") { (seen, given) throws(RowFailure) in
-            try seen.relation(given[0]).flatMap(seen.query)
+            try seen.relation(given[0]).map(seen.query)
         },
         reading("pg_get_indexdef(oid, int4?, bool?) text") { seen, given in
             seen[oid: given[0].whole].flatMap { own -> String? in

@@ -155,7 +155,8 @@ extension Catalogue {
 
     /// Without a schema: whether it may create schemas.
     fileprivate func may(_ role: String?, createIn schema: Namespace?) -> Bool {
-        guard let role else { return context.allows(.right(.create)) }
-        return policy.rights(of: .user(role), now: 0)?.allows(.right(.create)) ?? false
+        let demand: Demand = schema.map { .create(schema: $0.name) } ?? .right(.create)
+        guard let role else { return context.allows(demand) }
+        return policy.rights(of: .user(role), now: 0)?.allows(demand) ?? false
     }
 }

@@ -31,6 +31,7 @@ extension SystemTable {
             oid oid, conname, connamespace oid, conowner oid, conforencoding int4, contoencoding int4, conproc regproc,
             condefault bool
             """),
+        catalogued("pg_cursors", "name text, statement text, is_holdable bool, is_binary bool, is_scrollable bool, creation_time timestamptz"),
         catalogued("pg_db_role_setting", oid: 2964, "setdatabase oid, setrole oid, setconfig text[]"),
         catalogued("pg_default_acl", oid: 826, "oid oid, defaclrole oid, defaclnamespace oid, defaclobjtype char, defaclacl text[]"),
         catalogued("pg_enum", oid: 3501, "oid oid, enumtypid oid, enumsortorder float4, enumlabel"),

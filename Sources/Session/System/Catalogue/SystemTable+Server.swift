@@ -125,7 +125,16 @@ extension SystemTable {
             "pg_stat_ssl",
             "pid int4, ssl bool, version text=, cipher text=, bits int4=, client_dn text=, client_serial numeric=, issuer_dn text="
         ) { $0.context.shownSessions.map { [Int($0.pid), $0.isEncrypted] } },
-        catalogued("pg_timezone_names", "name text, abbrev text=, utc_offset interval, is_dst bool", rows: zones),
+        catalogued(
+            "pg_prepared_statements",
+            """
+            name text, statement text, prepare_time timestamptz=, parameter_types regtype[], from_sql bool=,
+            generic_plans int8=, custom_plans int8=
+            """
+        ) { seen in
+            seen.context.prepared.filter { !$0.key.isEmpty }.map { [$0.key, $0.value.text, $0.value.parameters.map { Int($0.oid) }] }
+        },
+        catalogued("pg_timezone_names", "name text, abbrev text, utc_offset interval, is_dst bool", rows: zones),
     ]
 
     private static let types: [[any Cell]] = CatalogueType.all.map { type in
@@ -199,7 +208,7 @@ extension SystemTable {
             let offset: Int = zone.offset(at: now)
             // It is summer if the clocks are behind in another month of the coming year.
             let isSummer: Bool = (1..<12).contains { (month: Int64) in zone.offset(at: now + month * 2_630_000) < offset }
-            return [zone.name, Datum.interval(Interval(microseconds: Int64(offset) * 1_000_000)), isSummer]
+            return [zone.name, zone.abbreviation(ofOffset: offset), Datum.interval(Interval(microseconds: Int64(offset) * 1_000_000)), isSummer]
         }
     }
 }
