@@ -32,7 +32,8 @@ extension PostgresType {
             return typmod < 4 ? nil : .numeric(NumericModifier(precision: (typmod - 4) >> 16 & 0xFFFF, scale: scale))
         case "interval":
             let (mask, digits): (Int, Int) = (typmod >> 16 & 0x7FFF, min(typmod & 0xFFFF, 6))
-            let fields: [IntervalFields.Field] = TypeNames.intervalFields.filter { mask & Int($0.bit) != 0 }.map(\.field)
+            let fields: [IntervalFields.Field] = TypeNames.intervalFields.filter { mask & Int($0.bit) != 0 }.map(
+                \.field)
             guard mask != 0x7FFF, let first = fields.first, let last = fields.last else { return .fraction(digits) }
             return .fields(IntervalFields(first: first, last: last, digits: digits))
         default: return nil

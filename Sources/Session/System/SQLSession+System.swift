@@ -17,7 +17,8 @@ extension SQLSession {
         }
         let context: SystemContext = SystemContext(
             coordinator: platform.coordinator, queries: queries, rights: rights, catalog: catalog,
-            settings: shownSettings, sessions: connected, own: connection, prepared: prepared.named, changes: SettingChanges(shownSettings))
+            settings: shownSettings, sessions: connected, own: connection, prepared: prepared.named,
+            changes: SettingChanges(shownSettings))
         configured = context.changes
         let loan: FunctionLoan = FunctionLoan()
         return (try await context.fill(plan, loan), loan)

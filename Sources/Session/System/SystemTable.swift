@@ -19,7 +19,8 @@ struct SystemTable: Sendable {
     static let byID: [RelationID: SystemTable] = Dictionary(uniqueKeysWithValues: all.map { ($0.relation.id, $0) })
 
     /// What the binder must know of all tables and functions.
-    static let objects: SystemObjects = SystemObjects(relations: all.map(\.relation), functions: SystemFunction.all.map(\.signature))
+    static let objects: SystemObjects = SystemObjects(
+        relations: all.map(\.relation), functions: SystemFunction.all.map(\.signature))
 }
 
 extension SystemTable {

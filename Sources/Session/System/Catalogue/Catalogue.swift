@@ -101,7 +101,9 @@ struct Catalogue: Sendable {
         return found
     }
 
-    func size(of found: Class) -> PipelineStatus.View? { found.hasRows ? found.relation.flatMap { sizes[$0.name] } : nil }
+    func size(of found: Class) -> PipelineStatus.View? {
+        found.hasRows ? found.relation.flatMap { sizes[$0.name] } : nil
+    }
 
     // MARK: Roles
 

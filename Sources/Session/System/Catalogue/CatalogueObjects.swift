@@ -188,16 +188,11 @@ extension CatalogueObjects {
             }
             let kind: Class.Kind = relation.schema != nil ? .table : relation.kind == .view ? .view : .materializedView
             let table: Class = Class(
-                own, relation.localName, schema, kind, columns, relation, partner: kind == .table ? 0 : oid("\(id) rule"))
+                own, relation.localName, schema, kind, columns, relation,
+                partner: kind == .table ? 0 : oid("\(id) rule"))
             append(table)
             byID[relation.id] = table
             for constraint in relation.allConstraints { add(constraint, of: table, relation) }
-            for index in relation.indexes ?? [] {
-                let keys: [SortKey] =
-                    index.keys.isEmpty ? [SortKey(column: -1, descending: false, nullsFirst: false)] : index.keys
-                let described: Index = Index(keys: keys, isUnique: index.isUnique, definition: index.definition)
-                add(described, oid("\(id) index \(index.name)"), index.name, of: table)
-            }
         }
 
         private mutating func add(_ constraint: Constraint, of table: Class, _ relation: Relation) {
@@ -207,7 +202,8 @@ extension CatalogueObjects {
             var index: Int = 0
             if isKey || constraint.kind == .unique {
                 index = oid("\(key) index")
-                let list: String = constraint.columns.map { SQLText.typed(relation.columns[$0].name) }.joined(separator: ", ")
+                let list: String = constraint.columns.map { SQLText.typed(relation.columns[$0].name) }.joined(
+                    separator: ", ")
                 let described: Index = Index(
                     keys: constraint.columns.map { SortKey(column: $0, descending: false, nullsFirst: false) },
                     isUnique: true, isPrimary: isKey && !hasNulls, hasNullKeys: hasNulls,

@@ -30,7 +30,8 @@ final class CatalogueType: Sendable {
 
     var alignment: String {
         if !isArray, [1, 2, 64].contains(length) || name == "uuid" { return length == 2 ? "s" : "c" }
-        let isWide: Bool = scalar.length == 8 || ["interval", "int8range", "tsrange", "tstzrange"].contains(scalar.name)
+        let isWide: Bool =
+            scalar.length == 8 || ["interval", "int8range", "tsrange", "tstzrange"].contains(scalar.name)
         return isWide ? "d" : "i"
     }
 

@@ -19,7 +19,9 @@ extension SystemFunction {
     private static func each(_ value: Datum, _ type: DataType, _ body: (Datum) throws(RowFailure) -> any Cell)
         throws(RowFailure) -> Datum
     {
-        guard case .array(let parts, _, let starts) = value else { return value.isNull ? .null : try body(value).datum(type) }
+        guard case .array(let parts, _, let starts) = value else {
+            return value.isNull ? .null : try body(value).datum(type)
+        }
         var results: [Datum] = []
         for part in parts { results.append(try each(part, type, body)) }
         return .array(results, type, starts: starts)
@@ -86,11 +88,14 @@ extension SystemFunction {
         plain("pg_options_to_table(text[]) jsonb") { _, given in
             objects(
                 given[0].elements.map { option in
-                    let parts: [Substring] = option.string.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+                    let parts: [Substring] = option.string.split(
+                        separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
                     return Array(zip(["option_name", "option_value"], parts.map { String($0) }))
                 })
         },
-        reading("aclexplode(text[]) jsonb") { seen, given in objects(given[0].elements.flatMap { seen.exploded($0.string) }) },
+        reading("aclexplode(text[]) jsonb") { seen, given in
+            objects(given[0].elements.flatMap { seen.exploded($0.string) })
+        },
     ]
 
     /// An array of objects whose members are texts, as JSON.
@@ -107,9 +112,11 @@ extension SystemFunction {
     }
 
     private static let ofRoutines: [SystemFunction] = [
-        plain("pg_function_is_visible(oid) bool") { _, given in CatalogueRoutine[oid: given[0].whole].map { _ in true } },
+        plain("pg_function_is_visible(oid) bool") { _, given in CatalogueRoutine[oid: given[0].whole].map { _ in true }
+        },
         plain("pg_get_function_result(oid) text") { _, given in CatalogueRoutine[oid: given[0].whole]?.resultText },
-        plain("pg_get_function_arguments(oid) text") { _, given in CatalogueRoutine[oid: given[0].whole]?.argumentsText },
+        plain("pg_get_function_arguments(oid) text") { _, given in CatalogueRoutine[oid: given[0].whole]?.argumentsText
+        },
         plain("pg_get_function_identity_arguments(oid) text") { _, given in
             CatalogueRoutine[oid: given[0].whole]?.argumentsText
         },
@@ -125,7 +132,8 @@ extension SystemFunction {
             "ts_parser", "ts_template",
         ].map { constant("pg_\($0)_is_visible(oid) bool", .boolean(true)) }
         + [
-            "triggerdef", "ruledef", "partkeydef", "partition_constraintdef", "statisticsobjdef", "statisticsobjdef_columns",
+            "triggerdef", "ruledef", "partkeydef", "partition_constraintdef", "statisticsobjdef",
+            "statisticsobjdef_columns",
             "functiondef", "function_sqlbody",
         ].map { constant("pg_get_\($0)(oid, bool?) text", .null) }
         + [
@@ -133,12 +141,14 @@ extension SystemFunction {
             constant("pg_tablespace_location(oid) text", .text("")),
             constant("pg_relation_is_publishable(any) bool", .boolean(false)),
             constant("pg_partition_ancestors(any) regclass[]", .array([], .bigint)),
-            constant("pg_my_temp_schema() oid", .bigint(0)), constant("pg_is_other_temp_schema(oid) bool", .boolean(false)),
+            constant("pg_my_temp_schema() oid", .bigint(0)),
+            constant("pg_is_other_temp_schema(oid) bool", .boolean(false)),
         ]
 
     /// The bytes that shards keep in memory. The log does not count.
     static let ofSizes: [SystemFunction] =
-        ["pg_relation_size(any, text?) int8", "pg_table_size(any) int8", "pg_total_relation_size(any) int8"].map { form in
+        ["pg_relation_size(any, text?) int8", "pg_table_size(any) int8", "pg_total_relation_size(any) int8"].map {
+            form in
             reading(form, needsSizes: true) { (seen, given) throws(RowFailure) in
                 try seen.relation(given[0]).map { seen.size(of: $0)?.bytes ?? 0 }
             }
@@ -146,7 +156,9 @@ extension SystemFunction {
         + ["pg_database_size(any) int8", "pg_tablespace_size(any) int8"].map { form in
             reading(form, needsSizes: true) { seen, _ in seen.classes.compactMap(seen.size).map(\.bytes).reduce(0, +) }
         } + [
-            reading("pg_indexes_size(any) int8") { (seen, given) throws(RowFailure) in try seen.relation(given[0]).map { _ in 0 } },
+            reading("pg_indexes_size(any) int8") { (seen, given) throws(RowFailure) in
+                try seen.relation(given[0]).map { _ in 0 }
+            },
             plain("pg_size_pretty(float8) text") { (_, given) throws(RowFailure) in try pretty(given[0]) },
         ]
 
@@ -165,7 +177,9 @@ extension Catalogue {
     func oid(of given: Datum, as kind: String) throws(RowFailure) -> Int {
         let text: String = given.string
         if let oid: Int = given.givenOID ?? (text == "-" ? 0 : find(text, as: kind)) { return oid }
-        guard let name: String = kind == "regtype" || kind == "regprocedure" ? text : SQLText.parts(of: text)?.joined(separator: ".")
+        guard
+            let name: String = kind == "regtype" || kind == "regprocedure"
+                ? text : SQLText.parts(of: text)?.joined(separator: ".")
         else { throw RowFailure(.invalidName, "invalid name syntax") }
         switch kind {
         case "regclass": throw RowFailure(.undefinedTable, "relation \"\(name)\" does not exist")
@@ -173,7 +187,9 @@ extension Catalogue {
         case "regnamespace": throw RowFailure(.invalidSchemaName, "schema \"\(name)\" does not exist")
         case "regrole": throw RowFailure(.undefinedObject, "role \"\(name)\" does not exist")
         default:
-            guard CatalogueRoutine.byName[name] != nil else { throw RowFailure(.undefinedFunction, "function \"\(name)\" does not exist") }
+            guard CatalogueRoutine.byName[name] != nil else {
+                throw RowFailure(.undefinedFunction, "function \"\(name)\" does not exist")
+            }
             throw RowFailure(.ambiguousFunction, "more than one function named \"\(name)\"")
         }
     }
@@ -192,9 +208,12 @@ extension Catalogue {
         case "regnamespace": return parts.isEmpty ? objects.schemas.first { $0.name == name }?.oid : nil
         case "regrole": return parts.isEmpty ? role(titled: name).map(Self.oid) : nil
         default:
-            var found: [CatalogueRoutine] = parts.allSatisfy { $0 == "pg_catalog" } ? CatalogueRoutine.byName[name] ?? [] : []
+            var found: [CatalogueRoutine] =
+                parts.allSatisfy { $0 == "pg_catalog" } ? CatalogueRoutine.byName[name] ?? [] : []
             if kind == "regprocedure" {
-                let types: [Int?] = text.dropFirst(head.count + 1).dropLast().split(separator: ",").map { find(String($0), as: "regtype") }
+                let types: [Int?] = text.dropFirst(head.count + 1).dropLast().split(separator: ",").map {
+                    find(String($0), as: "regtype")
+                }
                 found = found.filter { $0.arguments.map { $0?.oid } == types }
             }
             return found.count == 1 ? found[0].oid : nil
@@ -219,7 +238,8 @@ extension Catalogue {
         case "pg_namespace": objects.schemas.first { $0.oid == oid }?.comment
         case "pg_constraint": objects.rulesByOID[oid].flatMap { shows($0) ? $0.constraint.comment : nil }
         case "pg_proc": CatalogueRoutine[oid: oid]?.comment
-        case nil: ["pg_class", "pg_namespace", "pg_constraint", "pg_proc"].compactMap { comment(on: oid, in: $0) }.first
+        case nil:
+            ["pg_class", "pg_namespace", "pg_constraint", "pg_proc"].compactMap { comment(on: oid, in: $0) }.first
         default: nil
         }
     }

@@ -17,11 +17,14 @@ extension SystemFunction {
             let named: [String] = context.schemasInPath
             return given[0].isTrue && !named.contains("pg_catalog") ? ["pg_catalog"] + named : named
         },
-        plain("version() text") { context, _ in "PostgreSQL \(context.settings.text(of: "server_version") ?? "") on Linux, 64-bit" },
+        plain("version() text") { context, _ in
+            "PostgreSQL \(context.settings.text(of: "server_version") ?? "") on Linux, 64-bit"
+        },
         plain("current_setting(text, bool?) text") { (context, given) throws(RowFailure) in
             let value: String? = context.changes.settings.text(of: given[0].string)
             guard value != nil || given.last?.isTrue == true else {
-                throw RowFailure(.undefinedObject, "unrecognized configuration parameter \"\(given[0].string.prefix(200))\"")
+                throw RowFailure(
+                    .undefinedObject, "unrecognized configuration parameter \"\(given[0].string.prefix(200))\"")
             }
             return value
         },
@@ -31,7 +34,9 @@ extension SystemFunction {
         constant("pg_is_in_recovery() bool", .boolean(false)),
         constant("pg_listening_channels() text[]", .array([], .text)),
         constant("getdatabaseencoding() name", .text("UTF8")),
-        plain("pg_encoding_to_char(int4) name") { _, given in given[0].whole == 6 ? "UTF8" : given[0].whole == 0 ? "SQL_ASCII" : "" },
+        plain("pg_encoding_to_char(int4) name") { _, given in
+            given[0].whole == 6 ? "UTF8" : given[0].whole == 0 ? "SQL_ASCII" : ""
+        },
         plain("pg_char_to_encoding(name) int4") { _, given in
             let numbers: [String: Int] = ["UTF8": 6, "UTF-8": 6, "SQL_ASCII": 0]
             return numbers[given[0].string.uppercased()] ?? -1
@@ -39,7 +44,8 @@ extension SystemFunction {
     ]
 
     private static let effects: [SystemFunction] = [
-        plain("set_config(text, text, bool) text", isStrict: false, isVolatile: true) { (context, given) throws(RowFailure) in
+        plain("set_config(text, text, bool) text", isStrict: false, isVolatile: true) {
+            (context, given) throws(RowFailure) in
             try context.changes.add((given[0].string, given[1].isNull ? nil : given[1].string, given[2].isTrue))
         },
         plain("pg_cancel_backend(int8) bool", isVolatile: true) { (context, given) throws(RowFailure) in
@@ -57,8 +63,11 @@ extension SystemFunction {
         right("has_table_privilege", 2, onRelation), right("has_any_column_privilege", 2, onRelation),
         right("has_column_privilege", 3, onRelation), right("has_sequence_privilege", 2, onRelation),
         right("has_schema_privilege", 2) { (seen, role, object, word) throws(RowFailure) in
-            let oid: Int = try seen.oid(of: object.givenOID == nil ? .text(SQLText.identifier(object.string)) : object, as: "regnamespace")
-            guard let schema: CatalogueObjects.Schema = seen.objects.schemas.first(where: { $0.oid == oid }) else { return nil }
+            let oid: Int = try seen.oid(
+                of: object.givenOID == nil ? .text(SQLText.identifier(object.string)) : object, as: "regnamespace")
+            guard let schema: CatalogueObjects.Schema = seen.objects.schemas.first(where: { $0.oid == oid }) else {
+                return nil
+            }
             guard word == "CREATE" else { return try known(word, "USAGE") }
             return seen.objects.catalog.namespaces[schema.name].map { seen.may(role, createIn: $0) } ?? false
         },
@@ -80,7 +89,8 @@ extension SystemFunction {
     ]
 
     /// Whether a role has a right on an object. The role nil is the client itself.
-    private typealias Test = @Sendable (Catalogue, _ role: String?, _ object: Datum, _ word: String) throws(RowFailure) -> Bool?
+    private typealias Test =
+        @Sendable (Catalogue, _ role: String?, _ object: Datum, _ word: String) throws(RowFailure) -> Bool?
 
     /// `count` is the number of arguments without the user. The last one lists rights, of which one is enough.
     private static func right(_ name: String, _ count: Int, _ test: @escaping Test) -> SystemFunction {
@@ -91,13 +101,18 @@ extension SystemFunction {
                 if role == nil { return Datum.null }
                 if role == seen.context.rights?.user ?? Access.admin { role = nil }
                 guard role.map({ $0 == Access.everybody || seen.context.allows(.member($0)) }) ?? true else {
-                    throw RowFailure(.insufficientPrivilege, "permission denied: only an administrator sees the rights of others")
+                    throw RowFailure(
+                        .insufficientPrivilege, "permission denied: only an administrator sees the rights of others")
                 }
             }
             var isAllowed: Bool = false
-            for part in given[given.count - 1].string.uppercased().split(separator: ",", omittingEmptySubsequences: false) {
+            for part in given[given.count - 1].string.uppercased().split(
+                separator: ",", omittingEmptySubsequences: false)
+            {
                 let word: String = String(part.split(separator: " ").first ?? "")
-                guard let found: Bool = try test(seen, role, given[given.count - count], word) else { return Datum.null }
+                guard let found: Bool = try test(seen, role, given[given.count - count], word) else {
+                    return Datum.null
+                }
                 isAllowed = isAllowed || found
             }
             return isAllowed
@@ -105,23 +120,34 @@ extension SystemFunction {
     }
 
     private static func known(_ word: String, _ wanted: String) throws(RowFailure) -> Bool {
-        guard word == wanted else { throw RowFailure(.invalidParameterValue, "unrecognized privilege type: \"\(word)\"") }
+        guard word == wanted else {
+            throw RowFailure(.invalidParameterValue, "unrecognized privilege type: \"\(word)\"")
+        }
         return true
     }
 
-    private static func onRelation(_ seen: Catalogue, _ role: String?, _ object: Datum, _ word: String) throws(RowFailure) -> Bool? {
+    private static func onRelation(_ seen: Catalogue, _ role: String?, _ object: Datum, _ word: String)
+        throws(RowFailure) -> Bool?
+    {
         guard let found: Catalogue.Class = try seen.relation(object) else { return nil }
-        let rights: [String: Right] = ["SELECT": .select, "USAGE": .insert, "INSERT": .insert, "UPDATE": .update, "DELETE": .delete, "TRUNCATE": .delete]
+        let rights: [String: Right] = [
+            "SELECT": .select, "USAGE": .insert, "INSERT": .insert, "UPDATE": .update, "DELETE": .delete,
+            "TRUNCATE": .delete,
+        ]
         let right: Right? = rights[word]
         if right == nil, word != "TRIGGER" { _ = try known(word, "REFERENCES") }
         guard let relation: Relation = found.relation else { return right == .select }
         guard let right else {
             guard let role else { return seen.context.allows(.own(relation.id)) }
-            return !seen.policy.access.closure(of: [role]).isDisjoint(with: [Access.admin, relation.owner ?? Access.admin])
+            return !seen.policy.access.closure(of: [role]).isDisjoint(with: [
+                Access.admin, relation.owner ?? Access.admin,
+            ])
         }
         guard right == .select || relation.schema != nil else { return false }
         if let role { return seen.policy.has(role, right, on: relation.id) }
-        return seen.context.allows(right == .select ? .read(relation.id) : .write(topic: relation.schema?.topic ?? "", deletes: right == .delete))
+        return seen.context.allows(
+            right == .select
+                ? .read(relation.id) : .write(topic: relation.schema?.topic ?? "", deletes: right == .delete))
     }
 }
 
@@ -129,14 +155,18 @@ extension SystemContext {
     /// The schemas of the search path that exist.
     var schemasInPath: [String] {
         var seen: Set<String> = []
-        return catalog.searchPath.filter { (catalog.namespaces[$0] != nil || Namespace.system.contains($0)) && seen.insert($0).inserted }
+        return catalog.searchPath.filter {
+            (catalog.namespaces[$0] != nil || Namespace.system.contains($0)) && seen.insert($0).inserted
+        }
     }
 
     /// false if this node has no such session.
     fileprivate func ask(_ request: OpenSession.Request, of pid: Int) throws(RowFailure) -> Bool {
         guard let session: OpenSession = Int32(exactly: pid).flatMap({ sessions[pid: $0] }) else { return false }
         guard allows(.be(session.user)) || allows(.right(.operate)) else {
-            throw RowFailure(.insufficientPrivilege, "permission denied: the session is another user's, and this needs the role operator")
+            throw RowFailure(
+                .insufficientPrivilege,
+                "permission denied: the session is another user's, and this needs the role operator")
         }
         session.ask(request)
         return true
@@ -147,7 +177,8 @@ extension Catalogue {
     /// The role with a name or an OID. nil if no role has that OID.
     fileprivate func role(_ given: Datum) throws(RowFailure) -> String? {
         if case .bigint(let oid) = given { return roles[Int(oid)] }
-        guard let found: String = given.string == Access.everybody ? Access.everybody : role(titled: given.string) else {
+        guard let found: String = given.string == Access.everybody ? Access.everybody : role(titled: given.string)
+        else {
             throw RowFailure(.undefinedObject, "role \"\(given.string)\" does not exist")
         }
         return found

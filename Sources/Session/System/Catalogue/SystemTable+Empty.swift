@@ -17,7 +17,9 @@ extension SystemTable {
             oid oid, amopfamily oid, amoplefttype oid, amoprighttype oid, amopstrategy int2, amoppurpose char,
             amopopr oid, amopmethod oid, amopsortfamily oid
             """),
-        catalogued("pg_amproc", oid: 2603, "oid oid, amprocfamily oid, amproclefttype oid, amprocrighttype oid, amprocnum int2, amproc regproc"),
+        catalogued(
+            "pg_amproc", oid: 2603,
+            "oid oid, amprocfamily oid, amproclefttype oid, amprocrighttype oid, amprocnum int2, amproc regproc"),
         catalogued("pg_available_extensions", "name, default_version text, installed_version text, comment text"),
         catalogued(
             "pg_available_extension_versions",
@@ -31,18 +33,27 @@ extension SystemTable {
             oid oid, conname, connamespace oid, conowner oid, conforencoding int4, contoencoding int4, conproc regproc,
             condefault bool
             """),
-        catalogued("pg_cursors", "name text, statement text, is_holdable bool, is_binary bool, is_scrollable bool, creation_time timestamptz"),
+        catalogued(
+            "pg_cursors",
+            "name text, statement text, is_holdable bool, is_binary bool, is_scrollable bool, creation_time timestamptz"
+        ),
         catalogued("pg_db_role_setting", oid: 2964, "setdatabase oid, setrole oid, setconfig text[]"),
-        catalogued("pg_default_acl", oid: 826, "oid oid, defaclrole oid, defaclnamespace oid, defaclobjtype char, defaclacl text[]"),
+        catalogued(
+            "pg_default_acl", oid: 826,
+            "oid oid, defaclrole oid, defaclnamespace oid, defaclobjtype char, defaclacl text[]"),
         catalogued("pg_enum", oid: 3501, "oid oid, enumtypid oid, enumsortorder float4, enumlabel"),
-        catalogued("pg_event_trigger", oid: 3466, "oid oid, evtname, evtevent, evtowner oid, evtfoid oid, evtenabled char, evttags text[]"),
+        catalogued(
+            "pg_event_trigger", oid: 3466,
+            "oid oid, evtname, evtevent, evtowner oid, evtfoid oid, evtenabled char, evttags text[]"),
         catalogued(
             "pg_extension", oid: 3079,
             """
             oid oid, extname, extowner oid, extnamespace oid, extrelocatable bool, extversion text, extconfig oid[],
             extcondition text[]
             """),
-        catalogued("pg_foreign_data_wrapper", oid: 2328, "oid oid, fdwname, fdwowner oid, fdwhandler oid, fdwvalidator oid, fdwacl text[], fdwoptions text[]"),
+        catalogued(
+            "pg_foreign_data_wrapper", oid: 2328,
+            "oid oid, fdwname, fdwowner oid, fdwhandler oid, fdwvalidator oid, fdwacl text[], fdwoptions text[]"),
         catalogued(
             "pg_foreign_server", oid: 1417,
             """
@@ -50,7 +61,8 @@ extension SystemTable {
             """),
         catalogued("pg_foreign_table", oid: 3118, "ftrelid oid, ftserver oid, ftoptions text[]"),
         catalogued("pg_inherits", oid: 2611, "inhrelid oid, inhparent oid, inhseqno int4, inhdetachpending bool"),
-        catalogued("pg_init_privs", oid: 3394, "objoid oid, classoid oid, objsubid int4, privtype char, initprivs text[]"),
+        catalogued(
+            "pg_init_privs", oid: 3394, "objoid oid, classoid oid, objsubid int4, privtype char, initprivs text[]"),
         catalogued("pg_largeobject", oid: 2613, "loid oid, pageno int4, data bytea"),
         catalogued("pg_largeobject_metadata", oid: 2995, "oid oid, lomowner oid, lomacl text[]"),
         catalogued(
@@ -75,7 +87,9 @@ extension SystemTable {
             partrelid oid, partstrat char, partnatts int2, partdefid oid, partattrs int2vector, partclass oidvector,
             partcollation oidvector, partexprs text
             """),
-        catalogued("pg_policies", "schemaname, tablename, policyname, permissive text, roles name[], cmd text, qual text, with_check text"),
+        catalogued(
+            "pg_policies",
+            "schemaname, tablename, policyname, permissive text, roles name[], cmd text, qual text, with_check text"),
         catalogued(
             "pg_policy", oid: 3256,
             """
@@ -90,7 +104,8 @@ extension SystemTable {
             pubtruncate bool, pubviaroot bool
             """),
         catalogued("pg_publication_namespace", oid: 6237, "oid oid, pnpubid oid, pnnspid oid"),
-        catalogued("pg_publication_rel", oid: 6106, "oid oid, prpubid oid, prrelid oid, prqual text, prattrs int2vector"),
+        catalogued(
+            "pg_publication_rel", oid: 6106, "oid oid, prpubid oid, prrelid oid, prqual text, prattrs int2vector"),
         catalogued("pg_publication_tables", "pubname, schemaname, tablename, attnames name[], rowfilter text"),
         catalogued(
             "pg_replication_slots",
@@ -101,7 +116,9 @@ extension SystemTable {
             """),
         catalogued("pg_rules", "schemaname, tablename, rulename, definition text"),
         catalogued("pg_seclabel", oid: 3596, "objoid oid, classoid oid, objsubid int4, provider text, label text"),
-        catalogued("pg_shdepend", oid: 1214, "dbid oid, classid oid, objid oid, objsubid int4, refclassid oid, refobjid oid, deptype char"),
+        catalogued(
+            "pg_shdepend", oid: 1214,
+            "dbid oid, classid oid, objid oid, objsubid int4, refclassid oid, refobjid oid, deptype char"),
         catalogued("pg_shdescription", oid: 2396, "objoid oid, classoid oid, description text"),
         catalogued(
             "pg_statistic_ext", oid: 3381,
@@ -132,14 +149,17 @@ extension SystemTable {
             """),
         catalogued("pg_ts_config", oid: 3602, "oid oid, cfgname, cfgnamespace oid, cfgowner oid, cfgparser oid"),
         catalogued("pg_ts_config_map", oid: 3603, "mapcfg oid, maptokentype int4, mapseqno int4, mapdict oid"),
-        catalogued("pg_ts_dict", oid: 3600, "oid oid, dictname, dictnamespace oid, dictowner oid, dicttemplate oid, dictinitoption text"),
+        catalogued(
+            "pg_ts_dict", oid: 3600,
+            "oid oid, dictname, dictnamespace oid, dictowner oid, dicttemplate oid, dictinitoption text"),
         catalogued(
             "pg_ts_parser", oid: 3601,
             """
             oid oid, prsname, prsnamespace oid, prsstart regproc, prstoken regproc, prsend regproc, prsheadline regproc,
             prslextype regproc
             """),
-        catalogued("pg_ts_template", oid: 3764, "oid oid, tmplname, tmplnamespace oid, tmplinit regproc, tmpllexize regproc"),
+        catalogued(
+            "pg_ts_template", oid: 3764, "oid oid, tmplname, tmplnamespace oid, tmplinit regproc, tmpllexize regproc"),
         catalogued("pg_user_mapping", oid: 1418, "oid oid, umuser oid, umserver oid, umoptions text[]"),
         catalogued("pg_user_mappings", "umid oid, srvid oid, srvname, umuser oid, usename, umoptions text[]"),
     ]

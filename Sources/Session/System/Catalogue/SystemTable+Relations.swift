@@ -92,7 +92,9 @@ extension SystemTable {
         ) { seen in
             seen.sequences.map {
                 let owner: String = seen.title(ofRole: $0.own.relation?.owner)
-                return [$0.own.schema.name, $0.own.name, owner, $0.type.oid, $0.identity.start, $0.most, $0.identity.step]
+                return [
+                    $0.own.schema.name, $0.own.name, owner, $0.type.oid, $0.identity.start, $0.most, $0.identity.step,
+                ]
             }
         },
         catalogued("pg_stat_user_tables", counters, rows: statistics),
@@ -103,7 +105,11 @@ extension SystemTable {
             relid oid, indexrelid oid, schemaname, relname, indexrelname, idx_scan int8=, idx_tup_read int8=,
             idx_tup_fetch int8=
             """
-        ) { $0.classes.filter { $0.kind == .index }.map { [$0.partner, $0.oid, $0.schema.name, $0.relation?.localName, $0.name] } },
+        ) {
+            $0.classes.filter { $0.kind == .index }.map {
+                [$0.partner, $0.oid, $0.schema.name, $0.relation?.localName, $0.name]
+            }
+        },
     ]
 
     static let (classOID, constraintOID): (Int, Int) = (1259, 2606)
@@ -118,7 +124,9 @@ extension SystemTable {
         for rule in seen.rules {
             if rule.kind == .check { checks[rule.table.oid, default: 0] += 1 }
             // PostgreSQL has triggers for foreign keys, and psql asks for these keys only if there are triggers.
-            if let target: Catalogue.Class = seen[id: rule.constraint.target] { linked.formUnion([rule.table.oid, target.oid]) }
+            if let target: Catalogue.Class = seen[id: rule.constraint.target] {
+                linked.formUnion([rule.table.oid, target.oid])
+            }
         }
         return seen.classes.map { own in
             let size: PipelineStatus.View? = seen.size(of: own)
@@ -140,9 +148,13 @@ extension SystemTable {
         var rows: [[any Cell]] = []
         for own in seen.classes {
             for (place, attribute) in own.columns.enumerated() {
-                let (type, kind): (CatalogueType, ColumnSchema.Identity.Kind?) = (attribute.type, attribute.column.identity?.kind)
+                let (type, kind): (CatalogueType, ColumnSchema.Identity.Kind?) = (
+                    attribute.type, attribute.column.identity?.kind
+                )
                 let identity: String = kind == .always ? "a" : kind == .byDefault ? "d" : ""
-                let (number, dimensions, typmod): (Int, Int, Int) = (place + 1, type.isArray ? 1 : 0, Int(attribute.column.typmod))
+                let (number, dimensions, typmod): (Int, Int, Int) = (
+                    place + 1, type.isArray ? 1 : 0, Int(attribute.column.typmod)
+                )
                 let (isFirm, hasDefault): (Bool, Bool) = (!attribute.column.isNullable, attribute.standard != nil)
                 rows.append([
                     own.oid, attribute.column.name, type.oid, type.length, number, dimensions, typmod, type.isByValue,
@@ -169,7 +181,9 @@ extension SystemTable {
             guard let index: CatalogueObjects.Index = own.index else { return nil }
             let numbers: [Int] = index.keys.map { $0.column + 1 }
             let options: [Int] = index.keys.map { ($0.descending ? 1 : 0) + ($0.nullsFirst ? 2 : 0) }
-            let (collations, classes): ([Int], [Int]) = (own.columns.map(\.type.collation), own.columns.map(\.type.operatorClass))
+            let (collations, classes): ([Int], [Int]) = (
+                own.columns.map(\.type.collation), own.columns.map(\.type.operatorClass)
+            )
             return [
                 own.oid, own.partner, numbers.count, numbers.count, index.isUnique, index.hasNullKeys, index.isPrimary,
                 numbers, collations, classes, options, index.expressions, index.predicate,
@@ -184,10 +198,13 @@ extension SystemTable {
         return seen.rules.map { rule in
             let (constraint, isForeign): (Constraint, Bool) = (rule.constraint, rule.kind == .foreignKey)
             let (onUpdate, onDelete, match): (String, String, String) =
-                isForeign ? (actions[constraint.onUpdate] ?? "a", actions[constraint.onDelete] ?? "a", "s") : (" ", " ", " ")
+                isForeign
+                ? (actions[constraint.onUpdate] ?? "a", actions[constraint.onDelete] ?? "a", "s") : (" ", " ", " ")
             let own: [Int]? = constraint.columns.isEmpty ? nil : constraint.columns.map { $0 + 1 }
             let others: [Int]? = isForeign ? constraint.targetColumns.map { $0 + 1 } : nil
-            let (index, target): (Int, Int) = (referenced[rule.oid]?.index ?? rule.index, seen[id: constraint.target]?.oid ?? 0)
+            let (index, target): (Int, Int) = (
+                referenced[rule.oid]?.index ?? rule.index, seen[id: constraint.target]?.oid ?? 0
+            )
             let isOwn: Bool = rule.kind != .check
             return [
                 rule.oid, constraint.name, rule.table.schema.oid, kinds[rule.kind], constraint.isDeferrable,
@@ -295,7 +312,7 @@ extension Catalogue {
 extension CatalogueObjects.Class {
     fileprivate var hasIndex: Bool {
         guard hasRows, let relation else { return false }
-        return relation.indexes != nil || kind == .table && !relation.key.isEmpty
+        return kind == .table && !relation.key.isEmpty
             || relation.constraints?.contains { $0.kind == .unique } == true
     }
 }

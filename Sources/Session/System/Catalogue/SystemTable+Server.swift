@@ -38,7 +38,8 @@ extension SystemTable {
             protrftypes oid[]=, prosrc text, probin text=, prosqlbody text=, proconfig text[]=, proacl text[]=
             """, rows: routines),
         catalogued(
-            "pg_cast", oid: 2605, "oid oid, castsource oid, casttarget oid, castfunc oid=0, castcontext char, castmethod char=f",
+            "pg_cast", oid: 2605,
+            "oid oid, castsource oid, casttarget oid, castfunc oid=0, castcontext char, castmethod char=f",
             rows: casts),
         catalogued("pg_am", oid: 2601, "oid oid, amname, amhandler regproc=0, amtype char") { _ in
             accessMethods.map { [$0.value, $0.key, $0.key == "heap" ? "t" : "i"] }
@@ -56,7 +57,12 @@ extension SystemTable {
             oid oid, collname, collnamespace oid=11, collowner oid=10, collprovider char, collisdeterministic bool=t,
             collencoding int4=-1, collcollate text, collctype text, colliculocale text=, collversion text=
             """
-        ) { _ in [[100, "default", "d", Datum.null, Datum.null], [950, "C", "c", "C", "C"], [951, "POSIX", "c", "POSIX", "POSIX"]] },
+        ) { _ in
+            [
+                [100, "default", "d", Datum.null, Datum.null], [950, "C", "c", "C", "C"],
+                [951, "POSIX", "c", "POSIX", "POSIX"],
+            ]
+        },
         catalogued(
             "pg_language", oid: 2612,
             """
@@ -64,7 +70,8 @@ extension SystemTable {
             laninline oid=0, lanvalidator oid=0, lanacl text[]=
             """
         ) { _ in [[]] },
-        catalogued("pg_keywords", "word text, catcode char=R, barelabel bool=, catdesc text=reserved, baredesc text=") { _ in
+        catalogued("pg_keywords", "word text, catcode char=R, barelabel bool=, catdesc text=reserved, baredesc text=") {
+            _ in
             SQLText.reservedWords.map { [$0] }
         },
     ]
@@ -79,7 +86,8 @@ extension SystemTable {
             """
         ) { _ in [[Catalogue.databaseOID, Catalogue.database]] },
         catalogued(
-            "pg_tablespace", oid: 1213, "oid oid=1663, spcname=pg_default, spcowner oid=10, spcacl text[]=, spcoptions text[]="
+            "pg_tablespace", oid: 1213,
+            "oid oid=1663, spcname=pg_default, spcowner oid=10, spcacl text[]=, spcoptions text[]="
         ) { _ in [[]] },
         catalogued(
             "pg_roles", key: [12],
@@ -103,7 +111,8 @@ extension SystemTable {
             passwd text=********, valuntil timestamptz=, useconfig text[]=
             """
         ) { $0.described.filter(\.canLogIn).map { [$0.title, $0.oid, $0.isAdmin] } },
-        catalogued("pg_auth_members", oid: 1261, "roleid oid, member oid, grantor oid=10, admin_option bool=f") { seen in
+        catalogued("pg_auth_members", oid: 1261, "roleid oid, member oid, grantor oid=10, admin_option bool=f") {
+            seen in
             seen.described.flatMap { role in role.groups.map { group -> [any Cell] in [group, role.oid] } }
         },
         catalogued(
@@ -132,7 +141,9 @@ extension SystemTable {
             generic_plans int8=, custom_plans int8=
             """
         ) { seen in
-            seen.context.prepared.filter { !$0.key.isEmpty }.map { [$0.key, $0.value.text, $0.value.parameters.map { Int($0.oid) }] }
+            seen.context.prepared.filter { !$0.key.isEmpty }.map {
+                [$0.key, $0.value.text, $0.value.parameters.map { Int($0.oid) }]
+            }
         },
         catalogued("pg_timezone_names", "name text, abbrev text, utc_offset interval, is_dst bool", rows: zones),
     ]
@@ -143,7 +154,8 @@ extension SystemTable {
         let array: Int = type.isArray ? 0 : Int(type.scalar.arrayOID)
         let functions: [Int?] = ["in", "out", "recv", "send"].map { CatalogueRoutine.byName[type.function($0)]?[0].oid }
         return [
-            type.oid, type.name, type.length, type.isByValue, kind, type.category, isPreferred, ",", type.element, array,
+            type.oid, type.name, type.length, type.isByValue, kind, type.category, isPreferred, ",", type.element,
+            array,
             functions[0], functions[1], functions[2], functions[3], type.alignment, type.storage, type.collation,
         ]
     }
@@ -178,15 +190,22 @@ extension SystemTable {
         func plain(_ text: String) -> String {
             let digits: Substring = text.prefix(while: \.isNumber)
             let units: [Substring: Int] = ["ms": 1, "s": 1000, "min": 60_000, "h": 3_600_000, "d": 86_400_000]
-            guard let number: Int32 = Int32(digits), let unit: Int = units[text.dropFirst(digits.count)] else { return text }
+            guard let number: Int32 = Int32(digits), let unit: Int = units[text.dropFirst(digits.count)] else {
+                return text
+            }
             return String(Int(number) * unit)
         }
         return Setting.all.map { setting in
             let unit: String? = setting.name.hasSuffix("_timeout") ? "ms" : nil
             let texts: [String] = [seen.context.settings, first].map(setting.text).map { unit == nil ? $0 : plain($0) }
-            let (context, source): (String, String) = (setting.change == nil ? "internal" : "user", texts[0] == texts[1] ? "default" : "session")
+            let (context, source): (String, String) = (
+                setting.change == nil ? "internal" : "user", texts[0] == texts[1] ? "default" : "session"
+            )
             let choices: [String]? = setting.kind == .enum ? setting.choices : nil
-            return [setting.name, texts[0], unit, setting.summary, context, setting.kind.rawValue, source, choices, texts[1], texts[1]]
+            return [
+                setting.name, texts[0], unit, setting.summary, context, setting.kind.rawValue, source, choices,
+                texts[1], texts[1],
+            ]
         }
     }
 
@@ -207,8 +226,12 @@ extension SystemTable {
         return TimeZones.allNames.compactMap(TimeZones.named).map { zone in
             let offset: Int = zone.offset(at: now)
             // It is summer if the clocks are behind in another month of the coming year.
-            let isSummer: Bool = (1..<12).contains { (month: Int64) in zone.offset(at: now + month * 2_630_000) < offset }
-            return [zone.name, zone.abbreviation(ofOffset: offset), Datum.interval(Interval(microseconds: Int64(offset) * 1_000_000)), isSummer]
+            let isSummer: Bool = (1..<12).contains { (month: Int64) in zone.offset(at: now + month * 2_630_000) < offset
+            }
+            return [
+                zone.name, zone.abbreviation(ofOffset: offset),
+                Datum.interval(Interval(microseconds: Int64(offset) * 1_000_000)), isSummer,
+            ]
         }
     }
 }
@@ -222,13 +245,19 @@ extension SystemContext {
 
 extension Catalogue {
     /// Of a role that is only an owner, a client learns no more than the name.
-    fileprivate var described: [(oid: Int, title: String, isAdmin: Bool, canLogIn: Bool, connections: Int, groups: [Int])] {
+    fileprivate var described:
+        [(oid: Int, title: String, isAdmin: Bool, canLogIn: Bool, connections: Int, groups: [Int])]
+    {
         roles.map { oid, name in
-            let isKnown: Bool = name == Access.admin || context.rights.map { $0.mayDoAll || $0.roles.contains(name) } ?? true
+            let isKnown: Bool =
+                name == Access.admin || context.rights.map { $0.mayDoAll || $0.roles.contains(name) } ?? true
             let role: Role? = isKnown ? policy.access[role: name] : nil
             let isAdmin: Bool = isKnown && policy.access.closure(of: [name]).contains(Access.admin)
             let groups: [Int] = role?.memberOf.map(Self.oid) ?? []
-            return (oid, title(ofRole: name), isAdmin, role?.canLogIn ?? (name == context.rights?.user), role?.limits[.connections] ?? -1, groups)
+            return (
+                oid, title(ofRole: name), isAdmin, role?.canLogIn ?? (name == context.rights?.user),
+                role?.limits[.connections] ?? -1, groups
+            )
         }
     }
 }

@@ -19,7 +19,11 @@ extension SystemTable {
             user_defined_type_catalog=, user_defined_type_schema=, user_defined_type_name=, is_insertable_into varchar,
             is_typed varchar=NO, commit_action varchar=
             """
-        ) { $0.classes.filter(\.hasRows).map { [$0.schema.name, $0.name, $0.isView ? "VIEW" : "BASE TABLE", $0.isWritable] } },
+        ) {
+            $0.classes.filter(\.hasRows).map {
+                [$0.schema.name, $0.name, $0.isView ? "VIEW" : "BASE TABLE", $0.isWritable]
+            }
+        },
         standard(
             "columns",
             """
@@ -75,7 +79,9 @@ extension SystemTable {
         ) { seen in
             seen.sequences.filter { $0.identity.kind == .serial }.map {
                 let bits: Int = $0.type.length * 8
-                return [$0.own.schema.name, $0.own.name, $0.type.title, bits, $0.identity.start, $0.most, $0.identity.step]
+                return [
+                    $0.own.schema.name, $0.own.name, $0.type.title, bits, $0.identity.start, $0.most, $0.identity.step,
+                ]
             }
         },
         standard("table_privileges", privilege, rows: privileges),
@@ -113,8 +119,12 @@ extension SystemTable {
             event_object_schema, event_object_table, action_order int4, action_condition varchar, action_statement varchar,
             action_orientation varchar, action_timing varchar, created timestamptz
             """),
-        standard("domains", "domain_catalog, domain_schema, domain_name, data_type varchar, domain_default varchar, udt_name"),
-        standard("column_privileges", "grantor, grantee, \(table), column_name, privilege_type varchar, is_grantable varchar"),
+        standard(
+            "domains", "domain_catalog, domain_schema, domain_name, data_type varchar, domain_default varchar, udt_name"
+        ),
+        standard(
+            "column_privileges", "grantor, grantee, \(table), column_name, privilege_type varchar, is_grantable varchar"
+        ),
     ]
 
     private static let table: String = "table_catalog=dataprism, table_schema, table_name"
@@ -122,7 +132,9 @@ extension SystemTable {
     private static let privilege: String =
         "grantor, grantee, \(table), privilege_type varchar, is_grantable varchar, with_hierarchy varchar"
 
-    private static func standard(_ name: String, _ columns: String, rows: (@Sendable (Catalogue) -> [[any Cell]])? = nil)
+    private static func standard(
+        _ name: String, _ columns: String, rows: (@Sendable (Catalogue) -> [[any Cell]])? = nil
+    )
         -> SystemTable
     {
         catalogued("information_schema.\(name)", columns, rows: rows)
@@ -235,7 +247,10 @@ extension SystemTable {
         return seen.rules.filter { $0.kind == .foreignKey }.map { rule in
             let key: CatalogueObjects.Rule? = referenced[rule.oid]
             let actions: [String] = [rule.constraint.onUpdate, rule.constraint.onDelete].map { $0 ?? "NO ACTION" }
-            return [rule.table.schema.name, rule.constraint.name, key?.table.schema.name, key?.constraint.name, actions[0], actions[1]]
+            return [
+                rule.table.schema.name, rule.constraint.name, key?.table.schema.name, key?.constraint.name, actions[0],
+                actions[1],
+            ]
         }
     }
 
@@ -245,7 +260,9 @@ extension SystemTable {
         for own in seen.classes where own.hasRows {
             guard let relation: Relation = own.relation else { continue }
             let owner: String = seen.title(ofRole: relation.owner)
-            var words: [String: [String]] = (grants[relation.id.rawValue] ?? [:]).mapValues { $0.map { $0.rawValue.uppercased() } }
+            var words: [String: [String]] = (grants[relation.id.rawValue] ?? [:]).mapValues {
+                $0.map { $0.rawValue.uppercased() }
+            }
             words[owner] = Catalogue.letters.map(\.word)
             for (role, granted) in words {
                 let (grantee, isOwner): (String, Bool) = (role == Access.everybody ? "PUBLIC" : role, role == owner)
