@@ -59,7 +59,7 @@ final class AsOfOperator: Operator {
 
     override func flush(_ emit: (Delta) -> Void) {
         changeRight(emit)
-        for delta in batches.left { changeLeft(delta, emit) }
+        for delta in batches.left where stop?.endsWork() != true { changeLeft(delta, emit) }
         abandonEpoch()
         left.tidy()
         right.tidy()

@@ -8,9 +8,9 @@ extension Lowering {
         let isMaintained: Bool = mode == .maintained
         let final: EventTimeColumn? =
             isMaintained && join.comparison.looksBack ? right.eventTime(join.rightTime) : nil
-        // A query does not wait: it joins with the versions that there are.
-        join.waits = join.waits && isMaintained
-        if join.waits {
+        // A query has one epoch. At its end, all partners are final.
+        join.waits = join.waits || !isMaintained
+        if join.waits, isMaintained {
             guard let final else {
                 throw .unsupported(
                     "FOR SYSTEM_TIME AS OF over a relation whose old rows may change", at: nil, hint: "Use ASOF JOIN.")

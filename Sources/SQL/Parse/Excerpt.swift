@@ -49,6 +49,11 @@ struct Excerpt {
             // The cursor is 1-based and counts characters.
             let location =
                 error.cursorpos > 0 ? place(of: Self.byte(ofCharacter: Int(error.cursorpos) - 1, in: edited)) : nil
+            if message.hasSuffix("near \"TABLESAMPLE\""), let location,
+                tokens.contains(where: { $0.range.lowerBound == location && $0.isWord("for", in: text) })
+            {
+                throw TimeJoins.misplaced(at: location)
+            }
             guard message.hasSuffix("in FROM must have an alias"), unnamed < Limits.unnamedMax, let location,
                 let end = end(ofBracketAt: location)
             else {

@@ -32,6 +32,12 @@ struct TimeJoins {
         "union",
     ]
 
+    static func misplaced(at location: Int) -> Failure {
+        .unsupported(
+            "FOR SYSTEM_TIME AS OF in this place", at: location,
+            hint: "It follows the name of a JOIN's right table. SET as_of reads views as they were at an earlier time.")
+    }
+
     /// The edits for what begins at this token.
     func edits(at index: Int) -> [Edit] {
         if has("asof", at: index), isJoin(at: index) { return [(tokens[index].range, "CROSS JOIN \"\(Self.mark)\"")] }

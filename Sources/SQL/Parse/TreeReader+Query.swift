@@ -152,9 +152,7 @@ extension TreeReader {
         case PG_QUERY__NODE__NODE_JOIN_EXPR:
             return try descend(-1) { (reader) throws(Failure) in try reader.join(value.join_expr.pointee) }
         case PG_QUERY__NODE__NODE_RANGE_TABLE_SAMPLE where Self.versions(node) != nil:
-            throw .unsupported(
-                "FOR SYSTEM_TIME AS OF in this place", at: Int(value.range_table_sample.pointee.location),
-                hint: "It follows the right table of a JOIN. SET as_of reads views as they were at an earlier time.")
+            throw TimeJoins.misplaced(at: Int(value.range_table_sample.pointee.location))
         case PG_QUERY__NODE__NODE_RANGE_TABLE_SAMPLE:
             throw .unsupported(
                 "TABLESAMPLE", at: Int(value.range_table_sample.pointee.location),
