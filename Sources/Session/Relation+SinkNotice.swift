@@ -14,6 +14,7 @@ extension Relation {
 extension [CatalogOperation] {
     /// What to tell the client who has made these operations.
     var notice: String? {
+        if case .index(_, _, let index?)? = last { return index.notice }
         let added: [Constraint] = compactMap { if case .addConstraint(_, let new) = $0 { new } else { nil } }
         return resyncNotice ?? added.notice
     }

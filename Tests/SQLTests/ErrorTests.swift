@@ -232,7 +232,7 @@ struct ErrorTests {
         Case(
             "«PREPARE TRANSACTION 'a'", "0A000", "a prepared transaction is not supported",
             hint: "Use COMMIT or ROLLBACK."),
-        Case("«CREATE INDEX ON person (id)", "0A000", "INDEX is not supported"),
+        Case("CREATE INDEX ON person («nope)", "42703", "column \"nope\" does not exist"),
         Case("SELECT «$1", "42P02", "there is no parameter $1"),
         Case(
             "SELECT * FROM «cumulate(totals, ts, INTERVAL '1 s', INTERVAL '2 s')", "0A000",

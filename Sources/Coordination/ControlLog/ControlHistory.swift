@@ -190,6 +190,8 @@ extension CatalogOperation {
         case .comment(let id, _, _): "comment on \(catalog.name(of: id))"
         case .addConstraint(let id, let constraint): "add constraint \(constraint.name) to \(catalog.name(of: id))"
         case .dropConstraint(let id, let name): "drop constraint \(name) of \(catalog.name(of: id))"
+        case .index(let id, let name, let index):
+            "\(index == nil ? "drop" : "create") index \(name) on \(catalog.name(of: id))"
         case .limit(let id, let bytes):
             "limit \(catalog.name(of: id)) to \(bytes.map { "\($0) bytes" } ?? "the node's memory")"
         }

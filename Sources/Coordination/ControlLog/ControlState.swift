@@ -329,6 +329,7 @@ package struct ControlState: Sendable {
                 case .drop(let ids): next.drop(ids)
                 case .bind(let id, let name, _): next.update(id, operation, naming: name)
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
+                case .index(let id, _, _): next.update(id, operation)
                 case .own(let id, let owner): unfit(owner: owner) ?? next.update(id, operation)
                 case .move(let id, let schema, let name, _):
                     next.catalog.lack(ofSchema: schema)

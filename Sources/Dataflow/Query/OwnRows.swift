@@ -34,12 +34,7 @@ package struct OwnRows: Sendable {
     }
 }
 
-/// Keys of a table whose committed rows a query does not see.
-package struct HiddenKeys: Hashable, Sendable, Codable {
-    let columns: [Int]
-    /// As ``DeltaCodec`` writes them.
-    fileprivate let keys: [UInt8]
-
+extension HiddenKeys {
     /// Returns a function that leaves out the rows with these keys.
     package func filter() throws(QueryError) -> (Delta) -> Delta {
         let batches: [Delta]

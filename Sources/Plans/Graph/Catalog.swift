@@ -93,6 +93,7 @@ package struct Catalog: Sendable {
         case .create(let deployment): apply(deployment)
         case .drop(let ids): remove(Set(ids))
         case .own(let id, let owner): update(id) { $0.owner = owner }
+        case .index(let id, let name, let index): update(id) { $0.setIndex(named: name, to: index) }
         case .limit(let id, let memory): update(id) { $0.memory = memory }
         case .bind(let id, let name, let statement):
             guard let before: String = relations[id]?.name else { return }
@@ -235,6 +236,8 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case setDeadLetters(RelationID, areDropped: Bool)
     /// Sets ``Relation/memory``.
     case limit(RelationID, memory: Int?)
+    /// Puts an index in the place of the one with this name, if there is one. nil drops it.
+    case index(RelationID, name: String, RelationIndex?)
     /// Sets ``Relation/orders``.
     case order(RelationID, SinkOrders)
     /// Sets ``Relation/owner``.

@@ -16,6 +16,12 @@ package struct QueryPlan: Hashable, Sendable, Codable {
     /// The tables whose turns it takes, because of FOR UPDATE or FOR SHARE; nil for none. Those with false it does not
     /// wait for.
     package var locks: [RelationID: Bool]?
+    /// Committed rows that it does not see, because its transaction has replaced them; nil for none.
+    package var hidden: [RelationID: HiddenKeys]?
+    /// Whether its scans give all rows that they look at, so that each operator can tell what it does; nil for no.
+    package var isAnalyzed: Bool?
+    /// Whether whoever runs it scans tables without a key in the log, instead of being given their rows; nil for no.
+    package var scansLogs: Bool?
 
     /// Rows that grow from themselves: `step` reads the newest rows, which it scans by `name`, and gives the next ones,
     /// until there are none.

@@ -78,6 +78,8 @@ package struct Relation: Hashable, Sendable, Codable {
     package var columnComments: [String: String]?
     /// nil if there are none. See ``allConstraints``.
     package var constraints: [Constraint]?
+    /// In order of creation. nil if it has none.
+    package var indexes: [RelationIndex]?
 
     package struct Cut: Hashable, Sendable, Codable {
         /// Operators with lower ids have seen the deleted records.

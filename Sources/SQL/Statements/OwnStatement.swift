@@ -21,6 +21,6 @@ extension SQLCompiler {
     /// The statements that define relations. They need no node. All others are listed in `Session/Statements`.
     package static let definitions: [any OwnStatement.Type] = [
         CreateSource.self, CreateTableWithoutColumns.self, CreateSink.self, DropSource.self, DropSink.self,
-        AlterSink.self, LimitView.self,
+        AlterSink.self, LimitView.self, CreateIndex.self, CreateUniqueIndex.self, DropIndex.self,
     ]
 }

@@ -43,6 +43,7 @@ extension Caller {
             operation = .create(deployment)
             return [.own(former.id)] + reach(of: deployment)
         case .drop(let ids): return Self.drop(ids, catalog)
+        case .index(let id, _, _): return [.own(id)]
         case .order(let id, _): return [.steer(id)]
         case .own(let id, let owner): return [.own(id), .member(owner ?? Access.admin)]
         case .bind(let id, _, _), .setDeadLetters(let id, _), .limit(let id, _): return [.own(id)]

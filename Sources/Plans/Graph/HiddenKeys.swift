@@ -1,0 +1,8 @@
+/// Keys of a table whose committed rows a query does not see.
+package struct HiddenKeys: Hashable, Sendable, Codable {
+    package let columns: [Int]
+    /// As ``DeltaCodec`` writes them.
+    package let keys: [UInt8]
+
+    package init(columns: [Int], keys: [UInt8]) { (self.columns, self.keys) = (columns, keys) }
+}

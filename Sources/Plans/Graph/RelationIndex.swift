@@ -1,0 +1,56 @@
+/// An index of a table or a materialized view. It never changes an answer, and checks nothing.
+package struct RelationIndex: Hashable, Sendable, Codable {
+    /// Without a schema: it is in that of its relation.
+    package var name: String
+    /// Its order, over the relation's columns. Empty if it has expressions or another method than `btree` or `hash`.
+    package var keys: [SortKey]
+    /// Whether it was created with UNIQUE.
+    package var isUnique: Bool
+    /// Whether it has all columns of the relation's key. Only then are its values sure to be unique.
+    package var coversKey: Bool
+    /// Whether shards keep it. They do not for a table without a key, or if it has no ``keys``.
+    package var isKept: Bool
+    /// As `pg_get_indexdef` prints what follows the relation's name, such as `USING btree (a, b DESC)`.
+    package var definition: String
+
+    package init(name: String, keys: [SortKey], isUnique: Bool, coversKey: Bool, isKept: Bool, definition: String) {
+        (self.name, self.keys, self.isUnique) = (name, keys, isUnique)
+        (self.coversKey, self.isKept, self.definition) = (coversKey, isKept, definition)
+    }
+
+    /// The most indexes of one relation, and the most columns of one index.
+    package static let (countMax, keysMax): (Int, Int) = (64, 32)
+}
+
+extension Relation {
+    /// Whether shards have its rows: it is a materialized view, or a table with a key.
+    package var hasShards: Bool { isQueryable || schema?.primaryKey.isEmpty == false }
+
+    /// The indexes that shards keep.
+    package var keptIndexes: [RelationIndex] { indexes?.filter(\.isKept) ?? [] }
+
+    /// Puts an index in the place of the one with this name. nil only removes that.
+    mutating func setIndex(named name: String, to index: RelationIndex?) {
+        var all: [RelationIndex] = indexes ?? []
+        let place: Int = all.firstIndex { $0.name == name } ?? all.count
+        all.replaceSubrange(place..<min(place + 1, all.count), with: index.map { [$0] } ?? [])
+        indexes = all.isEmpty ? nil : all
+    }
+}
+
+extension Catalog {
+    /// The index that has this name, which has a schema where the name of its relation has one.
+    package func index(named name: String) -> (relation: Relation, index: RelationIndex)? {
+        for relation in ordered {
+            for index in relation.indexes ?? [] where relation.name(ofIndex: index.name) == name {
+                return (relation, index)
+            }
+        }
+        return nil
+    }
+}
+
+extension Relation {
+    /// The name of one of its indexes, with the schema where its own name has one.
+    package func name(ofIndex index: String) -> String { index }
+}

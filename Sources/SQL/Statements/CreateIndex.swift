@@ -1,0 +1,166 @@
+internal import CPgQuery
+internal import Dataflow
+
+struct CreateIndex: OwnStatement {
+    static let form: String = "CREATE INDEX [IF NOT EXISTS] [name] ON relation (column [ASC | DESC], …)"
+    fileprivate var isUnique: Bool = false
+    private let location: Int
+    private let ifNotExists: Bool
+    private var name: String?
+    private let relation: NameSyntax
+    private var method: String = "btree"
+    private var parts: [Part] = []
+    /// `INCLUDE (…)`, `WHERE …` and the like, as written. An index has all rows and finds all columns, so it needs none.
+    private let tail: String
+
+    private struct Part: Sendable {
+        /// nil for an expression.
+        var column: String?
+        var text: String
+        var location: Int
+        var descending: Bool = false
+        var nullsFirst: Bool = false
+    }
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        _ = parser.take("CONCURRENTLY")
+        ifNotExists = parser.take("IF NOT EXISTS")
+        location = parser.location
+        if ifNotExists || !parser.sees("ON") { name = try parser.identifier() }
+        try parser.expect("ON")
+        _ = parser.take("ONLY")
+        relation = try parser.name()
+        if parser.take("USING") { method = try parser.identifier() }
+        try parser.expect("(")
+        repeat { parts.append(try Self.part(&parser)) } while parser.take(",")
+        try parser.expect(")")
+        let start: Int = parser.location
+        if !parser.isAtEnd { try parser.postgres(parser.rest.count, after: "CREATE INDEX ON t (c)") { _, _ in } }
+        tail = String(decoding: parser.text[start...], as: UTF8.self)
+    }
+
+    private static func part(_ parser: inout StatementParser) throws(Failure) -> Part {
+        var part: Part = Part(text: "", location: parser.location)
+        var end: Int = parser.rest.first?.range.upperBound ?? part.location
+        if !parser.sees("(") { part.column = try parser.name(allowsKeywords: true).name }
+        if parser.sees("(") {
+            let count: Int = try parser.bracketCount()
+            end = parser.rest.prefix(count).last?.range.upperBound ?? end
+            (part.column, parser.rest) = (nil, parser.rest.dropFirst(count))
+        }
+        part.text = String(decoding: parser.text[part.location..<end], as: UTF8.self)
+        // Texts have one order here, whatever the collation and the class of operators are.
+        if parser.take("COLLATE") { _ = try parser.name() }
+        if !["ASC", "DESC", "NULLS", ",", ")"].contains(where: parser.sees) { _ = try parser.name() }
+        part.descending = !parser.take("ASC") && parser.take("DESC")
+        part.nullsFirst = parser.take("NULLS FIRST") || !parser.take("NULLS LAST") && part.descending
+        return part
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let target: Relation = try binder.relation(relation)
+        guard target.schema != nil || target.isQueryable else {
+            throw Failure(
+                .wrongObjectType, "cannot create index on relation \"\(relation.name)\"", at: relation.location,
+                hint: "Only tables and materialized views have indexes.")
+        }
+        try binder.catalog.check(.read, target.id, at: relation.location)
+        func isTaken(_ name: String) -> Bool {
+            let whole: String = target.name(ofIndex: name)
+            return binder.catalog[named: whole] != nil || binder.catalog.index(named: whole) != nil
+        }
+        if let name, isTaken(name) {
+            if ifNotExists { return .nothing(notice: "relation \"\(name)\" already exists, skipping") }
+            throw Failure(.duplicateTable, "relation \"\(name)\" already exists", at: location)
+        }
+        guard target.indexes?.count ?? 0 < RelationIndex.countMax else {
+            throw Failure(
+                .programLimitExceeded, "\"\(relation.name)\" has \(RelationIndex.countMax) indexes, which is the most",
+                at: location, hint: "Drop one first.")
+        }
+        let stem: String = ([relation.name] + parts.map { $0.column ?? "expr" } + ["idx"]).joined(separator: "_")
+        var (chosen, number): (String, Int) = (name ?? stem, 1)
+        while isTaken(chosen) { (chosen, number) = ("\(stem)\(number)", number + 1) }
+        let keys: [SortKey] = try self.keys(of: target)
+        let list: String = parts.map { part in
+            part.text + (part.descending ? " DESC" : "")
+                + (part.nullsFirst == part.descending ? "" : part.nullsFirst ? " NULLS FIRST" : " NULLS LAST")
+        }.joined(separator: ", ")
+        let index: RelationIndex = RelationIndex(
+            name: chosen, keys: keys, isUnique: isUnique,
+            coversKey: !target.key.isEmpty && Set(keys.map(\.column)).isSuperset(of: target.key),
+            isKept: target.hasShards && !keys.isEmpty,
+            definition: "USING \(method) (\(list))" + (tail.isEmpty ? "" : " " + tail))
+        return .change([.index(target.id, name: chosen, index)], tag: "CREATE INDEX")
+    }
+
+    /// Empty if shards cannot keep such an index.
+    private func keys(of target: Relation) throws(Failure) -> [SortKey] {
+        guard ["btree", "hash", "gist", "spgist", "gin", "brin"].contains(method) else {
+            throw Failure(.undefinedObject, "access method \"\(method)\" does not exist", at: location)
+        }
+        guard parts.count <= RelationIndex.keysMax else {
+            throw Failure(
+                .tooManyColumns, "cannot use more than \(RelationIndex.keysMax) columns in an index", at: location)
+        }
+        var keys: [SortKey] = []
+        for part in parts {
+            guard let name: String = part.column else { continue }
+            guard let column: Int = target.columns.firstIndex(where: { $0.name == name }) else {
+                throw Failure(
+                    .undefinedColumn, "column \"\(name)\" does not exist", at: part.location,
+                    hint: Suggestion.hint(for: name, among: target.columns.map(\.name)))
+            }
+            let type: DataType = target.columns[column].type
+            guard (type.element ?? type) != .json else {
+                throw Failure(
+                    .undefinedObject,
+                    "data type \(type.name) has no default operator class for access method \"\(method)\"",
+                    at: part.location, hint: "Use jsonb.")
+            }
+            keys.append(SortKey(column: column, descending: part.descending, nullsFirst: part.nullsFirst))
+        }
+        return keys.count == parts.count && (method == "btree" || method == "hash") ? keys : []
+    }
+}
+
+struct CreateUniqueIndex: OwnStatement {
+    static let form: String = "CREATE UNIQUE INDEX [IF NOT EXISTS] [name] ON relation (column [ASC | DESC], …)"
+    private var index: CreateIndex
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        index = try CreateIndex(&parser)
+        index.isUnique = true
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try index.bind(binder) }
+}
+
+struct DropIndex: OwnStatement {
+    static let form: String = "DROP INDEX [IF EXISTS] name, …"
+    private let ifExists: Bool
+    private var names: [NameSyntax] = []
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        _ = parser.take("CONCURRENTLY")
+        ifExists = parser.take("IF EXISTS")
+        repeat { names.append(try parser.name()) } while parser.take(",")
+        _ = parser.take("RESTRICT") || parser.take("CASCADE")
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        var operations: [CatalogOperation] = []
+        for name in names {
+            if let (relation, index) = binder.catalog.index(named: name.text) {
+                operations.append(.index(relation.id, name: index.name, nil))
+            } else if binder.catalog[named: name.text] != nil {
+                throw Failure(.wrongObjectType, "\"\(name.name)\" is not an index", at: name.location)
+            } else if !ifExists {
+                throw Failure(.undefinedObject, "index \"\(name.name)\" does not exist", at: name.location)
+            }
+        }
+        return operations.isEmpty
+            ? .nothing(notice: "index \"\(names[0].name)\" does not exist, skipping")
+            : .change(operations, tag: "DROP INDEX")
+    }
+}

@@ -1,0 +1,17 @@
+internal import Dataflow
+
+extension RelationIndex {
+    /// What it does not do, although PostgreSQL's would. nil if there is nothing.
+    var notice: String? {
+        var parts: [String] = []
+        if isUnique, !coversKey { parts.append("does not refuse equal values: only a primary key keeps rows unique") }
+        if !isKept {
+            parts.append(
+                keys.isEmpty
+                    ? "makes no query faster: only btree and hash indexes of plain columns are built"
+                    : "makes no query faster: a table without a key is read from the log, so give it a key or index a materialized view of it"
+            )
+        }
+        return parts.isEmpty ? nil : "index \"\(name)\" " + parts.joined(separator: "; and it ")
+    }
+}
