@@ -274,7 +274,10 @@ final class NumericSumState: AggregateState {
     ) {
         guard let argument else { return }
         argument.withValues(as: Decimal.self) { values in
-            for row in 0..<slots.count {
+            var row: Int = -1
+            while true {
+                row = weights == nil ? addPlain(slots, values, from: row + 1) : row + 1
+                guard row < slots.count else { return }
                 let slot = slots[row]
                 let weight = weights?[row] ?? 1
                 let value = values[row]
@@ -305,6 +308,28 @@ final class NumericSumState: AggregateState {
                 others[slot] = list.isEmpty ? nil : list
             }
         }
+    }
+
+    /// Adds rows of weight 1 for as long as they have the scale of their slot's first part. Returns the first other row.
+    private func addPlain(
+        _ slots: UnsafeBufferPointer<Int32>, _ values: UnsafeBufferPointer<Decimal>, from first: Int
+    ) -> Int {
+        var end: Int = first
+        parts.withElements { parts in
+            var row: Int = first
+            while row < slots.count {
+                let (slot, value): (Int, Decimal) = (Int(slots[row]), values[row])
+                guard parts[slot].scale == value.scale else { break }
+                let (sum, carry): (UInt128, Bool) = parts[slot].low.addingReportingOverflow(
+                    UInt128(bitPattern: value.mantissa))
+                parts[slot].low = sum
+                parts[slot].high &+= (carry ? 1 : 0) &- (value.mantissa < 0 ? 1 : 0)
+                parts[slot].count &+= 1
+                row &+= 1
+            }
+            end = row
+        }
+        return end
     }
 
     override func results(_ slots: UnsafeBufferPointer<Int32>, _ failures: inout [RowError]) -> Column {

@@ -104,9 +104,11 @@ final class AggregateOperator: Operator {
         if let apart, let columns = spec.apart {
             keyColumns.append(VNode.column(apart.encode(columns.map { delta.columns[$0] }, count: delta.count)))
         }
-        keys.encoder.encode(keyColumns, count: delta.count, into: encoded)
+        // Without a key, the first row has the slot of all.
+        keys.encoder.encode(keyColumns, count: keyColumns.isEmpty ? min(delta.count, 1) : delta.count, into: encoded)
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count) { memory in
             keys.findOrInsert(encoded, memory.baseAddress.unsafelyUnwrapped)
+            if keyColumns.isEmpty, let slot: Int32 = memory.first { memory.update(repeating: slot) }
             update(UnsafeBufferPointer(memory), delta)
         }
         if let expiry = spec.expiry {
@@ -118,11 +120,13 @@ final class AggregateOperator: Operator {
 
     private func update(_ slots: UnsafeBufferPointer<Int32>, _ delta: Delta) {
         grow()
-        capture(slots)
+        capture(keys.count == 1 ? UnsafeBufferPointer(rebasing: slots.prefix(1)) : slots)
         withWeights(delta) { weights in
             groups.withElements { groups in
                 if let weights {
                     for row in 0..<slots.count { groups[Int(slots[row])].count &+= weights[row] }
+                } else if keys.count == 1, let slot: Int32 = slots.first {
+                    groups[Int(slot)].count &+= Int64(slots.count)
                 } else {
                     for row in 0..<slots.count { groups[Int(slots[row])].count &+= 1 }
                 }

@@ -1,11 +1,11 @@
 /// The latest row per key. A row of positive weight replaces its key's row, one of negative weight removes it. In each
 /// epoch a key emits at most one retraction and one insertion.
 final class UpsertOperator: Operator {
-    private let key: [Int]
+    let key: [Int]
     /// A row does not replace one that has a greater value in this column. NULL is the least.
     private let newestBy: Int?
-    private let keys: KeyTable
-    private let rows: RowStore
+    let keys: KeyTable
+    let rows: RowStore
     private let encoded = EncodedKeys()
     /// The row number of each slot; −1 for none.
     private var current = StateArray<Int32>()
@@ -14,6 +14,10 @@ final class UpsertOperator: Operator {
     /// Slots touched in this epoch.
     private var touched: [Int32] = []
     private var unread: [UnreadColumn]
+    /// Set if queries read the rows. It then decides when replaced rows go.
+    weak var reader: TableRows?
+    /// Queries read it after its worker has stopped, so it must not change again.
+    var isLent: Bool = false
 
     private static let untouched: Int32 = -2
 
@@ -23,6 +27,38 @@ final class UpsertOperator: Operator {
         keys = KeyTable(encoder: KeyEncoder(types: key.map { types[$0] }, equality: .sql))
         rows = RowStore(types: types)
         unread = types.map { UnreadColumn($0) }
+    }
+
+    /// An operator with the same keys in the same slots, as if the other had flushed. It only reads the other one.
+    init(copying other: UpsertOperator) {
+        (key, newestBy) = (other.key, other.newestBy)
+        keys = KeyTable(copying: other.keys, into: nil)
+        rows = RowStore(types: other.rows.types)
+        unread = other.rows.types.map { UnreadColumn($0) }
+        super.init()
+        current.grow(to: other.current.count, with: -1)
+        before.grow(to: current.count, with: Self.untouched)
+        let places: [Int32] = RowSieve.all(0..<Int32(Delta.rowsMax))
+        var numbers: [Int32] = places
+        TableRows.forEachBatch(of: KeyTable.select(0..<Int32(current.count)) { other.current[Int($0)] >= 0 }) { slots in
+            let columns: [Column] = slots.map { other.current[Int($0)] }.withUnsafeBufferPointer(other.rows.gather)
+            places.prefix(slots.count).withUnsafeBufferPointer { rows.insert(columns, rows: $0, numbers: &numbers) }
+            for (slot, number) in zip(slots, numbers) { current[Int(slot)] = number }
+        }
+        for slot in other.touched where current[Int(slot)] < 0 { keys.remove(slot) }
+    }
+
+    /// Between two epochs, the numbers of all rows.
+    var currentRows: [Int32] { (0..<current.count).map { current[$0] }.filter { $0 >= 0 } }
+
+    /// The number of the row that each key had at the last flush; −1 for none.
+    func flushedRows(of wanted: EncodedKeys) -> [Int32] {
+        var found: [Int32] = Array(repeating: -1, count: wanted.count)
+        keys.find(wanted, &found)
+        for (place, slot) in found.enumerated() where slot >= 0 {
+            found[place] = before[Int(slot)] == Self.untouched ? current[Int(slot)] : before[Int(slot)]
+        }
+        return found
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
@@ -125,12 +161,19 @@ final class UpsertOperator: Operator {
                 }
             }
         }
+        var (added, removed, hashes): ([Int32], [Int32], [UInt64]) = ([], [], [])
         for slot in touched {
-            let before: Int32 = exchange(&self.before[Int(slot)], with: Self.untouched)
-            if before >= 0, before != current[Int(slot)] { rows.remove(before) }
-            if current[Int(slot)] < 0 { keys.remove(slot) }
+            let (before, now) = (exchange(&self.before[Int(slot)], with: Self.untouched), current[Int(slot)])
+            if now >= 0, now != before { added.append(now) }
+            if before >= 0, before != now {
+                removed.append(before)
+                hashes.append(keys.hash(of: slot))
+            }
+            if now < 0 { keys.remove(slot) }
         }
         touched.removeAll(keepingCapacity: true)
+        guard let reader else { return removed.forEach(rows.remove) }
+        if !added.isEmpty || !removed.isEmpty { reader.note(added: added, removed: removed, hashes: hashes) }
     }
 
     private func gather(_ numbers: ArraySlice<Int32>, _ needs: [Need]?) -> Delta {
@@ -159,6 +202,7 @@ final class UpsertOperator: Operator {
         keys.remove(slot)
     }
 
-    override var stateEntries: Int { keys.count }
+    /// Replaced rows that queries may still read count too.
+    override var stateEntries: Int { max(keys.count, rows.count) }
     override var stateBytes: Int { keys.byteCount + rows.byteCount + current.capacity * 8 }
 }

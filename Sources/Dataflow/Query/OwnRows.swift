@@ -35,8 +35,31 @@ package struct OwnRows: Sendable {
 }
 
 extension HiddenKeys {
-    /// Returns a function that leaves out the rows with these keys.
-    package func filter() throws(QueryError) -> (Delta) -> Delta {
+    /// The keys of a table's columns, given as one column for each.
+    package init(_ keys: [Column], of columns: [Int]) {
+        var bytes: [UInt8] = []
+        DeltaCodec.encode(Delta(columns: keys, count: keys[0].count), to: &bytes)
+        self.init(columns: columns, keys: bytes)
+    }
+
+    /// What ``init(_:of:)`` was given, with each key once. nil if the bytes are something else.
+    var decoded: [Column]? {
+        let batches: [Delta]
+        do throws(DeltaCodecError) { batches = try DeltaCodec.decodeAll(keys) } catch { return nil }
+        guard batches.count == 1, let batch: Delta = batches.first else { return nil }
+        let table: KeyTable = KeyTable(encoder: KeyEncoder(types: batch.columns.map(\.type), equality: .sql))
+        var (slots, next): ([Int32], Int32) = (Array(repeating: 0, count: batch.count), 0)
+        table.findOrInsert(table.encoder.encode(batch.columns, count: batch.count), &slots)
+        // New keys get their slots in order.
+        return batch.kept { row in
+            guard slots[row] == next else { return false }
+            next += 1
+            return true
+        }.columns
+    }
+
+    /// Returns a function that leaves out the rows with these keys, or with `keeps` all others.
+    package func filter(keeps: Bool = false) throws(QueryError) -> (Delta) -> Delta {
         let batches: [Delta]
         do throws(DeltaCodecError) {
             batches = try DeltaCodec.decodeAll(keys)
@@ -51,7 +74,7 @@ extension HiddenKeys {
         return { [columns] rows in
             var slots: [Int32] = Array(repeating: 0, count: rows.count)
             table.find(table.encoder.encode(columns.map { rows.columns[$0] }, count: rows.count), &slots)
-            return rows.kept { slots[$0] < 0 }
+            return rows.kept { (slots[$0] >= 0) == keeps }
         }
     }
 }

@@ -2,13 +2,24 @@
 /// rows are kept, so that only its results travel: the columns that are read, the sums of groups, the first rows of an
 /// order.
 package struct QueryFragment: Hashable, Sendable, Codable {
-    /// The scan, then nodes that each have one input: the node before.
+    /// The scan, then nodes that each have one input: the node before. Only the last may be an aggregate or a top-n.
     package var nodes: [GraphNode]
-    /// How rows may be combined, if only aggregates read them.
-    package var combine: OperatorKind.Combine?
+    /// Rows that the query does not see. nil for none.
+    package var hidden: HiddenKeys?
+    /// If the query is for the rows of some keys. A place may give others too.
+    package var wanted: HiddenKeys?
+    /// The orders of the relation's indexes. nil for none.
+    package var indexes: [[SortKey]]?
+    /// Whether its result is all the rows that it has looked at. nil for no.
+    package var isAnalyzed: Bool?
 
     /// The most rows for which each worker finds the first rows of an order itself.
     static let topMax = 10_000
+
+    /// Set if only the first rows of an order count.
+    package var top: OperatorKind.TopN? { if case .topN(let top) = nodes[nodes.count - 1].kind { top } else { nil } }
+
+    var hasGroups: Bool { if case .aggregate = nodes[nodes.count - 1].kind { true } else { false } }
 
     /// The columns of the relation that are read; nil means all.
     package var needed: Set<Int>? {
@@ -16,12 +27,22 @@ package struct QueryFragment: Hashable, Sendable, Codable {
         for node in nodes.dropFirst() {
             switch node.kind {
             case .filter(let condition): needed.formUnion(condition.columns)
-            case .project(let expressions): return expressions.reduce(into: needed) { $0.formUnion($1.columns) }
+            case .project(let expressions):
+                return expressions.reduce(into: needed.union(hidden?.columns ?? [])) { $0.formUnion($1.columns) }
+            case .aggregate(let aggregate):
+                needed.formUnion(aggregate.groupBy + (hidden?.columns ?? []))
+                return aggregate.calls.reduce(into: needed) { $0.formUnion($1.columnsRead) }
             default: return nil
             }
         }
-        guard let combine else { return nil }
-        return needed.union(combine.roles.indices.filter { combine.roles[$0] != .ignored })
+        return nil
+    }
+
+    /// The columns of the relation that an order of the fragment's rows begins with.
+    package func sources(of order: [SortKey]) -> [SortKey] {
+        var finder: RangeFinder = RangeFinder(types: nodes[0].types)
+        for case .project(let expressions) in nodes.map(\.kind) { finder.project(expressions) }
+        return hasGroups ? [] : finder.sources(of: order)
     }
 
     /// The values that these columns must have for a row to be shown, as columns of one row; nil if the query does not
@@ -71,6 +92,7 @@ extension QueryPlan {
         var readers: [OperatorID: [GraphNode]] = [:]
         for node in graph.nodes { for input in node.inputs { readers[input, default: []].append(node) } }
         var (fragments, rest) = ([RelationID: QueryFragment](), self)
+        var lastID: Int = graph.nodes.map(\.id.rawValue).max() ?? 0
         // The steps of a recursion read whole rows.
         guard recursions?.isEmpty ?? true else { return (fragments, rest) }
         for node in graph.nodes {
@@ -81,30 +103,43 @@ extension QueryPlan {
                 chain.append(next[0])
                 next = next[0].id == output ? [] : readers[next[0].id] ?? []
             }
-            var fragment = QueryFragment(nodes: chain)
-            let end = chain[chain.count - 1]
-            if next.count == 1, case .aggregate(let aggregate) = next[0].kind {
-                fragment.combine = RowCombining.combine(
-                    end.types, isAppendOnly: true, aggregate.groupBy, aggregate.calls)
-            } else if end.id == output, let limit, limit <= QueryFragment.topMax - offset {
-                let top = OperatorKind.TopN(
-                    partitionBy: [], orderBy: orderBy, limit: limit + offset, emitsRowNumber: false,
-                    inputIsAppendOnly: true)
-                let id = OperatorID((graph.nodes.map(\.id.rawValue).max() ?? 0) + 1)
+            var fragment = QueryFragment(nodes: chain, hidden: hidden?[relation], wanted: wanted, isAnalyzed: isAnalyzed)
+            var end = chain[chain.count - 1]
+            let ids: (OperatorID, OperatorID) = (OperatorID(lastID + 1), OperatorID(lastID + 2))
+            lastID += 2
+            // What takes the place of the chain's end, and of the node behind it.
+            var made: [OperatorID: [GraphNode]] = Dictionary(uniqueKeysWithValues: chain.map { ($0.id, []) })
+            let last: OperatorID = end.id
+            if next.count == 1, let split: SplitAggregate = SplitAggregate(next[0], inputTypes: end.types, ids: ids) {
+                fragment.nodes.append(split.partial)
+                (end, made[next[0].id]) = (split.partial, split.final)
+            } else if let top: OperatorKind.TopN = top(behind: end, next) {
                 fragment.nodes.append(
-                    GraphNode(id: id, kind: .topN(top), inputs: [end.id], types: end.types, owner: end.owner))
+                    GraphNode(id: ids.0, kind: .topN(top), inputs: [end.id], types: end.types, owner: end.owner))
             }
             fragments[relation] = fragment
-            let made = Set(chain.map(\.id))
-            rest.graph.nodes = rest.graph.nodes.compactMap { node in
-                guard made.contains(node.id) else { return node }
-                guard node.id == end.id else { return nil }
-                var scan = node
-                (scan.kind, scan.inputs) = (.scan(relation: relation), [])
-                return scan
-            }
+            guard isAnalyzed != true else { continue }
+            (end.kind, end.inputs) = (.scan(relation: relation), [])
+            made[last] = [end]
+            rest.graph.nodes = rest.graph.nodes.flatMap { made[$0.id] ?? [$0] }
         }
         return (fragments, rest)
+    }
+
+    /// The first rows of an order, if the node's readers or the answer need no others.
+    private func top(behind node: GraphNode, _ readers: [GraphNode]) -> OperatorKind.TopN? {
+        var wanted: (order: [SortKey], count: Int)?
+        if node.id == output, let limit, limit <= QueryFragment.topMax - offset {
+            wanted = (orderBy, limit == 0 ? 0 : limit + offset)
+        } else if readers.count == 1, case .topN(let top) = readers[0].kind, top.partitionBy.isEmpty,
+            top.ranking == .rowNumber, top.limit <= QueryFragment.topMax
+        {
+            wanted = (top.orderBy, top.limit)
+        }
+        return wanted.map {
+            OperatorKind.TopN(
+                partitionBy: [], orderBy: $0.order, limit: $0.count, emitsRowNumber: false, inputIsAppendOnly: true)
+        }
     }
 }
 
@@ -118,73 +153,3 @@ extension OperatorKind {
     }
 }
 
-/// Runs a fragment over the rows of one place, part by part.
-package final class FragmentRunner {
-    private let source: OperatorID
-    private let worker: Worker?
-    private let collector: RowCollector
-    private let large = LargeBuffers()
-    private let combiner: Combiner?
-    private let types: [DataType]
-    /// The number of rows at which to combine them.
-    private var combinesAt = FragmentRunner.combineMin
-    private static let combineMin = 4 * Delta.rowsMax
-
-    /// `isCancelled` is asked before each batch and between the parts of long work. `room` counts large batches.
-    package init(
-        _ fragment: QueryFragment, in room: MemoryBudget.Share? = nil, isCancelled: @escaping () -> Bool = { false }
-    ) throws(QueryError) {
-        let end = fragment.nodes[fragment.nodes.count - 1]
-        source = fragment.nodes[0].id
-        types = end.types
-        collector = RowCollector(types)
-        combiner = fragment.combine.map { Combiner($0, types: end.types) }
-        worker = fragment.nodes.count > 1 ? try RowCollector.worker(fragment.nodes, output: end.id, collector) : nil
-        worker?.pause = { [collector, large, weak worker] in
-            let bytes = large.byteCount
-            if collector.error == nil, bytes > 0, let room, !room.set(collector.bytes + bytes) {
-                collector.error = room.queryError
-            }
-            if collector.error == nil, isCancelled() { collector.error = .cancelled }
-            if collector.error != nil { worker?.end() }
-        }
-        worker?.beginEpoch(watermarks: [:])
-    }
-
-    /// The size of the results so far.
-    package var byteCount: Int { collector.bytes }
-
-    package func push(_ rows: [Delta]) throws(QueryError) {
-        large.counting {
-            for delta in rows {
-                if let worker { worker.push(delta, source: source) } else { collector.consume(delta) }
-            }
-        }
-        if let error = collector.error { throw error }
-        if combiner != nil, collector.count >= combinesAt {
-            combine()
-            combinesAt = max(collector.count * 2, Self.combineMin)
-        }
-    }
-
-    package func finish() throws(QueryError) -> [Delta] {
-        worker?.finishSources()
-        if let error = collector.error { throw error }
-        if combiner != nil { combine() }
-        return collector.rows
-    }
-
-    private func combine() {
-        guard let combiner, collector.count > 0 else { return }
-        let all = collector.take()
-        var weights: Column?
-        if all.contains(where: { $0.weights != nil }) {
-            weights = Column.concatenating(
-                all.map { $0.weights ?? Column.repeating(.bigint(1), type: .bigint, count: $0.count) })
-        }
-        let whole = Delta(
-            columns: types.indices.map { index in Column.concatenating(all.map { $0.columns[index] }) },
-            weights: weights, count: all.reduce(0) { $0 + $1.count })
-        for delta in combiner.combinedAll(whole) { collector.consume(delta) }
-    }
-}

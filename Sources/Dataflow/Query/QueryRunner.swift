@@ -37,11 +37,14 @@ package struct QueryRunner {
     /// How many batches to pass on between two checks of the memory.
     private static let batchesPerLook = 64
 
-    /// `scans` has the rows of each relation that the plan scans, all of one epoch. A row error becomes the query's
+    /// Gives further rows of a relation, and may wait for them. nil after the last.
+    package typealias MoreRows = (RelationID) throws(QueryError) -> [Delta]?
+
+    /// `scans` and `more` have the rows of each relation that the plan scans, all of one epoch. A row error becomes the query's
     /// error. `hold` is told how much memory the query takes, and may end it. `observe` gets the statistics of the
     /// operators, timed by `clock` in nanoseconds. However the query ends, it keeps no memory.
     package static func run(
-        _ plan: QueryPlan, scans: [RelationID: [Delta]],
+        _ plan: QueryPlan, scans: [RelationID: [Delta]], more: MoreRows? = nil,
         hold: (Int) -> QueryError? = { tooMuchMemory($0, limit: memoryMax) },
         isCancelled: () -> Bool = { false },
         clock: (() -> Int64)? = nil,
@@ -71,7 +74,7 @@ package struct QueryRunner {
                     if collector.error != nil || isCancelled() { worker.end() }
                 }
                 defer { worker.pause = nil }
-                try large.counting { () throws(QueryError) in try feed(worker, plan, scans) }
+                try large.counting { () throws(QueryError) in try feed(worker, plan, scans, more) }
             }
         }
         if let error = collector.error { throw error }
@@ -80,7 +83,7 @@ package struct QueryRunner {
         // The rows in order are made beside those that were found.
         if let error = hold(given + 2 * collector.bytes) { throw error }
         let found = collector.bytes
-        return try arrange(Consolidation.consolidate(collector.take(), types: types), types, plan, isCancelled) {
+        return try arrange(Consolidation.consolidate(collector.take(), types: types), plan, isCancelled) {
             hold(given + found + max(found, $0))
         }
     }
@@ -98,7 +101,7 @@ package struct QueryRunner {
         )
     }
 
-    private static func feed(_ worker: Worker, _ plan: QueryPlan, _ scans: [RelationID: [Delta]]) throws(QueryError) {
+    private static func feed(_ worker: Worker, _ plan: QueryPlan, _ scans: [RelationID: [Delta]], _ more: MoreRows?) throws(QueryError) {
         worker.beginEpoch(watermarks: [:])
         for node in plan.graph.nodes {
             guard case .scan(let relation) = node.kind else { continue }
@@ -106,6 +109,9 @@ package struct QueryRunner {
                 throw QueryError(code: .internalError, message: "no rows were given for \(relation.label)")
             }
             for delta in rows { worker.push(delta, source: node.id) }
+            while !worker.stop.isSet, let rows: [Delta] = try more?(relation) {
+                for delta in rows { worker.push(delta, source: node.id) }
+            }
         }
         worker.finishSources()
     }
@@ -113,43 +119,13 @@ package struct QueryRunner {
     /// Sorts, applies OFFSET and LIMIT, repeats rows by their weights, and drops the columns that are only for
     /// ordering. `hold` is told the size of the answer while it grows.
     private static func arrange(
-        _ deltas: [Delta], _ types: [DataType], _ plan: QueryPlan, _ isCancelled: () -> Bool, hold: (Int) -> QueryError?
+        _ deltas: [Delta], _ plan: QueryPlan, _ isCancelled: () -> Bool, hold: (Int) -> QueryError?
     ) throws(QueryError) -> QueryResult {
         let count = deltas.reduce(0) { $0 + $1.count }
         guard count > 0 else { return QueryResult(columns: plan.columns, batches: []) }
-        let columns = types.indices.map { index in Column.concatenating(deltas.map { $0.columns[index] }) }
-        let weights = deltas.flatMap { delta in (0..<delta.count).map { delta.weight(at: $0) } }
-        let keys =
-            plan.orderBy + types.indices.map { SortKey(column: $0, descending: false, nullsFirst: false) }
-        var order = (0..<count).map { Int32($0) }
-        var comparisons = 0
-        var cancelled = false
-        order.sort { first, second in
-            // Nobody waits for a cancelled query, so it need not be sorted.
-            if cancelled { return false }
-            comparisons += 1
-            if comparisons & 0xFFFF == 0, isCancelled() { cancelled = true }
-            for key in keys {
-                let column = columns[key.column]
-                let (a, b) = (column.isNull(Int(first)), column.isNull(Int(second)))
-                if a || b {
-                    if a == b { continue }
-                    return a == key.nullsFirst
-                }
-                let result = RowOrder.compareValues(column, Int(first), column, Int(second))
-                if result != 0 { return key.descending ? result > 0 : result < 0 }
-            }
-            // Of values that SQL calls equal but prints differently, the least encoding comes first.
-            for column in columns where !column.isNull(Int(first)) && !column.isNull(Int(second)) {
-                let result = RowOrder.compareEncodings(column, Int(first), column, Int(second))
-                if result != 0 { return result < 0 }
-            }
-            return false
-        }
-        if cancelled {
-            throw .cancelled
-        }
-        let shown = columns.prefix(plan.columns.count)
+        let sorted: SortedRows = SortedRows(deltas, by: plan.orderBy, isCancelled: isCancelled)
+        if isCancelled() { throw .cancelled }
+        let shown = sorted.rows.columns.prefix(plan.columns.count)
         var (batches, bytes, total) = ([Delta](), 0, 0)
         var picked: [Int32] = []
         func endBatch() throws(QueryError) {
@@ -164,13 +140,13 @@ package struct QueryRunner {
         }
         var skip = Int64(plan.offset)
         let limit = plan.limit ?? rowsMax
-        for row in order {
-            guard weights[Int(row)] > 0 else {
+        for row in sorted.order {
+            let copies: Int64 = sorted.rows.weight(at: Int(row))
+            guard copies > 0 else {
                 throw QueryError(
                     code: .internalError,
-                    message: "a row of the answer has weight \(weights[Int(row)]); this is a defect")
+                    message: "a row of the answer has weight \(copies); this is a defect")
             }
-            let copies = weights[Int(row)]
             let skipped = min(skip, copies)
             skip -= skipped
             let taken = Int(min(copies - skipped, Int64(limit - total)))

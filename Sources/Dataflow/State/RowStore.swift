@@ -314,10 +314,16 @@ package final class RowStore {
                 total += places[Int(numbers[position])].length
                 target[position + 1] = UInt32(total)
             }
-            let bytes = ColumnBuffer(capacity: total)
+            // A short text is copied as 16 bytes, which needs no call.
+            let bytes = ColumnBuffer(capacity: total + 16)
+            let (base, heap, lastShort) = (bytes.base, storage.heap, storage.heapCapacity - 16)
             for position in 0..<numbers.count {
                 let place = places[Int(numbers[position])]
-                memcpy(bytes.base + Int(target[position]), storage.heap + place.offset, place.length)
+                if place.length <= 16, place.offset <= lastShort {
+                    memcpy(base + Int(target[position]), heap + place.offset, 16)
+                } else {
+                    memcpy(base + Int(target[position]), heap + place.offset, place.length)
+                }
             }
             return Column(type: storage.type, count: numbers.count, validity: validity, values: offsets, bytes: bytes)
         }

@@ -4,7 +4,7 @@ internal import CXXHash
 ///
 /// The table holds the newest rows. To read an older epoch, later changes are subtracted, so changes are kept until
 /// ``forget(before:)`` says that nobody will ask for that epoch.
-package final class ViewTable {
+package final class ViewTable: ShardRows {
     package let types: [DataType]
     /// Columns that identify a row, if known.
     package let key: [Int]
@@ -21,6 +21,7 @@ package final class ViewTable {
     private var history: [Change] = []
     private var historyBytes = 0
     private var rowTotal: Int64 = 0
+    package let indexes: RowIndexes = RowIndexes()
     /// The memory that a table without rows may keep for later ones.
     private static let emptyBytesMax = 1 << 20
 
@@ -77,7 +78,9 @@ package final class ViewTable {
                 history.append(change)
                 historyBytes += change.byteCount
             }
+            indexes.add(UnsafeBufferPointer(memory)) { delta.columns[$0] }
             guard add(delta, at: UnsafeBufferPointer(memory)) else { return }
+            if !indexes.isEmpty { indexes.remove(memory.filter { weights[Int($0)] == 0 }) }
             for row in 0..<delta.count {
                 if row + 16 < delta.count { rows.prepareEntry(of: slots[row + 16]) }
                 if row + 8 < delta.count { rows.prepareRemoval(of: slots[row + 8]) }
@@ -164,6 +167,30 @@ package final class ViewTable {
         return Consolidation.consolidate(batches(touched, nil) + undone, types: types) + batches(others, needed)
     }
 
+    /// Rows are kept whole, so a sieve would spare nothing.
+    package func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, sieve: RowSieve) -> [Delta] {
+        rows(asOf: epoch, slots: slots, needed: needed)
+    }
+
+    package func rows(
+        asOf epoch: Int64, indexed slots: [Int32], needed: Set<Int>?
+    ) -> (found: [Delta], others: [Delta]) {
+        let later: [Change] = history.filter { $0.epoch > epoch }
+        guard !later.isEmpty else { return (batches(slots, needed), []) }
+        let touched: Set<Int32> = Set(later.flatMap(\.slots))
+        let now: [Delta] = batches(touched.filter(rows.isLive).sorted(), nil)
+        return (
+            batches(slots.filter { !touched.contains($0) }, needed),
+            Consolidation.consolidate(now + later.map { $0.delta.negated() }, types: types)
+        )
+    }
+
+    package func entries(in slots: Range<Int32>, columns: [Int]) -> (slots: [Int32], columns: [Column]) {
+        let (live, places): ([Int32], [Int]) = (rows.liveSlots(in: slots), columns.compactMap(order.firstIndex))
+        let decoded: [Column] = live.withUnsafeBufferPointer { rows.decode($0, needed: Set(places)) }
+        return (live, places.map { decoded[$0] })
+    }
+
     private func batches(_ slots: [Int32], _ needed: Set<Int>?) -> [Delta] {
         let places = needed.map { needed in Set(order.indices.filter { needed.contains(order[$0]) }) }
         return Consolidation.batches(of: slots, rows, needed: places) { weights[Int($0)] }.map { delta in
@@ -177,15 +204,21 @@ package final class ViewTable {
     /// Whether ``rows(asOf:key:)`` can find rows.
     package var findsByKey: Bool { keyEncoder != nil }
 
-    /// The rows at the end of an epoch whose key columns have these values, given as columns of one row. The result may
-    /// include other rows and changes that cancel each other, so the caller must check the key again.
+    /// The rows at the end of an epoch whose key columns have the values of one of these rows. The result may include
+    /// other rows and changes that cancel each other, so the caller must check the key again.
     package func rows(asOf epoch: Int64, key values: [Column]) -> [Delta] {
         guard let keyEncoder else { preconditionFailure("rows cannot be found by this key") }
-        let wanted = keyEncoder.encode(values, count: 1)
-        let hash = wanted.hash(at: 0)
-        let found = batches(rows.slots(beginningWith: wanted), nil)
+        var (slots, hashes): ([Int32], Set<UInt64>) = ([], [])
+        for row in 0..<values[0].count {
+            let wanted = keyEncoder.encode(values[0].count == 1 ? values : values.map { $0.row(row) }, count: 1)
+            slots += rows.slots(beginningWith: wanted)
+            if history.last?.epoch ?? .min > epoch { hashes.insert(wanted.hash(at: 0)) }
+        }
+        let (found, only): ([Delta], UInt64?) = (batches(slots, nil), hashes.count == 1 ? hashes.first : nil)
         let undone = history.filter { $0.epoch > epoch }.compactMap { change -> Delta? in
-            let changed = change.hashes.indices.filter { change.hashes[$0] == hash }.map { Int32($0) }
+            let changed: [Int32] = KeyTable.select(0..<Int32(change.hashes.count)) { row in
+                only.map { $0 == change.hashes[Int(row)] } ?? hashes.contains(change.hashes[Int(row)])
+            }
             return changed.isEmpty ? nil : changed.withUnsafeBufferPointer { change.delta.gather($0) }.negated()
         }
         return undone.isEmpty ? found : Consolidation.consolidate(found + undone, types: types)
@@ -195,6 +228,7 @@ package final class ViewTable {
     /// takes no more memory than it needs.
     package func restore(to epoch: Int64?) {
         rows.willChangeAll()
+        indexes.clear()
         while let epoch, let last = history.last, last.epoch > epoch {
             history.removeLast()
             apply(last.delta.negated(), epoch: last.epoch)

@@ -25,13 +25,17 @@ extension Worker {
         var names: Set<String> = []
         for (spec, fresh) in installed {
             let tables = Self.tables(of: fresh, spec, places)
-            guard !tables.isEmpty, let operation = operators[spec.id] else { continue }
+            guard !tables.isEmpty, var operation = operators[spec.id] else { continue }
             func fits() -> Bool { zip(operation.tables, tables).allSatisfy { undo.restores($0, as: $1) } }
             guard fits() else { continue }
-            (operation.stop, operation.errors) = (nil, nil)
-            DecimalScratch.scoped { operation.abandonEpoch() }
-            // That may have replaced an empty table.
-            guard fits() else { continue }
+            if let upsert = operation as? UpsertOperator, upsert.isLent {
+                operation = UpsertOperator(copying: upsert)
+            } else {
+                (operation.stop, operation.errors) = (nil, nil)
+                DecimalScratch.scoped { operation.abandonEpoch() }
+                // That may have replaced an empty table.
+                guard fits() else { continue }
+            }
             for table in Self.tables(of: operation, spec, places) { undo.restore(table, own: own) }
             replace(spec.id, by: operation)
             names.formUnion(tables.map(\.name))

@@ -207,6 +207,7 @@ package final class Worker {
         operation.stop = node.operation.stop
         operation.errors = node.operation.errors
         if let clock = node.clock { operation.advance(clock: clock) }
+        if let next = operation as? UpsertOperator { (node.operation as? UpsertOperator)?.reader?.follow(next) }
         node.operation = operation
     }
 

@@ -1,4 +1,4 @@
-/// Keys of a table whose committed rows a query does not see.
+/// Some keys of a table, such as those whose committed rows a query does not see.
 package struct HiddenKeys: Hashable, Sendable, Codable {
     package let columns: [Int]
     /// As ``DeltaCodec`` writes them.

@@ -18,6 +18,8 @@ package struct QueryPlan: Hashable, Sendable, Codable {
     package var locks: [RelationID: Bool]?
     /// Committed rows that it does not see, because its transaction has replaced them; nil for none.
     package var hidden: [RelationID: HiddenKeys]?
+    /// If it only scans one table, for the rows of these keys; nil otherwise.
+    package var wanted: HiddenKeys?
     /// Whether its scans give all rows that they look at, so that each operator can tell what it does; nil for no.
     package var isAnalyzed: Bool?
     /// Whether whoever runs it scans tables without a key in the log, instead of being given their rows; nil for no.

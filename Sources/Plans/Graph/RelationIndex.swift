@@ -12,6 +12,7 @@ package struct RelationIndex: Hashable, Sendable, Codable {
     package var isKept: Bool
     /// As `pg_get_indexdef` prints what follows the relation's name, such as `USING btree (a, b DESC)`.
     package var definition: String
+    package var comment: String?
 
     package init(name: String, keys: [SortKey], isUnique: Bool, coversKey: Bool, isKept: Bool, definition: String) {
         (self.name, self.keys, self.isUnique) = (name, keys, isUnique)

@@ -39,6 +39,9 @@ package final class SourceDecoder {
         }
     }
 
+    /// False for a reader that begins in the middle of a partition. It must know the late records by other means.
+    package var judgesLateness: Bool = true
+
     /// Whether ordinary records take the quick way. Tests compare the two ways.
     package var isQuick: Bool = true
     /// How many records have taken it.
@@ -269,7 +272,7 @@ package final class SourceDecoder {
         _ rows: Range<Int>, _ times: Column, _ eventTime: TableSchema.EventTime, _ records: RawRecords,
         _ dead: DeadLetters, _ refused: inout Set<Int32>
     ) {
-        let isUpsert = !schema.primaryKey.isEmpty
+        let takesLate = !schema.primaryKey.isEmpty || !judgesLateness
         var newest = Int64.max
         if let skew = eventTime.skew {
             let (sum, overflow) = records.appendTime.addingReportingOverflow(skew)
@@ -297,7 +300,7 @@ package final class SourceDecoder {
                     refused.insert(Int32(row))
                     continue
                 }
-                if !isUpsert, time < eventTime.earliest(after: highest) {
+                if !takesLate, time < eventTime.earliest(after: highest) {
                     refuse(row, .late, origins.lateMessage, records, dead)
                     refused.insert(Int32(row))
                     continue

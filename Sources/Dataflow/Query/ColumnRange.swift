@@ -1,0 +1,151 @@
+/// What a query's conditions say about the values of one column. NULL is never among them.
+package struct ColumnRange: Sendable {
+    package struct Bound: Sendable {
+        /// A column of one row.
+        package var value: Column
+        package var isStrict: Bool
+    }
+
+    package var low: Bound?
+    package var high: Bound?
+    /// If it must have one of some values: these, ascending and each once.
+    package var values: Column?
+
+    /// Narrows it by `column symbol value`.
+    fileprivate mutating func add(_ symbol: Substring, _ value: Column) {
+        guard !value.isNull(0) else { return add(values: value) }
+        if symbol == "=" { return add(values: value) }
+        let bound: Bound = Bound(value: value, isStrict: symbol.count == 1)
+        if symbol.first == ">" { raise(to: bound) } else { lower(to: bound) }
+    }
+
+    /// Of two lists, the shorter one counts.
+    fileprivate mutating func add(values column: Column) {
+        var rows: [Int32] = RowSieve.all(0..<Int32(column.count)).filter { !column.isNull(Int($0)) }
+        rows.sort { RowOrder.compareValues(column, Int($0), column, Int($1)) < 0 }
+        rows = rows.indices.filter { $0 == 0 || !RowOrder.equal(column, Int(rows[$0 - 1]), column, Int(rows[$0])) }
+            .map { rows[$0] }
+        guard rows.count < values?.count ?? .max else { return }
+        values = rows.withUnsafeBufferPointer { column.gather($0) }
+        guard let first: Int32 = rows.first, let last: Int32 = rows.last else { return }
+        raise(to: Bound(value: column.row(Int(first)), isStrict: false))
+        lower(to: Bound(value: column.row(Int(last)), isStrict: false))
+    }
+
+    private mutating func raise(to bound: Bound) {
+        if low.map({ RowOrder.compare(bound.value, 0, $0.value, 0) > 0 }) != false { low = bound }
+    }
+
+    private mutating func lower(to bound: Bound) {
+        if high.map({ RowOrder.compare(bound.value, 0, $0.value, 0) < 0 }) != false { high = bound }
+    }
+}
+
+/// Reads conditions for what they say about single columns. Rows outside the ranges fail the conditions. Rows inside
+/// may fail them too.
+struct RangeFinder {
+    /// By column of the relation.
+    private(set) var ranges: [Int: ColumnRange] = [:]
+    /// A condition is never true.
+    private(set) var isEmpty: Bool = false
+    /// For each column that conditions can name, the column of the relation that it is.
+    private(set) var origins: [Int?]
+    private let types: [DataType]
+
+    init(types: [DataType]) { (self.types, origins) = (types, Array(types.indices)) }
+
+    mutating func project(_ expressions: [Expression]) {
+        origins = expressions.map { if case .column(let index, _) = $0 { origins[index] } else { nil } }
+    }
+
+    mutating func filter(_ condition: Expression) {
+        switch condition {
+        case .and(let all): for part in all { filter(part) }
+        case .literal(let value, _): if value != .boolean(true) { isEmpty = true }
+        case .or(let all):
+            let parts: [Comparison] = all.compactMap(comparison)
+            guard parts.count == all.count, let column: Int = parts.first?.column,
+                parts.allSatisfy({ $0.column == column && $0.symbol == "=" })
+            else { return }
+            ranges[column, default: ColumnRange()].add(values: Column.concatenating(parts.map(\.value)))
+        case .call(let key, let operands, _) where key.hasPrefix("= any("):
+            guard let column: Int = column(operands[0]), let array: Column = Self.constant(operands[1]),
+                case .array(let elements, _, _) = array.datum(at: 0), array.type.element == operands[0].type
+            else { return }
+            let builder: ColumnBuilder = ColumnBuilder(type: operands[0].type, capacity: elements.count)
+            for element in elements { builder.append(element) }
+            guard let values: Column = Self.converted(builder.finish(), to: types[column]) else { return }
+            ranges[column, default: ColumnRange()].add(values: values)
+        default:
+            if let found: Comparison = comparison(condition) {
+                ranges[found.column, default: ColumnRange()].add(found.symbol, found.value)
+            }
+        }
+        if ranges.values.contains(where: { $0.values?.count == 0 }) { isEmpty = true }
+    }
+
+    private typealias Comparison = (column: Int, symbol: Substring, value: Column)
+
+    /// Each symbol, and the one that says the same of swapped operands.
+    private static let mirrored: [Substring: Substring] = ["=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="]
+
+    private func comparison(_ condition: Expression) -> Comparison? {
+        guard case .call(let key, let operands, _) = condition, operands.count == 2,
+            operands[0].type == operands[1].type
+        else { return nil }
+        let symbol: Substring = key.prefix { $0 != "(" }
+        guard let other: Substring = Self.mirrored[symbol] else { return nil }
+        for (side, symbol) in [(0, symbol), (1, other)] {
+            if let column: Int = column(operands[side]), let constant: Column = Self.constant(operands[1 - side]),
+                let value: Column = Self.converted(constant, to: types[column])
+            {
+                return (column, symbol, value)
+            }
+        }
+        return nil
+    }
+
+    private static let integers: [DataType] = [.smallint, .integer, .bigint]
+
+    /// The column of the relation that an operand is, also behind a cast that changes no value.
+    private func column(_ operand: Expression) -> Int? {
+        if case .column(let index, _) = operand { return origins[index] }
+        guard case .call(let key, let operands, let type) = operand, operands.count == 1,
+            case .column(let index, let own) = operands[0], key == "\(Cast.functionName(to: type))(\(own.name))"
+        else { return nil }
+        let widens: Bool = Self.integers.firstIndex(of: own) ?? .max < Self.integers.firstIndex(of: type) ?? -1
+        return widens || own == .timestamp && type == .timestamptz ? origins[index] : nil
+    }
+
+    /// Takes such a cast back. nil if a value does not fit.
+    private static func converted(_ values: Column, to type: DataType) -> Column? {
+        guard values.type != type else { return values }
+        let key: String = "\(Cast.functionName(to: type))(\(values.type.name))"
+        return evaluate(.call(key, [.column(0, type: values.type)], type: type), [values], count: values.count)
+    }
+
+    /// The value of an expression that is the same for all rows.
+    private static func constant(_ expression: Expression) -> Column? {
+        if case .literal(let value, let type) = expression { return Column.repeating(value, type: type, count: 1) }
+        func isConstant(_ part: Expression) -> Bool {
+            if case .literal = part { return true }
+            return !part.children.isEmpty && part.children.allSatisfy(isConstant)
+        }
+        return isConstant(expression) && !expression.callsSystem ? evaluate(expression, [], count: 1) : nil
+    }
+
+    private static func evaluate(_ expression: Expression, _ columns: [Column], count: Int) -> Column? {
+        var errors: [RowError] = []
+        let compiled: CompiledExpression
+        do throws(GraphError) { compiled = try CompiledExpression(expression) } catch { return nil }
+        let value: Column = DecimalScratch.scoped { compiled.evaluate(columns, count: count, errors: &errors) }
+        return errors.isEmpty ? value : nil
+    }
+}
+
+extension Column {
+    /// One row as a column of its own.
+    func row(_ row: Int) -> Column {
+        withUnsafePointer(to: Int32(row)) { gather(UnsafeBufferPointer(start: $0, count: 1)) }
+    }
+}

@@ -1,0 +1,124 @@
+/// Runs a fragment over the rows of one place, part by part.
+package final class FragmentRunner {
+    private let fragment: QueryFragment
+    /// Those that the worker runs: all but a top-n.
+    private let nodes: [GraphNode]
+    private var worker: Worker?
+    private let collector: RowCollector
+    private let large: LargeBuffers = LargeBuffers()
+    private let room: MemoryBudget.Share?
+    private let isCancelled: () -> Bool
+    private let visible: ((Delta) -> Delta)?
+    /// Results that wait to be taken. Of a top-n, the rows that may be among the first.
+    private var kept: [Delta] = []
+    private var (keptCount, keptBytes): (Int, Int) = (0, 0)
+    /// Of a top-n, over its own columns.
+    private var firstRows: RowSieve = RowSieve()
+    /// Of an analyzed query, all rows that it was given.
+    private var given: [Delta] = []
+    private var givenBytes: Int = 0
+    /// How many rows have reached the top-n, or the end.
+    package private(set) var passed: Int = 0
+
+    /// Groups that take more memory are passed on, and new ones begin.
+    private static let groupBytesMax: Int = 16 << 20
+
+    /// `isCancelled` is asked before each batch and between the parts of long work. `room` counts large batches.
+    package init(
+        _ fragment: QueryFragment, in room: MemoryBudget.Share? = nil, isCancelled: @escaping () -> Bool = { false }
+    ) throws(QueryError) {
+        (self.fragment, self.room, self.isCancelled) = (fragment, room, isCancelled)
+        nodes = fragment.nodes.dropLast(fragment.top == nil ? 0 : 1)
+        collector = RowCollector(nodes[nodes.count - 1].types)
+        visible = try fragment.hidden?.filter()
+        try begin()
+    }
+
+    private func begin() throws(QueryError) {
+        guard nodes.count > 1 else { return }
+        let worker: Worker = try RowCollector.worker(nodes, output: nodes[nodes.count - 1].id, collector)
+        worker.pause = { [collector, large, room, isCancelled, unowned worker] in
+            let bytes: Int = large.byteCount
+            if collector.error == nil, bytes > 0, let room, !room.set(collector.bytes + bytes) {
+                collector.error = room.queryError
+            }
+            if collector.error == nil, isCancelled() { collector.error = .cancelled }
+            if collector.error != nil { worker.end() }
+        }
+        worker.beginEpoch(watermarks: [:])
+        self.worker = worker
+    }
+
+    /// The size of the results so far.
+    package var byteCount: Int { keptBytes + givenBytes + (fragment.hasGroups ? worker?.stateBytes ?? 0 : 0) }
+
+    /// What the rows that are still to come must be like to count.
+    package func sieve(_ access: RowAccess) -> RowSieve {
+        guard fragment.isAnalyzed != true else { return RowSieve() }
+        var sieve: RowSieve = RowSieve(access.ranges, types: nodes[0].types)
+        sieve.last = zip(access.order, firstRows.last).map { ($0, $1.value) }
+        return sieve
+    }
+
+    package func push(_ rows: [Delta]) throws(QueryError) {
+        for delta in rows {
+            let delta: Delta = visible?(delta) ?? delta
+            guard delta.count > 0 else { continue }
+            if fragment.isAnalyzed == true {
+                given.append(delta)
+                givenBytes += delta.byteCount
+            }
+            large.counting { if let worker { worker.push(delta, source: nodes[0].id) } else { collector.consume(delta) } }
+            if fragment.hasGroups, let worker, worker.stateBytes > Self.groupBytesMax {
+                worker.finishSources()
+                try begin()
+            }
+            try collect()
+        }
+    }
+
+    private func collect() throws(QueryError) {
+        if let error: QueryError = collector.error { throw error }
+        for delta in collector.take() {
+            passed += delta.count
+            let rows: Delta = firstRows.narrow(delta)
+            guard rows.count > 0, fragment.isAnalyzed != true else { continue }
+            kept.append(rows)
+            keptCount += rows.count
+            keptBytes += rows.byteCount
+        }
+        if let top: OperatorKind.TopN = fragment.top, keptCount > 2 * top.limit { cut(to: top) }
+    }
+
+    /// Keeps only the first rows.
+    private func cut(to top: OperatorKind.TopN) {
+        let sorted: SortedRows = SortedRows(kept, by: top.orderBy)
+        let first: Delta = sorted[0..<top.limit]
+        (kept, keptCount, keptBytes) = ([], first.count, first.byteCount)
+        first.forEachBatch { kept.append($0) }
+        guard first.count > 0 else { return }
+        firstRows.last = top.orderBy.map { ($0, first.columns[$0.column].row(first.count - 1)) }
+    }
+
+    /// The results that later rows cannot change. They are not given again.
+    package func take() -> [Delta] {
+        if fragment.isAnalyzed == true {
+            defer { (given, givenBytes) = ([], 0) }
+            return given
+        }
+        return fragment.top == nil ? takeKept() : []
+    }
+
+    private func takeKept() -> [Delta] {
+        defer { (kept, keptCount, keptBytes) = ([], 0, 0) }
+        return kept
+    }
+
+    /// All results that were not taken.
+    package func finish() throws(QueryError) -> [Delta] {
+        worker?.finishSources()
+        try collect()
+        if let top: OperatorKind.TopN = fragment.top, keptCount > top.limit { cut(to: top) }
+        return take() + takeKept()
+    }
+}

@@ -1,0 +1,266 @@
+/// The slots of a shard's rows in the order of some columns, of which it has a copy.
+///
+/// It consists of sorted chunks. Each entry begins with 64 bits that sort like its first column, so most comparisons
+/// touch no other memory.
+package final class RowIndex {
+    /// Over the columns of the shard.
+    let keys: [SortKey]
+    /// It has the rows of the slots below this one. `.max` once it is complete.
+    var slotEnd: Int32 = 0
+    /// Over the columns of ``values``.
+    private let order: [SortKey]
+    private let values: RowStore
+    private var chunks: [[Entry]] = []
+    /// The first entry of each chunk.
+    private var firsts: [Entry] = []
+    /// The entry of each slot. Its row is −1 if it has none.
+    private var entries: StateArray<Entry> = StateArray()
+    /// False once a value had no prefix. From then on, only values are compared.
+    private var hasPrefixes: Bool = true
+    /// Whether equal prefixes mean equal keys, except for the least and the greatest.
+    private let isExact: Bool
+
+    private struct Entry: BitwiseCopyable {
+        var prefix: Int64
+        /// In ``values``.
+        var row: Int32
+        var slot: Int32
+    }
+
+    private typealias Position = (chunk: Int, place: Int)
+
+    private static let chunkMax: Int = 254
+
+    /// One end of a range: values of the first keys, as columns of one row.
+    struct End {
+        var values: [Column]
+        /// Whether rows with these values are outside.
+        var isStrict: Bool = false
+    }
+
+    init(keys: [SortKey], types: [DataType]) {
+        self.keys = keys
+        order = keys.enumerated().map { SortKey(column: $0, descending: $1.descending, nullsFirst: $1.nullsFirst) }
+        values = RowStore(types: keys.map { types[$0.column] })
+        isExact = keys.count == 1 && [.uint8, .int16, .int32, .int64].contains(values.types[0].storage)
+    }
+
+    var byteCount: Int {
+        values.byteCount + (entries.capacity + chunks.count * (Self.chunkMax + 4)) * MemoryLayout<Entry>.stride
+    }
+
+    // MARK: Changes
+
+    /// Adds those of the slots that it does not have. `columns` have the keys of their rows.
+    func add(_ slots: UnsafeBufferPointer<Int32>, keys columns: [Column]) {
+        guard let last: Int32 = slots.max() else { return }
+        entries.grow(to: Int(min(last, slotEnd)) + 1, with: Entry(prefix: 0, row: -1, slot: 0))
+        var numbers: [Int32] = Array(repeating: 0, count: slots.count)
+        RowSieve.all(0..<Int32(slots.count)).withUnsafeBufferPointer {
+            values.insert(columns, rows: $0, numbers: &numbers)
+        }
+        let prefixes: [Int64] = self.prefixes(of: columns[0])
+        for (place, slot) in slots.enumerated() {
+            guard slot < slotEnd, entries[Int(slot)].row < 0 else {
+                values.remove(numbers[place])
+                continue
+            }
+            entries[Int(slot)] = Entry(prefix: prefixes[place], row: numbers[place], slot: slot)
+            insert(entries[Int(slot)])
+        }
+    }
+
+    private func insert(_ entry: Entry) {
+        let (chunk, place): Position = position { precedes($0, entry) }
+        // Rows that come in order fill their chunks.
+        guard !chunks.isEmpty, chunk < chunks.count - 1 || place < Self.chunkMax else {
+            return insertChunk([entry], at: chunks.count)
+        }
+        guard chunks[chunk].count < Self.chunkMax else {
+            insertChunk(chunks[chunk][(Self.chunkMax / 2)...], at: chunk + 1)
+            chunks[chunk].removeLast(Self.chunkMax - Self.chunkMax / 2)
+            return insert(entry)
+        }
+        chunks[chunk].insert(entry, at: place)
+        if place == 0 { firsts[chunk] = entry }
+    }
+
+    private func insertChunk(_ content: ArraySlice<Entry>, at place: Int) {
+        var chunk: [Entry] = []
+        // A small index stays small.
+        if !chunks.isEmpty { chunk.reserveCapacity(Self.chunkMax) }
+        chunk += content
+        firsts.insert(chunk[0], at: place)
+        chunks.insert(chunk, at: place)
+    }
+
+    func remove(_ slot: Int32) {
+        guard slot < entries.count, entries[Int(slot)].row >= 0 else { return }
+        let entry: Entry = entries[Int(slot)]
+        let (chunk, behind): Position = position { !precedes(entry, $0) }
+        precondition(behind > 0 && chunks[chunk][behind - 1].slot == slot, "the index has lost slot \(slot)")
+        chunks[chunk].remove(at: behind - 1)
+        entries[Int(slot)].row = -1
+        values.remove(entry.row)
+        if let first: Entry = chunks[chunk].first {
+            firsts[chunk] = first
+            guard chunk > 0, chunks[chunk - 1].count + chunks[chunk].count <= Self.chunkMax / 2 else { return }
+            let rest: [Entry] = chunks[chunk]
+            chunks[chunk - 1] += rest
+        }
+        chunks.remove(at: chunk)
+        firsts.remove(at: chunk)
+    }
+
+    // MARK: Order
+
+    @inline(__always)
+    private func precedes(_ a: Entry, _ b: Entry) -> Bool {
+        if hasPrefixes {
+            if a.prefix != b.prefix { return a.prefix < b.prefix }
+            if isExact, a.prefix != .min, a.prefix != .max { return a.slot < b.slot }
+        }
+        let result: Int = values.compare(by: order, a.row, b.row)
+        return result != 0 ? result < 0 : a.slot < b.slot
+    }
+
+    /// The place behind the last entry that `isBefore`. That entry is in the same chunk.
+    @inline(__always)
+    private func position(_ isBefore: (Entry) -> Bool) -> Position {
+        guard !chunks.isEmpty else { return (0, 0) }
+        func count(in entries: UnsafeBufferPointer<Entry>) -> Int {
+            var (low, high): (Int, Int) = (0, entries.count)
+            while low < high {
+                let middle: Int = (low &+ high) &>> 1
+                if isBefore(entries[middle]) { low = middle &+ 1 } else { high = middle }
+            }
+            return low
+        }
+        let chunk: Int = max(firsts.withUnsafeBufferPointer { count(in: $0) } - 1, 0)
+        return (chunk, chunks[chunk].withUnsafeBufferPointer { count(in: $0) })
+    }
+
+    /// Numbers that never sort against the first key. Different values may have the same.
+    private func prefixes(of column: Column) -> [Int64] {
+        func map<Value: FixedWidthValue>(_ prefix: (Value) -> Int64) -> [Int64] {
+            column.withValues(as: Value.self) { values in
+                values.indices.map { column.isNull($0) ? 0 : prefix(values[$0]) }
+            }
+        }
+        var made: [Int64]
+        switch column.type.storage {
+        case .uint8: made = map { (value: UInt8) in Int64(value) }
+        case .int16: made = map { (value: Int16) in Int64(value) }
+        case .int32: made = map { (value: Int32) in Int64(value) }
+        case .int64: made = map { (value: Int64) in value }
+        case .float32: made = map { (value: Float) in Self.prefix(Double(value)) }
+        case .float64: made = map { (value: Double) in Self.prefix(value) }
+        case .decimal: made = map { (value: Decimal) in prefix(value) }
+        case .bytes where column.type == .text || column.type == .bytea:
+            made = column.withText { offsets, bytes in
+                (0..<column.count).map { row in
+                    var word: UInt64 = 0
+                    for place in Int(offsets[row])..<Int(offsets[row]) + 8 {
+                        word = word << 8 | (place < Int(offsets[row + 1]) ? UInt64(bytes[place]) : 0)
+                    }
+                    return Int64(bitPattern: word) ^ .min
+                }
+            }
+        case .bytes, .interval, .uuid: made = Array(repeating: 0, count: column.count)
+        }
+        let first: SortKey = keys[0]
+        for row in made.indices {
+            made[row] = column.isNull(row) ? (first.nullsFirst ? .min : .max) : first.descending ? ~made[row] : made[row]
+        }
+        return made
+    }
+
+    private static func prefix(_ value: Double) -> Int64 {
+        guard !value.isNaN else { return .max }
+        let magnitude: Int64 = Int64(value.magnitude.bitPattern)
+        return value < 0 ? -magnitude : magnitude
+    }
+
+    /// The number in ten thousandths.
+    private func prefix(_ value: Decimal) -> Int64 {
+        guard value.isNarrow else {
+            hasPrefixes = false
+            return 0
+        }
+        let shift: Int = Int(value.scale) - 4
+        return Int64(
+            clamping: shift > 0
+                ? value.mantissa / Decimal.powers[shift]
+                : Int128(Int64(clamping: value.mantissa)) * Decimal.powers[-shift])
+    }
+
+    // MARK: Reading
+
+    /// The first `count` slots between two ends, or the last ones, and whether these are all.
+    ///
+    /// Behind them come all that equal the last one in the first `tied` keys. nil if that makes more than `most`.
+    func slots(
+        from start: End, to end: End, isReversed: Bool, count: Int, tied: Int, most: Int
+    ) -> (slots: [Int32], isAll: Bool)? {
+        let (first, last): (Position, Position) = (position(of: start, isStart: true), position(of: end, isStart: false))
+        guard first < last else { return ([], true) }
+        let (ties, step): ([SortKey], Int) = (Array(order.prefix(tied)), isReversed ? -1 : 1)
+        var (found, boundary): ([Int32], Int32) = ([], -1)
+        for chunk in stride(
+            from: isReversed ? last.chunk : first.chunk, through: isReversed ? first.chunk : last.chunk, by: step)
+        {
+            let low: Int = chunk == first.chunk ? first.place : 0
+            let high: Int = (chunk == last.chunk ? last.place : chunks[chunk].count) - 1
+            for place in stride(from: isReversed ? high : low, through: isReversed ? low : high, by: step) {
+                let entry: Entry = chunks[chunk][place]
+                if boundary >= 0, values.compare(by: ties, entry.row, boundary) != 0 { return (found, false) }
+                guard found.count < most else { return nil }
+                found.append(entry.slot)
+                if found.count == count { boundary = entry.row }
+            }
+        }
+        return (found, true)
+    }
+
+    private func position(of end: End, isStart: Bool) -> Position {
+        guard !end.values.isEmpty else { return position { _ in !isStart } }
+        let columns: [Column] = end.values + values.types[end.values.count...].map { Column(nulls: 1, of: $0) }
+        var row: Int32 = 0
+        withUnsafePointer(to: Int32(0)) {
+            values.insert(columns, rows: UnsafeBufferPointer(start: $0, count: 1), numbers: &row)
+        }
+        defer { values.remove(row) }
+        let keys: [SortKey] = Array(order.prefix(end.values.count))
+        return position { entry in
+            let result: Int = values.compare(by: keys, entry.row, row)
+            return result < 0 || result == 0 && end.isStrict == isStart
+        }
+    }
+}
+
+/// The indexes of one shard.
+package final class RowIndexes {
+    private var all: [RowIndex] = []
+
+    package var isEmpty: Bool { all.isEmpty }
+    package var byteCount: Int { all.reduce(0) { $0 + $1.byteCount } }
+
+    /// A new one has no rows yet.
+    func index(_ keys: [SortKey], types: [DataType]) -> RowIndex {
+        if let known: RowIndex = all.first(where: { $0.keys == keys }) { return known }
+        all.append(RowIndex(keys: keys, types: types))
+        return all[all.count - 1]
+    }
+
+    /// Drops all but those with these orders.
+    package func clear(except kept: [[SortKey]] = []) { all.removeAll { !kept.contains($0.keys) } }
+
+    /// `column` gives a column of the slots' rows.
+    func add(_ slots: UnsafeBufferPointer<Int32>, _ column: (Int) -> Column) {
+        for index in all { index.add(slots, keys: index.keys.map { column($0.column) }) }
+    }
+
+    func remove(_ slots: some Sequence<Int32>) {
+        for index in all { for slot in slots { index.remove(slot) } }
+    }
+}

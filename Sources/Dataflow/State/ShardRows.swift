@@ -1,0 +1,41 @@
+/// The rows of one relation on one worker, as queries read them: at the end of any epoch that was not forgotten.
+package protocol ShardRows: AnyObject {
+    var types: [DataType] { get }
+    /// Columns that identify a row, if known.
+    var key: [Int] { get }
+    /// Whether ``rows(asOf:key:)`` can find rows.
+    var findsByKey: Bool { get }
+    /// Changes when rows have moved to other slots.
+    var layout: Int { get }
+    /// One past the last slot that has or had a row.
+    var slotEnd: Int32 { get }
+    var indexes: RowIndexes { get }
+
+    /// The rows of some slots. Columns that are not `needed` may lack values, and rows that `sieve` refuses may be left out.
+    func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, sieve: RowSieve) -> [Delta]
+
+    /// The rows that have one of these keys, and maybe others. No key may come twice.
+    func rows(asOf epoch: Int64, key values: [Column]) -> [Delta]
+
+    /// The rows of slots that an index has named, and rows that it may no longer know, because they have changed since.
+    func rows(asOf epoch: Int64, indexed slots: [Int32], needed: Set<Int>?) -> (found: [Delta], others: [Delta])
+
+    /// The slots in a range that belong into an index now, and some columns of their rows.
+    func entries(in slots: Range<Int32>, columns: [Int]) -> (slots: [Int32], columns: [Column])
+
+    /// The net changes after epoch `from` and up to epoch `to`.
+    func changes(from: Int64, to: Int64) -> [Delta]
+}
+
+extension ShardRows {
+    /// The index with this order, if it is complete. If not, it gets more rows, which takes a few milliseconds.
+    package func index(_ keys: [SortKey]) -> RowIndex? {
+        let index: RowIndex = indexes.index(keys, types: types)
+        guard index.slotEnd < .max else { return index }
+        let range: Range<Int32> = index.slotEnd..<index.slotEnd + Int32(2 * Delta.rowsMax)
+        let (slots, columns): ([Int32], [Column]) = entries(in: range, columns: keys.map(\.column))
+        index.slotEnd = range.upperBound >= slotEnd ? .max : range.upperBound
+        slots.withUnsafeBufferPointer { index.add($0, keys: columns) }
+        return index.slotEnd == .max ? index : nil
+    }
+}

@@ -1,0 +1,205 @@
+/// The rows of a table with a key on one worker. They are those of its upsert operator, so they are kept only once.
+///
+/// Each row is stamped with the epochs in which it came and went. A row that was replaced stays in the operator's store
+/// until no query can ask for it.
+package final class TableRows: ShardRows {
+    package let types: [DataType]
+    package let key: [Int]
+    package let indexes: RowIndexes = RowIndexes()
+    package var findsByKey: Bool { true }
+    package private(set) var layout: Int = 0
+    /// Tells the epoch of the changes that are about to be noted.
+    package var epochOfChange: () -> Int64 = { .min }
+    private var upsert: UpsertOperator
+    private var lives: StateArray<Life> = StateArray()
+    private var pages: [Page] = []
+    private var history: [Change] = []
+    private var unread: [UnreadColumn]
+
+    /// A row is seen from the end of epoch `first` until before the end of epoch `end`.
+    private struct Life: BitwiseCopyable {
+        var first: Int64 = .max
+        var end: Int64 = .max
+
+        @inline(__always)
+        func covers(_ epoch: Int64) -> Bool { first <= epoch && epoch < end }
+    }
+
+    /// ``Delta/rowsMax`` neighbouring slots. If all have a row and none has changed, a scan need not look at each.
+    private struct Page {
+        var rows: Int = 0
+        var changed: Int64 = .min
+    }
+
+    private struct Change {
+        var epoch: Int64
+        var added: [Int32]
+        var removed: [Int32]
+        /// Of the keys of the removed rows.
+        var hashes: [UInt64]
+    }
+
+    init(_ upsert: UpsertOperator) {
+        (self.upsert, types, key) = (upsert, upsert.rows.types, upsert.key)
+        unread = types.map { UnreadColumn($0) }
+        upsert.reader = self
+    }
+
+    // MARK: Changes
+
+    /// Goes on with the operator that replaces the present one. Its rows count as if they had always been there.
+    func follow(_ next: UpsertOperator) {
+        (upsert.reader, next.reader, upsert) = (nil, self, next)
+        (lives, pages, history) = (StateArray(), [], [])
+        layout += 1
+        indexes.clear()
+        stamp(next.currentRows, epoch: .min)
+    }
+
+    /// The operator has flushed. The `removed` rows are now this object's to remove from the store.
+    func note(added: [Int32], removed: [Int32], hashes: [UInt64]) {
+        let epoch: Int64 = epochOfChange()
+        stamp(added, epoch: epoch)
+        for row in removed {
+            lives[Int(row)].end = epoch
+            pages[Int(row) / Delta.rowsMax].rows -= 1
+            pages[Int(row) / Delta.rowsMax].changed = epoch
+        }
+        history.append(Change(epoch: epoch, added: added, removed: removed, hashes: hashes))
+        guard !indexes.isEmpty else { return }
+        Self.forEachBatch(of: added) { slots in indexes.add(slots) { upsert.rows.gather(column: $0, slots) } }
+    }
+
+    private func stamp(_ rows: [Int32], epoch: Int64) {
+        lives.grow(to: Int(upsert.rows.rowEnd), with: Life())
+        while pages.count * Delta.rowsMax < lives.count { pages.append(Page()) }
+        pages.withUnsafeMutableBufferPointer { pages in
+            for row in rows {
+                lives[Int(row)] = Life(first: epoch)
+                pages[Int(row) / Delta.rowsMax].rows += 1
+                pages[Int(row) / Delta.rowsMax].changed = epoch
+            }
+        }
+    }
+
+    package var hasHistory: Bool { !history.isEmpty }
+
+    /// No epoch before this one will be read again.
+    package func forget(before epoch: Int64) {
+        let count: Int = history.prefix { $0.epoch <= epoch }.count
+        let store: RowStore = upsert.rows
+        for change in history[..<count] {
+            for row in change.removed {
+                lives[Int(row)] = Life()
+                store.remove(row)
+            }
+            indexes.remove(change.removed)
+        }
+        history.removeFirst(count)
+    }
+
+    /// The worker has stopped for good, and the next one may take over its operators. If the rows `stay` readable here,
+    /// that one gets a copy. Otherwise they must not be read again.
+    package func leave(stay: Bool) {
+        upsert.isLent = stay
+        guard !stay else { return }
+        indexes.clear()
+        forget(before: .max)
+        follow(UpsertOperator(key: key, types: types))
+    }
+
+    package var rowCount: Int { pages.reduce(0) { $0 + $1.rows } }
+
+    /// What it takes besides the operator and the indexes.
+    package var byteCount: Int {
+        history.reduce(lives.capacity * MemoryLayout<Life>.stride) { $0 + 4 * $1.added.count + 12 * $1.removed.count }
+    }
+
+    // MARK: Reading
+
+    package var slotEnd: Int32 { Int32(lives.count) }
+
+    package func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, sieve: RowSieve) -> [Delta] {
+        let (slots, store): (Range<Int32>, RowStore) = (slots.clamped(to: 0..<slotEnd), upsert.rows)
+        var (found, start): ([Delta], Int32) = ([], slots.lowerBound)
+        while start < slots.upperBound {
+            let number: Int = Int(start) / Delta.rowsMax
+            let range: Range<Int32> = start..<min(Int32((number + 1) * Delta.rowsMax), slots.upperBound)
+            start = range.upperBound
+            let seen: [Int32] =
+                pages[number].rows == Delta.rowsMax && pages[number].changed <= epoch
+                ? RowSieve.all(range) : KeyTable.select(range) { lives[Int($0)].covers(epoch) }
+            found += batches(sieve.narrow(seen) { store.gather(column: $0, $1) }, needed)
+        }
+        return found
+    }
+
+    package func rows(asOf epoch: Int64, key values: [Column]) -> [Delta] {
+        let wanted: EncodedKeys = upsert.keys.encoder.encode(values, count: values[0].count)
+        var (found, missed): ([Int32], Set<UInt64>) = ([], [])
+        for (place, row) in upsert.flushedRows(of: wanted).enumerated() {
+            if row >= 0, lives[Int(row)].covers(epoch) {
+                found.append(row)
+            } else {
+                missed.insert(wanted.hash(at: place))
+            }
+        }
+        for change in history.reversed() {
+            guard change.epoch > epoch, !missed.isEmpty else { break }
+            let only: UInt64? = missed.count == 1 ? missed.first : nil
+            for (row, hash) in zip(change.removed, change.hashes)
+            where (only.map { $0 == hash } ?? missed.contains(hash)) && lives[Int(row)].covers(epoch) {
+                found.append(row)
+            }
+        }
+        return batches(found, nil)
+    }
+
+    package func rows(
+        asOf epoch: Int64, indexed slots: [Int32], needed: Set<Int>?
+    ) -> (found: [Delta], others: [Delta]) {
+        (batches(KeyTable.select(slots) { lives[Int($0)].covers(epoch) }, needed), [])
+    }
+
+    /// An index has the replaced rows too, for as long as they are kept.
+    package func entries(in slots: Range<Int32>, columns: [Int]) -> (slots: [Int32], columns: [Column]) {
+        let kept: [Int32] = KeyTable.select(slots.clamped(to: 0..<slotEnd)) { lives[Int($0)].first != .max }
+        return (kept, kept.withUnsafeBufferPointer { kept in columns.map { upsert.rows.gather(column: $0, kept) } })
+    }
+
+    package func changes(from: Int64, to: Int64) -> [Delta] {
+        var (added, removed): ([Int32], [Int32]) = ([], [])
+        for change in history where change.epoch > from && change.epoch <= to {
+            added += change.added.filter { lives[Int($0)].covers(to) }
+            removed += change.removed.filter { lives[Int($0)].covers(from) }
+        }
+        return batches(removed, nil).map { $0.negated() } + batches(added, nil)
+    }
+
+    private func batches(_ rows: [Int32], _ needed: Set<Int>?) -> [Delta] {
+        var made: [Delta] = []
+        Self.forEachBatch(of: rows) { rows in
+            let columns: [Column] = types.indices.map { column in
+                needed?.contains(column) == false
+                    ? unread[column].column(count: rows.count) : upsert.rows.gather(column: column, rows)
+            }
+            made.append(Delta(columns: columns, count: rows.count))
+        }
+        return made
+    }
+
+    static func forEachBatch(of rows: [Int32], _ body: (UnsafeBufferPointer<Int32>) -> Void) {
+        rows.withUnsafeBufferPointer { rows in
+            for start in stride(from: 0, to: rows.count, by: Delta.rowsMax) {
+                body(UnsafeBufferPointer(rebasing: rows[start..<min(start + Delta.rowsMax, rows.count)]))
+            }
+        }
+    }
+}
+
+extension Worker {
+    /// Makes the rows of a table readable. nil unless the node is an upsert. Call it before the node's first epoch.
+    package func rows(ofUpsert id: OperatorID) -> TableRows? {
+        (nodes[id]?.operation as? UpsertOperator).map(TableRows.init)
+    }
+}
