@@ -23,6 +23,7 @@ package import Logging
     let sources: Sources
     let sourceTasks: SourceTasks
     nonisolated let reads: Reads
+    private let indexes: Indexes
     let pastReads: PastReads
     let subscriptions: Subscriptions
     let sinks: Sinks
@@ -65,6 +66,7 @@ package import Logging
             context, control: control, served: served, holds: readers, snapshots: snapshots, reads: reads)
         subscriptions = Subscriptions(
             context, control: control, seat: seat, generation: generation, served: served, past: pastReads)
+        indexes = Indexes(context, control: control, served: served)
         sinks = Sinks(context, control: control, seat: seat, generation: generation, served: served)
         changes = CatalogChanges(
             context, control: control, seat: seat, generation: generation, served: served, snapshots: snapshots,

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Dataflow
 internal import Glibc
 internal import Synchronization
@@ -24,7 +25,7 @@ final class QueryRoom: Sendable {
 
     private let limits: Limits
     /// Who needs more of it than there is ends.
-    fileprivate let memory: MemoryBudget
+    let memory: MemoryBudget
 
     private struct State {
         var running: [Int: RunningQuery] = [:]
@@ -71,16 +72,16 @@ final class QueryRoom: Sendable {
     /// Runs a query over its rows. Returns the answer and what its operators did. It ends at its deadline, or when it
     /// or its task is cancelled.
     func run(
-        _ query: RunningQuery, _ plan: QueryPlan, _ scans: [RelationID: [Delta]]
+        _ query: RunningQuery, _ plan: QueryPlan, _ scans: [RelationID: [Delta]], logs: [RelationID: TableScan] = [:]
     ) async throws(SessionError) -> (rows: Rows, statistics: [OperatorStatistics]) {
-        if isBrief(plan, scans) { return try query.run(plan, scans, longFrom: nil).get() }
+        if logs.isEmpty, isBrief(plan, scans) { return try query.run(plan, scans, longFrom: nil).get() }
         try query.hold(scans)
         try await takePlace(query)
         let longFrom = ContinuousClock.now + limits.shortTime
         let outcome = await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 let isStarted = startThread {
-                    continuation.resume(returning: query.run(plan, scans, longFrom: longFrom))
+                    continuation.resume(returning: query.run(plan, scans, logs, longFrom: longFrom))
                 }
                 if !isStarted {
                     continuation.resume(
@@ -213,6 +214,11 @@ final class RunningQuery: Sendable {
     /// Lets some time pass. Throws if the query is over by then.
     func wait(_ time: Duration) async throws(SessionError) {
         do { try await Task.sleep(until: min(.now + time, deadline)) } catch { throw .cancelled }
+        try check()
+    }
+
+    /// Throws if the query is over.
+    func check() throws(SessionError) {
         if isOver(longFrom: nil), let reason { throw reason }
     }
 
@@ -237,12 +243,13 @@ final class RunningQuery: Sendable {
 
     /// `longFrom` is nil if the query has no thread of its own. Then it never becomes a long one.
     fileprivate func run(
-        _ plan: QueryPlan, _ scans: [RelationID: [Delta]], longFrom: ContinuousClock.Instant?
+        _ plan: QueryPlan, _ scans: [RelationID: [Delta]], _ logs: [RelationID: TableScan] = [:], longFrom: ContinuousClock.Instant?
     ) -> Result<(rows: Rows, statistics: [OperatorStatistics]), SessionError> {
         var statistics: [OperatorStatistics] = []
         do throws(QueryError) {
             let result = try QueryRunner.run(
                 plan, scans: scans,
+                more: { (table) throws(QueryError) in try logs[table]?.waitForNext { self.isOver(longFrom: longFrom) } },
                 hold: { self.hold(bytes: $0) },
                 isCancelled: { self.isOver(longFrom: longFrom) },
                 clock: { Int64((ContinuousClock.now - self.began) / .nanoseconds(1)) }, observe: { statistics = $0 })

@@ -66,6 +66,7 @@ extension Lane {
         snapshot?.state.giveUp()
         snapshot = nil
         for undo in undos { undo.end() }
+        for shard in shards.tables.values { shard.assumeIsolated { $0.leave(answers: former.answers) } }
         let views = shards.views.mapValues { $0.assumeIsolated { $0.finalRows } }
         let memory = former.answers ? spare?.memory ?? makeSpare() : nil
         former.leave(FormerWorkers.State(worker: worker, views: views, undos: undos, spare: memory))

@@ -227,18 +227,30 @@ final class Lane {
         return copies.departure == nil ? bytes : [copies.account: bytes.values.reduce(0, +)]
     }
 
-    /// How many bytes the last rows of each view that was set aside take.
-    var bytesOfLastRows: [RelationID: Int] { lastRows.mapValues { $0.assumeIsolated { $0.usedBytes } } }
+    /// How many bytes the last rows of each view that was set aside take, and the indexes of each relation. Both give way
+    /// to views.
+    var bytesOfLastRows: [RelationID: Int] {
+        var bytes: [RelationID: Int] = lastRows.mapValues { $0.assumeIsolated { $0.usedBytes } }
+        for (_, shard) in [shards.views, shards.tables].joined() {
+            if let (account, own) = shard.assumeIsolated({ $0.indexMemory }) { bytes[account] = own }
+        }
+        return bytes
+    }
 
     /// What operators and views keep on this worker.
     var bytes: Int {
         let lastRows = bytesOfLastRows.values.reduce(0, +)
-        return shards.views.values.reduce(worker.stateBytes + lastRows) { $0 + $1.assumeIsolated { $0.size.bytes } }
+        return [shards.views, shards.tables].joined().reduce(worker.stateBytes + lastRows) {
+            $0 + $1.value.assumeIsolated { $0.size.bytes }
+        }
     }
 
     /// The last rows of these views must make room for others.
     func releaseLastRows(of names: Set<RelationID>) {
         for name in names { lastRows.removeValue(forKey: name)?.assumeIsolated { $0.release() } }
+        for (_, shard) in names.isEmpty ? [] : Array([shards.views, shards.tables].joined()) {
+            shard.assumeIsolated { if let account = $0.indexMemory?.account, names.contains(account) { $0.releaseIndexes() } }
+        }
     }
 
     /// This node has no memory for these views. The step continues without them, and its report names them.

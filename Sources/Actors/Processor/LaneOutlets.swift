@@ -52,6 +52,15 @@ final class LaneOutlets: OutletProvider {
         return ShardOutlet(shard)
     }
 
+    /// Lets queries read the rows of a table with a key.
+    func keep(_ rows: TableRows, of table: RelationID) {
+        let shard: ViewShard = ViewShard(id: table, worker: worker, types: [], key: [], executor: executor)
+        // SAFETY: the lane and the shard share one thread.
+        nonisolated(unsafe) let rows: TableRows = rows
+        shard.assumeIsolated { $0.show(rows) }
+        shards.tables[table] = shard
+    }
+
     func deadLetters(of table: RelationID) -> ViewShard {
         let shard = ViewShard(
             id: table, worker: worker, types: TableSchema.deadLetterColumns.map(\.type), key: [], home: .backlog,

@@ -97,6 +97,8 @@ package struct LaneSetup: Hashable, Sendable, Codable {
 package struct ShardSet: Sendable {
     /// Materialized views, by name.
     package var views: [RelationID: ViewShard] = [:]
+    /// Tables with a key. Queries find them among the views.
+    package var tables: [RelationID: ViewShard] = [:]
     /// Row errors, by the relation whose operators met them.
     package var errors: [RelationID: ViewShard] = [:]
     /// Refused records, by table.
@@ -114,7 +116,7 @@ package struct ShardSet: Sendable {
     /// The shard of a relation. nil if it has none.
     package func shard(_ kind: Kind, of name: RelationID) -> ViewShard? {
         switch kind {
-        case .views: views[name]
+        case .views: views[name] ?? tables[name]
         case .errors: errors[name]
         case .deadLetters: deadLetters[name]
         case .sinks: sinks[name]
@@ -122,11 +124,12 @@ package struct ShardSet: Sendable {
     }
 
     var all: [ViewShard] {
-        Array(views.values) + Array(errors.values) + Array(deadLetters.values) + Array(sinks.values)
+        [views, tables, errors, deadLetters, sinks].flatMap(\.values)
     }
 
     package mutating func merge(_ other: ShardSet) {
         views.merge(other.views) { $1 }
+        tables.merge(other.tables) { $1 }
         // A view that begins anew also gets new errors. If others share a relation's operators, its errors stay.
         for (name, shard) in other.errors where errors[name] == nil || other.views[name] != nil { errors[name] = shard }
         deadLetters.merge(other.deadLetters) { $1 }
@@ -136,6 +139,7 @@ package struct ShardSet: Sendable {
     package mutating func remove(_ names: Set<RelationID>) {
         for name in names {
             views[name] = nil
+            tables[name] = nil
             errors[name] = nil
             deadLetters[name] = nil
             sinks[name] = nil

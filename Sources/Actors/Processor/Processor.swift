@@ -269,6 +269,11 @@ package actor Processor {
         let outlets = LaneOutlets(
             worker: index, executor: executor, copies: setup.copies?.views ?? [], inherited: inherited)
         try lane.worker.install(setup.nodes, spread: setup.spread ?? [], outlets: outlets)
+        // Other lanes also have copies of the main lane's tables.
+        let own: Set<RelationID> = Set(setup.sources.flatMap(\.tables).filter(\.keepsDeadLetters).map(\.schema.id))
+        for node in setup.nodes where id == .main || own.contains(node.owner) {
+            if let rows: TableRows = lane.worker.rows(ofUpsert: node.id) { outlets.keep(rows, of: node.owner) }
+        }
         for source in setup.sources {
             // New feeds may have records to read that earlier epochs have covered.
             lane.worker.wake(source.tables.map(\.node))

@@ -21,9 +21,10 @@ extension ViewShard {
     ) async throws(QueryError) -> [Delta]? {
         pin(epoch)
         defer { unpin(epoch) }
+        let access: RowAccess = RowAccess(fragment, key: source.findsByKey ? source.key : [])
         var (began, turns) = (Int64(0), 0)
         do throws(QueryError) {
-            return try await scan(asOf: epoch, fragment, in: room) {
+            return try await scan(asOf: epoch, fragment, access, in: room) {
                 (began, turns) = (MonotonicClock.nanoseconds, 0)
             } isOver: { [executor] in
                 let spent = MonotonicClock.nanoseconds - began
@@ -44,32 +45,59 @@ extension ViewShard {
         }
         slowScans += 1
         defer { slowScans -= 1 }
-        return try await SlowScan(worker: worker).rows(of: self, asOf: epoch, fragment, in: room)
+        return try await SlowScan(worker: worker).rows(of: self, asOf: epoch, fragment, access, in: room)
     }
 
     /// Takes the rows from the shard part by part, and runs the fragment over them on the caller's thread.
     fileprivate nonisolated func scan(
-        asOf epoch: Epoch, _ fragment: QueryFragment, in room: MemoryBudget.Share,
+        asOf epoch: Epoch, _ fragment: QueryFragment, _ access: RowAccess, in room: MemoryBudget.Share,
         beforePart: () -> Void, isOver: @escaping () -> Bool
     ) async throws(QueryError) -> [Delta]? {
-        var runner = try FragmentRunner(fragment, in: room, isCancelled: isOver)
-        var (start, layout) = (Int32(0), 0)
-        while let part = await part(start..<start + Self.slotsPerPart, asOf: epoch, for: fragment) {
-            guard start == 0 || part.layout == layout else {
-                (runner, start) = (try FragmentRunner(fragment, in: room, isCancelled: isOver), 0)
-                continue
-            }
+        let needed: Set<Int>? = fragment.needed
+        var runner: FragmentRunner = try FragmentRunner(fragment, in: room, isCancelled: isOver)
+        func push(_ rows: [Delta]) throws(QueryError) {
             beforePart()
-            for batch in part.rows {
+            for batch in rows {
                 try runner.push([batch])
                 guard room.set(runner.byteCount) else { throw room.queryError }
             }
-            if part.isLast { return try runner.finish() }
-            (start, layout) = (start + Self.slotsPerPart, part.layout)
-            guard !Task.isCancelled else { throw .cancelled }
-            await Task.yield()
         }
-        return nil
+        switch access.path {
+        case .all: break
+        case .nothing:
+            beforePart()
+            return try runner.finish()
+        case .keys(let keys):
+            guard let rows: [Delta] = await rows(asOf: epoch, key: keys) else { return nil }
+            try push(rows)
+            return try runner.finish()
+        case .index(let scan):
+            // If the conditions leave too few of the first rows, it begins again with more.
+            var count: Int = access.limit ?? .max
+            while let (found, others, isAll) = await rows(asOf: epoch, scan, first: count, needed: needed) {
+                try push(found)
+                if isAll || runner.passed >= access.limit ?? .max {
+                    try push(others)
+                    return try runner.finish()
+                }
+                (runner, count) = (try FragmentRunner(fragment, in: room, isCancelled: isOver), 8 * count)
+            }
+        }
+        let (slotEnd, layout): (Int32, Int) = await extent
+        var starts: [Int32] = Array(stride(from: 0, to: max(slotEnd, 1), by: Int(Self.slotsPerPart)))
+        // Later rows tend to have greater values. The sooner the first rows are found, the more the sieve leaves out.
+        if access.order.first?.descending == true { starts.reverse() }
+        for start in starts {
+            guard !Task.isCancelled else { throw .cancelled }
+            let slots: Range<Int32> = start..<start + Self.slotsPerPart
+            guard let part = await part(slots, asOf: epoch, needed: needed, sieve: runner.sieve(access)) else { return nil }
+            guard part.layout == layout else {
+                return try await scan(asOf: epoch, fragment, access, in: room, beforePart: beforePart, isOver: isOver)
+            }
+            try push(part.rows)
+            if start != starts.last { await Task.yield() }
+        }
+        return try runner.finish()
     }
 }
 
@@ -88,10 +116,10 @@ private actor SlowScan {
     deinit { executor.stop() }
 
     func rows(
-        of shard: ViewShard, asOf epoch: Epoch, _ fragment: QueryFragment, in room: MemoryBudget.Share
+        of shard: ViewShard, asOf epoch: Epoch, _ fragment: QueryFragment, _ access: RowAccess, in room: MemoryBudget.Share
     ) async throws(QueryError) -> [Delta]? {
         // This affects only the calling thread.
         _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Self.niceness)
-        return try await shard.scan(asOf: epoch, fragment, in: room, beforePart: {}, isOver: { Task.isCancelled })
+        return try await shard.scan(asOf: epoch, fragment, access, in: room, beforePart: {}, isOver: { Task.isCancelled })
     }
 }

@@ -11,6 +11,9 @@ package actor ViewShard {
     package nonisolated let worker: Int
     nonisolated let executor: WorkerExecutor
     private var table: ViewTable
+    /// Of a table with a key: the rows of its operator. They take the place of `table`, which stays empty.
+    private var upserted: TableRows?
+    var indexing: Indexing = Indexing()
     private var clock: ShardClock = ShardClock()
     /// Versions below this are not kept.
     private var forgotten: Epoch = .min
@@ -32,10 +35,38 @@ package actor ViewShard {
         table = ViewTable(types: types, key: key, in: home)
     }
 
+    /// What queries read.
+    var source: any ShardRows { upserted ?? table }
+
+    private var hasHistory: Bool { upserted?.hasHistory ?? table.hasHistory }
+
+    /// From now on, it is the shard of a table with a key.
+    func show(_ rows: TableRows) {
+        upserted = rows
+        rows.epochOfChange = { [unowned self] in
+            self.assumeIsolated { shard in
+                if !shard.hasHistory { shard.clock.note(shard) }
+                return shard.clock.epoch.rawValue
+            }
+        }
+    }
+
+    /// Whether a query has read it.
+    private var wasRead: Bool = false
+
+    /// The worker has stopped, and the next one may take over a table's operator. If the table is small or was read, it
+    /// gets a copy, so that queries go on here meanwhile.
+    func leave(answers: Bool) {
+        guard let upserted else { return }
+        let stays: Bool = answers && (wasRead || upserted.rowCount <= 1 << 16)
+        upserted.leave(stay: stays)
+        if !stays { last = (nil, ()) }
+    }
+
     /// From now on, the shard belongs to the lane with this clock.
     func follow(_ clock: ShardClock) {
         self.clock = clock
-        if table.hasHistory { clock.note(self) }
+        if hasHistory { clock.note(self) }
     }
 
     /// Forgets the versions that will never be read again. Returns whether it keeps any.
@@ -43,7 +74,8 @@ package actor ViewShard {
         let forget = min(clock.forgetBefore, pinned.min() ?? .max)
         forgotten = max(forgotten, forget)
         table.forget(before: forget.rawValue)
-        return table.hasHistory
+        upserted?.forget(before: forget.rawValue)
+        return hasHistory
     }
 
     func apply(_ delta: Delta) {
@@ -55,20 +87,26 @@ package actor ViewShard {
     }
 
     /// The shard's consolidated rows at a finished epoch. nil if that epoch was forgotten.
-    package func rows(asOf epoch: Epoch) -> [Delta]? { keeps(epoch) ? table.rows(asOf: epoch.rawValue) : nil }
+    package func rows(asOf epoch: Epoch) -> [Delta]? {
+        keeps(epoch) ? source.rows(asOf: epoch.rawValue, slots: 0..<Int32.max, needed: nil, sieve: RowSieve()) : nil
+    }
 
     /// The same for operators that read the view from the next epoch on. They may be as new as the view itself.
     func seed(asOf epoch: Epoch) -> [Delta]? { hasChanges(after: epoch) ? table.rows(asOf: epoch.rawValue) : nil }
 
     /// The net change of a view's rows between two finished epochs. nil if the first was forgotten.
     package func changes(after epoch: Epoch, upTo end: Epoch) -> [Delta]? {
-        keeps(epoch) && keeps(end) ? table.changes(from: epoch.rawValue, to: end.rawValue) : nil
+        keeps(epoch) && keeps(end) ? source.changes(from: epoch.rawValue, to: end.rawValue) : nil
     }
 
     /// The relation has only just come: queries at this epoch or an earlier one may not see its rows.
     func begin(after epoch: Epoch) { absentUpTo = epoch }
 
-    private func keeps(_ epoch: Epoch) -> Bool { epoch > absentUpTo && hasChanges(after: epoch) }
+    /// Whether a query can read this epoch.
+    func keeps(_ epoch: Epoch) -> Bool {
+        wasRead = true
+        return epoch > absentUpTo && hasChanges(after: epoch)
+    }
 
     private func hasChanges(after epoch: Epoch) -> Bool {
         if let last { return last.epoch == epoch }
@@ -266,7 +304,7 @@ package actor ViewShard {
         return await rows(asOf: epoch, key: key)
     }
 
-    private func rows(asOf epoch: Epoch, key: [Column]) -> [Delta]? {
+    func rows(asOf epoch: Epoch, key: [Column]) -> [Delta]? {
         guard keeps(epoch), table.findsByKey, key.elementsEqual(table.key, by: { $0.type == table.types[$1] }) else {
             return nil
         }
@@ -275,24 +313,21 @@ package actor ViewShard {
 
     /// The rows with a key, and maybe some others. nil if the epoch was forgotten, or if this is not the view's key.
     package func rows(asOf epoch: Epoch, key: [Datum], types: [DataType]) -> [Delta]? {
-        guard keeps(epoch), table.findsByKey, key.count == types.count, types == table.key.map({ table.types[$0] })
+        guard keeps(epoch), source.findsByKey, key.count == types.count, types == source.key.map({ source.types[$0] })
         else { return nil }
-        let values = zip(key, table.key).map { Column.repeating($0, type: table.types[$1], count: 1) }
-        return table.rows(asOf: epoch.rawValue, key: values)
+        let values = zip(key, source.key).map { Column.repeating($0, type: source.types[$1], count: 1) }
+        return source.rows(asOf: epoch.rawValue, key: values)
     }
 
-    /// The rows in some slots, or the row whose key the fragment names. nil if the epoch was forgotten. Parts fit
-    /// together only if they have the same layout.
+    /// The rows in some slots. nil if the epoch was forgotten. Parts fit together only if they have the same layout.
     func part(
-        _ slots: Range<Int32>, asOf epoch: Epoch, for fragment: QueryFragment
-    ) -> (rows: [Delta], layout: Int, isLast: Bool)? {
+        _ slots: Range<Int32>, asOf epoch: Epoch, needed: Set<Int>?, sieve: RowSieve
+    ) -> (rows: [Delta], layout: Int)? {
         guard keeps(epoch) else { return nil }
-        if table.findsByKey, let key = fragment.values(of: table.key) {
-            return (table.rows(asOf: epoch.rawValue, key: key), table.layout, true)
-        }
-        let rows = table.rows(asOf: epoch.rawValue, slots: slots, needed: fragment.needed)
-        return (rows, table.layout, slots.upperBound >= table.slotEnd)
+        return (source.rows(asOf: epoch.rawValue, slots: slots, needed: needed, sieve: sieve), source.layout)
     }
+
+    var extent: (slotEnd: Int32, layout: Int) { (source.slotEnd, source.layout) }
 
     package struct Size: Hashable, Sendable, Codable {
         package var rows: Int
@@ -309,7 +344,11 @@ package actor ViewShard {
         }
     }
 
-    package var size: Size { Size(rows: table.rowCount, bytes: table.byteCount + (given?.byteCount ?? 0)) }
+    /// The bytes of a table's rows count as those of its operator.
+    package var size: Size {
+        if let upserted { return Size(rows: upserted.rowCount, bytes: upserted.byteCount) }
+        return Size(rows: table.rowCount, bytes: table.byteCount + (given?.byteCount ?? 0))
+    }
 
     /// What waits in a shard of dead letters or of a sink. Changes count whether they add or remove a row.
     private var backlogSize: Size {

@@ -39,7 +39,7 @@ package actor LocalMember: Member {
     ) async throws(CoordinationError) -> [Delta] {
         var rows: [Delta] = []
         // A view that was just dropped has no shards. That must not look like a view without rows.
-        guard kind != .views || shards.allSatisfy({ $0.views[name] != nil }) else {
+        guard kind != .views || shards.allSatisfy({ $0.shard(.views, of: name) != nil }) else {
             throw Self.dropped(name)
         }
         let room = memory.share(.queries)
@@ -58,7 +58,7 @@ package actor LocalMember: Member {
     }
 
     func rows(of view: RelationID, asOf epoch: Epoch, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
-        guard pool.local.contains(key.worker), let shard = shards[key.worker - pool.local.lowerBound].views[view] else {
+        guard pool.local.contains(key.worker), let shard = shards[key.worker - pool.local.lowerBound].shard(.views, of: view) else {
             throw Self.dropped(view)
         }
         guard let rows = await shard.rows(asOf: epoch, key: key.values, types: key.types) else {
@@ -89,7 +89,7 @@ package actor LocalMember: Member {
     ) async throws(CoordinationError) -> [Delta] {
         var changes: [Delta] = []
         for set in shards {
-            guard let shard: ViewShard = set.views[view] else { throw Self.dropped(view) }
+            guard let shard: ViewShard = set.shard(.views, of: view) else { throw Self.dropped(view) }
             guard let found: [Delta] = await shard.changes(after: epoch, upTo: end) else {
                 throw await Self.missing(view, epoch, in: [shard])
             }

@@ -123,6 +123,6 @@ extension Reads {
 
 extension LocalMember {
     fileprivate func viewShards(of id: RelationID) -> [Int: ViewShard] {
-        zip(pool.local, shards).reduce(into: [:]) { $0[$1.0] = $1.1.views[id] }
+        zip(pool.local, shards).reduce(into: [:]) { $0[$1.0] = $1.1.shard(.views, of: id) }
     }
 }

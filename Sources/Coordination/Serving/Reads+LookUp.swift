@@ -50,7 +50,7 @@ extension Reads {
         }
         // As for queries, the lease is checked after the read.
         guard seat.holdsLease, !served.isOutlived,
-            found.allSatisfy({ $0.columns.elementsEqual(relation.columns) { $0.type == $1.type } })
+            found.allSatisfy({ $0.columns.starts(with: relation.columns) { $0.type == $1.type } })
         else { return nil }
         let rows = LookUp.rows(found, where: relation.key, are: values)
         guard rows.count <= 1, rows.allSatisfy({ $0.count == 1 && $0.weight(at: 0) == 1 }) else { return nil }

@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 package import Dataflow
 package import Log
 internal import Logging
@@ -18,6 +18,10 @@ package struct ViewRead: Sendable {
     package var failure: QueryError?
     /// Stopped tables that the relations read, sorted. The rows show their last known state.
     package var stoppedTables: [String]
+    /// The parts of the query that `query` leaves out.
+    package var fragments: [RelationID: QueryFragment] = [:]
+    /// With ``QueryPlan/scansLogs``: these give the results for tables without a key, and `rows` has none.
+    package var scans: [RelationID: TableScan] = [:]
 }
 
 /// Answers queries with the rows of one committed epoch.
@@ -56,7 +60,7 @@ package struct ViewRead: Sendable {
     /// With `needsClock`, a tick is appended now and the epoch covers it. The parts of `query` that look at single rows
     /// run where the rows are, so that only their results are sent here.
     ///
-    /// Relations are materialized views, tables (which are replayed) and dead letters: `<topic>.dead` and
+    /// Relations are materialized views, tables and dead letters: `<topic>.dead` and
     /// `<view>.dead`. Partitions of `after` that no table reads are ignored.
     ///
     /// - Throws: ``CoordinationError``: `relationUnknown`; `notReady` with the progress while the node replays or a
@@ -143,7 +147,7 @@ package struct ViewRead: Sendable {
             }
             return ViewRead(
                 epoch: last.epoch, frontier: frontier, clock: last.clock, rows: rows, query: split?.rest,
-                failure: failure, stoppedTables: catalog.names(of: relations))
+                failure: failure, stoppedTables: catalog.names(of: relations), fragments: split?.fragments ?? [:])
         }
         return nil
     }
@@ -158,10 +162,22 @@ package struct ViewRead: Sendable {
     private func read(
         _ relations: [RelationID], _ tables: [RelationID], _ query: QueryPlan?, at serving: Serving
     ) async throws(CoordinationError) -> ViewRead {
-        let split = query?.at(clock: serving.clock).split { !tables.contains($0) && sink(withDeadLetters: $0) == nil }
+        for table in relations + tables { try checkIsRead(table, serving.frontier) }
+        let scansLogs: Bool = query?.scansLogs == true && query?.recursions?.isEmpty != false
+        let replayed: [RelationID] = tables.filter { !scansLogs || state.catalog[$0]?.hasShards == true }
+        let split = query?.at(clock: serving.clock).split { !replayed.contains($0) && sink(withDeadLetters: $0) == nil }
+        var fragments: [RelationID: QueryFragment] = split?.fragments ?? [:]
+        for id in relations where state.catalog[id]?.indexes != nil {
+            fragments[id]?.indexes = state.catalog[id]?.keptIndexes.map(\.keys)
+        }
         var failure: QueryError?
-        var rows = try await rows(of: relations, split?.fragments ?? [:], &failure, at: serving)
-        rows.merge(try await tableReads.replayed(tables, to: serving.frontier)) { $1 }
+        var rows = try await rows(of: relations, fragments, &failure, at: serving)
+        rows.merge(try await tableReads.replayed(replayed, to: serving.frontier)) { $1 }
+        var scans: [RelationID: TableScan] = [:]
+        for table in tables where !replayed.contains(table) {
+            rows[table] = []
+            if let fragment = fragments[table] { scans[table] = try await scan(of: table, fragment, at: serving) }
+        }
         for relation in relations { rows[relation]? += try await skippedRows(in: relation) }
         let stopped = Set((relations + tables).flatMap { connectors.staleTables(under: $0) }).sorted()
         // This must come after the rows are read. The epoch that this node considers the newest may be long out of
@@ -171,7 +187,7 @@ package struct ViewRead: Sendable {
         }
         return ViewRead(
             epoch: serving.epoch, frontier: serving.frontier, clock: serving.clock, rows: rows, query: split?.rest,
-            failure: failure, stoppedTables: stopped)
+            failure: failure, stoppedTables: stopped, fragments: fragments, scans: scans)
     }
 
     private func rows(
@@ -232,9 +248,9 @@ package struct ViewRead: Sendable {
         }
     }
 
+    /// Whether it is a table that is read from the log.
     private func isTable(_ name: RelationID) -> Bool {
-        if case .table = state.catalog[name]?.kind { return true }
-        return false
+        state.catalog[name].map { $0.schema != nil && !isInShards($0) } ?? false
     }
 
     /// The part of a client's frontier that can be waited for: offsets of partitions that epochs read.
@@ -257,7 +273,7 @@ package struct ViewRead: Sendable {
     /// Where a relation's rows are at the committed epoch.
     private func parts(of name: RelationID) throws(CoordinationError) -> [ShardPart] {
         guard let owner: String = name.ownerOfDeadLetters else {
-            guard catalog[name]?.isQueryable == true else {
+            guard catalog[name]?.hasShards == true else {
                 throw CoordinationError(.relationUnknown, "there is no materialized view \"\(name.label)\"")
             }
             try checkActive(name)

@@ -3,7 +3,7 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Replays tables for queries, because their rows are not kept.
+/// Replays tables whose rows are needed all at once and are in no shards, and keeps the records that scans read.
 @NodeActor final class TableReads {
     let context: NodeContext
     private let control: ControlLog
@@ -63,6 +63,24 @@ internal import Logging
         throw CoordinationError(.timeout, "the tables' records were not replayed in time")
     }
 
+    /// Keeps the records of a table from being deleted, until `release` is called.
+    func holdRecords(of id: RelationID) async throws(CoordinationError) -> (
+        topic: ControlState.Topic, table: ControlState.Topic.Table, release: @Sendable () async -> Void
+    ) {
+        while !Task.isCancelled {
+            guard let topic: ControlState.Topic = state.catalog[id]?.schema.flatMap({ state.topics[$0.topic] }),
+                let table: ControlState.Topic.Table = topic.tables.first(where: { $0.schema.id == id })
+            else { throw CoordinationError(.relationUnknown, "table \"\(id.label)\" no longer exists") }
+            var read: TableRead = TableRead(lane: .main)
+            read.setup.sources = [LaneSetup.Source(topic, tables: [table])]
+            guard let hold: SnapshotHold = hold(for: read) else { return (topic, table, {}) }
+            await holds.take(hold)
+            if isKept(nil, hold.records) { return (topic, table, { [holds] in await holds.release(hold) }) }
+            holds.release(hold)
+        }
+        throw CoordinationError(.timeout, "nobody waits for the rows any more")
+    }
+
     /// What the read needs of topics whose records get deleted. nil if it reads none.
     private func hold(for read: TableRead) -> SnapshotHold? {
         var hold = SnapshotHold(reader: "a query", files: read.snapshot?.allFiles ?? [])
@@ -118,11 +136,13 @@ internal import Logging
         return try result.get()
     }
 
-    private func newRead() -> TableRead {
+    /// File readers are told apart by lane. This number is not a lane of any generation.
+    func newLane() -> LaneID {
         made += 1
-        // File readers are told apart by lane. This number is not a lane of any generation.
-        return TableRead(lane: LaneID(-made))
+        return LaneID(-made)
     }
+
+    private func newRead() -> TableRead { TableRead(lane: newLane()) }
 
     private func tableRead(_ tables: [RelationID], to frontier: Frontier) throws(CoordinationError) -> TableRead {
         var read = newRead()
@@ -143,13 +163,7 @@ internal import Logging
         }
         for topic in state.orderedTopics {
             let own = topic.tables.filter { tables.contains($0.schema.id) }
-            guard let first = own.first else { continue }
-            guard state.isRead(topic) || topic.partitions.contains(where: { frontier[$0] > 0 }) else {
-                throw CoordinationError(
-                    .refused,
-                    "\"\(state.catalog.name(of: first.schema.id))\" has no records until a view or sink reads it; create one first"
-                )
-            }
+            guard !own.isEmpty else { continue }
             read.setup.sources.append(LaneSetup.Source(topic, tables: own, keeping: []))
         }
         if let table = read.setup.takeRows(

@@ -61,6 +61,9 @@ struct RangeFinder {
     mutating func filter(_ condition: Expression) {
         switch condition {
         case .and(let all): for part in all { filter(part) }
+        case .column(let index, .boolean):
+            guard let column: Int = origins[index] else { return }
+            ranges[column, default: ColumnRange()].add("=", Column.repeating(.boolean(true), type: .boolean, count: 1))
         case .literal(let value, _): if value != .boolean(true) { isEmpty = true }
         case .or(let all):
             let parts: [Comparison] = all.compactMap(comparison)
@@ -131,7 +134,7 @@ struct RangeFinder {
             if case .literal = part { return true }
             return !part.children.isEmpty && part.children.allSatisfy(isConstant)
         }
-        return isConstant(expression) && !expression.callsSystem ? evaluate(expression, [], count: 1) : nil
+        return isConstant(expression) && !expression.callsSystem && !expression.isVolatile ? evaluate(expression, [], count: 1) : nil
     }
 
     private static func evaluate(_ expression: Expression, _ columns: [Column], count: Int) -> Column? {

@@ -24,7 +24,7 @@ package struct LookUp: Sendable {
     /// The values of the key in its order, and the columns to show. nil if anything is unusual or wrong: then a query
     /// gives the answer, or the error.
     package func resolve(_ relation: Relation) -> (key: [Datum], shown: [Int])? {
-        guard case .materializedView = relation.kind, !values.isEmpty, values.count == relation.key.count else {
+        guard relation.hasShards, !values.isEmpty, values.count == relation.key.count else {
             return nil
         }
         var key: [Datum] = []

@@ -45,6 +45,25 @@ package struct QueryFragment: Hashable, Sendable, Codable {
         return hasGroups ? [] : finder.sources(of: order)
     }
 
+    /// Whether the rows that come of each partition are in this order already.
+    package func followsArrival(_ order: [SortKey], in table: TableSchema) -> Bool {
+        let (partition, offset): (Int, Int) = (table.columns.count, table.columns.count + 1)
+        for key in sources(of: order) where key.column != partition {
+            guard !key.descending, key.column == offset || key.column == offset + 1 else { return false }
+            if key.column == offset { return true }
+        }
+        return false
+    }
+
+    /// One that gives some columns of all rows.
+    package static func columns(_ columns: [Int], of types: [DataType]) -> QueryFragment {
+        let scan: GraphNode = GraphNode(id: OperatorID(1), kind: .scan(relation: ""), inputs: [], types: types, owner: "")
+        let list: [Expression] = columns.map { .column($0, type: types[$0]) }
+        return QueryFragment(nodes: [
+            scan, GraphNode(id: OperatorID(2), kind: .project(list), inputs: [scan.id], types: list.map(\.type), owner: ""),
+        ])
+    }
+
     /// The values that these columns must have for a row to be shown, as columns of one row; nil if the query does not
     /// fix all of them.
     package func values(of key: [Int]) -> [Column]? {

@@ -51,3 +51,11 @@ package struct SortedRows {
     /// The rows at these places of the order.
     package subscript(places: Range<Int>) -> Delta { order[places].withUnsafeBufferPointer { rows.gather($0) } }
 }
+
+extension Delta {
+    /// Some rows that follow each other.
+    package func slice(_ rows: Range<Int>) -> Delta {
+        guard rows.count < count else { return self }
+        return RowSieve.all(Int32(rows.lowerBound)..<Int32(rows.upperBound)).withUnsafeBufferPointer { gather($0) }
+    }
+}

@@ -63,7 +63,7 @@ struct RowsAnswer: Sendable {
         let columns = names.map(Self.headerText).joined(separator: ",")
         if columns.utf8.count <= Self.columnsHeaderMax, let name = Self.columnsHeader { headers[name] = columns }
         // One write instead of three.
-        if rows.count <= 1, deadline == nil {
+        if rows.count <= 1, deadline == nil, !rows.isStream {
             var buffer = ByteBuffer()
             while let batch = rows.next() { buffer.writeBytes(self.text(batch, names)) }
             return Response(status: .ok, headers: headers, body: ResponseBody(byteBuffer: buffer))
@@ -75,7 +75,7 @@ struct RowsAnswer: Sendable {
                 channel.eventLoop.scheduleTask(in: TimeAmount(deadline - .now)) { channel.close(promise: nil) }
             }
             defer { end?.cancel() }
-            while let batch = rows.next() { try await writer.write(ByteBuffer(bytes: self.text(batch, names))) }
+            while let batch = try await rows.pull() { try await writer.write(ByteBuffer(bytes: self.text(batch, names))) }
             try await writer.finish(nil)
         }
         return Response(status: .ok, headers: headers, body: body)

@@ -40,18 +40,15 @@ extension Relation {
 }
 
 extension Catalog {
-    /// The index that has this name, which has a schema where the name of its relation has one.
-    package func index(named name: String) -> (relation: Relation, index: RelationIndex)? {
-        for relation in ordered {
-            for index in relation.indexes ?? [] where relation.name(ofIndex: index.name) == name {
-                return (relation, index)
+    /// The index with this name. Without a schema, it is looked up along the ``searchPath``.
+    package func index(_ name: String, in schema: String?) -> (relation: Relation, index: RelationIndex)? {
+        for schema in schema.map({ [$0] }) ?? searchPath {
+            for relation in ordered where relation.indexes != nil && relation.schemaName == schema {
+                if let index: RelationIndex = relation.indexes?.first(where: { $0.name == name }) {
+                    return (relation, index)
+                }
             }
         }
         return nil
     }
-}
-
-extension Relation {
-    /// The name of one of its indexes, with the schema where its own name has one.
-    package func name(ofIndex index: String) -> String { index }
 }

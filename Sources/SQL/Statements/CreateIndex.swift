@@ -66,8 +66,8 @@ struct CreateIndex: OwnStatement {
         }
         try binder.catalog.check(.read, target.id, at: relation.location)
         func isTaken(_ name: String) -> Bool {
-            let whole: String = target.name(ofIndex: name)
-            return binder.catalog[named: whole] != nil || binder.catalog.index(named: whole) != nil
+            binder.catalog.relation(name, in: target.schemaName) != nil
+                || binder.catalog.index(name, in: target.schemaName) != nil
         }
         if let name, isTaken(name) {
             if ifNotExists { return .nothing(notice: "relation \"\(name)\" already exists, skipping") }
@@ -151,9 +151,9 @@ struct DropIndex: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         var operations: [CatalogOperation] = []
         for name in names {
-            if let (relation, index) = binder.catalog.index(named: name.text) {
+            if let (relation, index) = binder.catalog.index(name.name, in: name.qualifier) {
                 operations.append(.index(relation.id, name: index.name, nil))
-            } else if binder.catalog[named: name.text] != nil {
+            } else if binder.catalog[name] != nil {
                 throw Failure(.wrongObjectType, "\"\(name.name)\" is not an index", at: name.location)
             } else if !ifExists {
                 throw Failure(.undefinedObject, "index \"\(name.name)\" does not exist", at: name.location)

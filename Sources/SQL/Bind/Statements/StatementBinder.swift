@@ -171,7 +171,10 @@ package struct StatementBinder {
 
     private static func lines(_ plan: QueryPlan, _ lowering: Lowering, showsCosts: Bool) -> [PlanLine] {
         let costs: String = showsCosts ? lowering.estimate?.text ?? "" : ""
+        let notes: [OperatorID: String] = AccessText.notes(plan, lowering.catalog)
         return Explanation.presentation(of: plan).map { PlanLine(text: $0 + costs) }
-            + Explanation.lines(from: plan.output, lowering).map { $0.indented(1) }
+            + Explanation.lines(from: plan.output, lowering).map { line in
+                PlanLine(text: line.text + (line.id.flatMap { notes[$0] } ?? ""), id: line.id).indented(1)
+            }
     }
 }

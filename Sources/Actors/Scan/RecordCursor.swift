@@ -1,0 +1,142 @@
+package import Dataflow
+package import Log
+package import Reading
+
+/// Where the records of a table without a key are, for one query.
+package struct TableLog: Sendable {
+    let schema: TableSchema
+    /// The topic's name in frontiers.
+    let name: String
+    let origin: TopicPlan.Origin
+    let log: any EventLog
+    /// Tells its file readers from all others.
+    let lane: LaneID
+    /// Of an outside topic.
+    let reader: (any TopicReader)?
+    package var parts: [Part] = []
+
+    /// Records of one partition.
+    package struct Part: Sendable {
+        let partition: Int
+        var offsets: Range<Int64>
+        /// What came of the records before. nil if that is not known: then `late` has the offsets of the late ones.
+        let origins: Origins?
+        let late: Set<Int64>
+
+        package init(partition: Int, offsets: Range<Int64>, origins: Origins?, late: Set<Int64> = []) {
+            (self.partition, self.offsets, self.origins, self.late) = (partition, offsets, origins, late)
+        }
+    }
+
+    package init(_ schema: TableSchema, topic name: String, _ origin: TopicPlan.Origin, log: any EventLog, lane: LaneID) {
+        (self.schema, self.name, self.origin, self.log, self.lane) = (schema, name, origin, log, lane)
+        reader = origin.outside?.reader(name: name)
+    }
+
+    /// Records from an offset on. There may be none for the moment.
+    fileprivate func read(_ partition: Int, from offset: Int64, bytes: Int) async throws(QueryError) -> [RecordBatch] {
+        func failure(_ reason: String) -> QueryError {
+            Task.isCancelled
+                ? .cancelled
+                : QueryError(
+                    code: SQLState("58030"), message: "the records of \"\(schema.id.label)\" cannot be read: \(reason)")
+        }
+        if let reader {
+            do throws(ConnectorError) {
+                return try await reader.read(partition: partition, from: offset, bytesMax: bytes, lane: lane)
+            } catch { throw failure(error.message) }
+        }
+        do throws(LogError) {
+            return try await log.read(TopicPartition(name, partition), from: offset, bytesMax: bytes)
+        } catch {
+            guard error.code == .busy else { throw failure(error.description) }
+            return []
+        }
+    }
+}
+
+/// Makes rows of a part of a table's records, one batch after the other. It judges them as the workers do.
+final class RecordCursor {
+    private let table: TableLog
+    private let part: TableLog.Part
+    private let decoder: SourceDecoder?
+    private let generator: (any RowGenerator)?
+    /// The offset of the next record.
+    private var position: Int64
+    /// Records that were read and not decoded. In the first batch, so many records and bytes are done.
+    private var held: ArraySlice<RecordBatch> = []
+    private var done: (records: Int, bytes: Int) = (0, 0)
+    /// The first read is small, because the query may need little.
+    private var readBytes: Int = 32 << 10
+    private let readBytesMax: Int
+
+    /// Columns that are not `needed` may lack values.
+    init(_ part: TableLog.Part, of table: TableLog, needed: Set<Int>?, readBytesMax: Int = 1 << 20) {
+        (self.table, self.part, self.readBytesMax, position) = (table, part, readBytesMax, part.offsets.lowerBound)
+        generator = table.origin.computed?.generator()
+        decoder =
+            generator != nil
+            ? nil : SourceDecoder(schema: table.schema, partition: part.partition, origins: part.origins ?? Origins())
+        decoder?.judgesLateness = part.origins != nil
+        decoder?.needs = needed.map { needed in
+            table.schema.sourceColumns.indices.map { needed.contains($0) ? .whole : .nothing }
+        }
+    }
+
+    var isAtEnd: Bool { position >= part.offsets.upperBound }
+    var byteCount: Int { held.reduce(0) { $0 + $1.records.bytes.count } }
+
+    /// The rows of the next records. nil if these give none.
+    func next() async throws(QueryError) -> Delta? {
+        guard !Task.isCancelled else { throw .cancelled }
+        let most: Int = Int(min(Int64(Delta.rowsMax), part.offsets.upperBound - position))
+        guard let decoder else {
+            defer { position += Int64(most) }
+            return generator?.rows(in: part.partition, from: position, count: most, for: [table.schema])[0]
+        }
+        guard let batch: RecordBatch = held.first else {
+            held = try await table.read(part.partition, from: position, bytes: readBytes)[...]
+            readBytes = min(4 * readBytes, readBytesMax)
+            if held.isEmpty {
+                do { try await Task.sleep(for: .milliseconds(5)) } catch { throw .cancelled }
+            }
+            return nil
+        }
+        // There may be no records before the batch, and reading may begin inside it.
+        guard position >= batch.firstOffset else {
+            position = batch.firstOffset
+            return nil
+        }
+        pass(min(Int(position - batch.firstOffset), batch.records.count) - done.records, of: batch)
+        let count: Int = min(most, batch.records.count - done.records)
+        let rows: Delta? = count > 0 ? decode(count, of: batch, with: decoder) : nil
+        pass(count, of: batch)
+        position += Int64(count)
+        if done.records == batch.records.count { (held, done) = (Array(held.dropFirst())[...], (0, 0)) }
+        guard let rows, rows.count > 0, !part.late.isEmpty else { return rows }
+        return rows.columns[table.schema.columns.count + 1].withValues(as: Int64.self) { offsets in
+            rows.kept { !part.late.contains(offsets[$0]) }
+        }
+    }
+
+    private func pass(_ count: Int, of batch: RecordBatch) {
+        for lengths in batch.records.lengths[done.records..<done.records + count] {
+            done.bytes += Int(max(lengths.key, 0)) + Int(max(lengths.value, 0))
+        }
+        done.records += count
+    }
+
+    private func decode(_ count: Int, of batch: RecordBatch, with decoder: SourceDecoder) -> Delta? {
+        batch.records.lengths.withUnsafeBytes { lengths in
+            batch.records.bytes.withUnsafeBytes { bytes in
+                guard let base: UnsafeRawPointer = bytes.baseAddress, let first: UnsafeRawPointer = lengths.baseAddress
+                else { return nil }
+                return decoder.decode(
+                    RawRecords(
+                        bytes: base + done.bytes, lengths: first + 8 * done.records, count: count,
+                        firstOffset: position, appendTime: batch.appendTime)
+                ).rows
+            }
+        }
+    }
+}

@@ -1,0 +1,204 @@
+package import Dataflow
+internal import Glibc
+internal import Log
+internal import Reading
+internal import Synchronization
+
+/// Runs a query's fragment over the records of a table without a key, on threads of its own.
+///
+/// It works only while somebody waits for its next results, and holds a few batches for each partition that it reads.
+/// Use either ``next()`` or ``next(inOrder:)``, by one task at a time.
+package final class TableScan: Sendable {
+    fileprivate let table: TableLog
+    fileprivate let fragment: QueryFragment
+    fileprivate let memory: MemoryBudget
+    /// If each partition's first rows are enough: how many.
+    fileprivate let enough: Int?
+    private let threadsMax: Int
+    private let onEnd: @Sendable () async -> Void
+    private let state: Mutex<(waiting: ArraySlice<TableLog.Part>, scanners: [Scanner]?)>
+
+    /// How many records of a partition a thread takes at once, if several threads can share it.
+    private static let pieceRecords: Int64 = 1 << 18
+
+    /// Calls `onEnd` when it is released.
+    package init(
+        _ table: TableLog, _ fragment: QueryFragment, threadsMax: Int, memory: MemoryBudget,
+        onEnd: @escaping @Sendable () async -> Void
+    ) {
+        (self.table, self.fragment, self.threadsMax, self.memory, self.onEnd) = (table, fragment, threadsMax, memory, onEnd)
+        enough = fragment.top.flatMap { fragment.followsArrival($0.orderBy, in: table.schema) ? $0.limit : nil }
+        state = Mutex((table.parts[...], nil))
+    }
+
+    deinit {
+        Task { [reader = table.reader, onEnd] in
+            await reader?.close()
+            await onEnd()
+        }
+    }
+
+    private func scanners(count: Int) -> [Scanner] {
+        state.withLock { state in
+            let scanners: [Scanner] = state.scanners ?? (0..<count).map { Scanner(number: $0) }
+            state.scanners = scanners
+            return scanners
+        }
+    }
+
+    /// The next records that no thread has taken.
+    fileprivate func takePart() -> TableLog.Part? {
+        state.withLock { state in
+            guard var part: TableLog.Part = state.waiting.first else { return nil }
+            let end: Int64 = (part.offsets.lowerBound / Self.pieceRecords + 1) * Self.pieceRecords
+            // Whether a record is late depends on those before it.
+            guard end < part.offsets.upperBound, enough == nil, part.origins == nil || table.schema.lateTime == nil else {
+                return state.waiting.popFirst()
+            }
+            state.waiting[state.waiting.startIndex].offsets = end..<part.offsets.upperBound
+            part.offsets = part.offsets.lowerBound..<end
+            return part
+        }
+    }
+
+    /// More results, in no order. It returns within moments, even if it has none. nil after the last.
+    package func next() async throws(QueryError) -> [Delta]? {
+        let records: Int = table.parts.reduce(0) { $0 + $1.offsets.count }
+        let scanners: [Scanner] = scanners(count: enough == nil && records > 8 * Delta.rowsMax ? threadsMax : 1)
+        var results: [Result<[Delta]?, QueryError>] = []
+        await withTaskGroup(of: Result<[Delta]?, QueryError>.self) { group in
+            for scanner in scanners {
+                group.addTask {
+                    do throws(QueryError) { return .success(try await scanner.next(of: self)) } catch { return .failure(error) }
+                }
+            }
+            for await result in group { results.append(result) }
+        }
+        var found: [Delta]?
+        for result in results {
+            if let rows: [Delta] = try result.get() { found = (found ?? []) + rows }
+        }
+        return found
+    }
+
+    /// The same in an order that each partition's rows have: see ``QueryFragment/followsArrival(_:in:)``.
+    package func next(inOrder order: [SortKey]) async throws(QueryError) -> [Delta]? {
+        try await scanners(count: 1)[0].next(of: self, inOrder: order)
+    }
+}
+
+/// One thread of a ``TableScan``. It has a low priority, so that epochs go first.
+private actor Scanner {
+    private nonisolated let executor: WorkerExecutor
+    private var runner: FragmentRunner?
+    private var room: MemoryBudget.Share?
+    /// The partitions that it reads. Without an order, it has one at a time.
+    private var inputs: [Input] = []
+    private var isDone: Bool = false
+
+    private final class Input {
+        let cursor: RecordCursor
+        /// What the runner had counted when the cursor began.
+        let passedBefore: Int
+        /// Results that were not given yet.
+        var rows: Delta?
+
+        init(_ cursor: RecordCursor, passedBefore: Int = 0) { (self.cursor, self.passedBefore) = (cursor, passedBefore) }
+    }
+
+    private static let niceness: Int32 = 5
+    /// A call returns after so many nanoseconds, or with so many bytes.
+    private static let (turnLength, turnBytes): (Int64, Int) = (50_000_000, 2 << 20)
+
+    nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
+
+    init(number: Int) { executor = WorkerExecutor(index: number) }
+
+    deinit { executor.stop() }
+
+    private func runner(of scan: TableScan) throws(QueryError) -> FragmentRunner {
+        if let runner { return runner }
+        // This affects only the calling thread.
+        _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Self.niceness)
+        room = scan.memory.share(.queries)
+        let made: FragmentRunner = try FragmentRunner(scan.fragment, in: room) { Task.isCancelled }
+        runner = made
+        return made
+    }
+
+    private func hold(_ bytes: Int) throws(QueryError) {
+        let held: Int = inputs.reduce(bytes) { $0 + $1.cursor.byteCount + ($1.rows?.byteCount ?? 0) }
+        if let room, !room.set(held) { throw room.queryError }
+    }
+
+    private func end() { (isDone, runner, room, inputs) = (true, nil, nil, []) }
+
+    func next(of scan: TableScan) async throws(QueryError) -> [Delta]? {
+        guard !isDone else { return nil }
+        let (runner, limit): (FragmentRunner, Int64) = (try runner(of: scan), MonotonicClock.nanoseconds + Self.turnLength)
+        var (found, bytes): ([Delta], Int) = ([], 0)
+        while bytes < Self.turnBytes, MonotonicClock.nanoseconds < limit {
+            guard let input: Input = inputs.first, !input.cursor.isAtEnd,
+                runner.passed - input.passedBefore < scan.enough ?? .max
+            else {
+                guard let part: TableLog.Part = scan.takePart() else {
+                    defer { end() }
+                    return found + (try runner.finish())
+                }
+                let cursor: RecordCursor = RecordCursor(part, of: scan.table, needed: scan.fragment.needed)
+                inputs = [Input(cursor, passedBefore: runner.passed)]
+                continue
+            }
+            guard let rows: Delta = try await input.cursor.next() else { continue }
+            try runner.push([rows])
+            for made in runner.take() {
+                found.append(made)
+                bytes += made.byteCount
+            }
+            try hold(runner.byteCount + bytes)
+        }
+        return found
+    }
+
+    /// Merges the partitions. Each call gives the rows up to the last one of the batch that ends first.
+    func next(of scan: TableScan, inOrder order: [SortKey]) async throws(QueryError) -> [Delta]? {
+        guard !isDone else { return nil }
+        if runner == nil {
+            let bytes: Int = min(1 << 20, (16 << 20) / max(scan.table.parts.count, 1))
+            inputs = scan.table.parts.map {
+                Input(RecordCursor($0, of: scan.table, needed: scan.fragment.needed, readBytesMax: bytes))
+            }
+        }
+        let (runner, limit): (FragmentRunner, Int64) = (try runner(of: scan), MonotonicClock.nanoseconds + Self.turnLength)
+        for input in inputs {
+            while input.rows == nil, !input.cursor.isAtEnd {
+                guard MonotonicClock.nanoseconds < limit else { return [] }
+                guard let rows: Delta = try await input.cursor.next() else { continue }
+                try runner.push([rows])
+                // Filters and projections make at most one batch of a batch.
+                input.rows = runner.take().first
+            }
+        }
+        inputs.removeAll { $0.rows == nil }
+        try hold(0)
+        func compare(_ a: Delta, _ row: Int, toLastOf b: Delta) -> Int {
+            SortedRows.compare(a.columns, row, b.columns, b.count - 1, by: order)
+        }
+        guard let first: Delta = inputs.compactMap(\.rows).min(by: { compare($0, $0.count - 1, toLastOf: $1) < 0 }) else {
+            end()
+            return nil
+        }
+        var found: [Delta] = []
+        for input in inputs {
+            guard let rows: Delta = input.rows, compare(rows, 0, toLastOf: first) <= 0 else { continue }
+            let count: Int = 1 + ((1..<rows.count).last { compare(rows, $0, toLastOf: first) <= 0 } ?? 0)
+            found.append(rows.slice(0..<count))
+            input.rows = count < rows.count ? rows.slice(count..<rows.count) : nil
+        }
+        guard found.count > 1 else { return found }
+        let sorted: SortedRows = SortedRows(found, by: order)
+        return stride(from: 0, to: sorted.rows.count, by: Delta.rowsMax).map {
+            sorted[$0..<min($0 + Delta.rowsMax, sorted.rows.count)]
+        }
+    }
+}

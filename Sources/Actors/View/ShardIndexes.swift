@@ -1,0 +1,55 @@
+package import Dataflow
+package import Log
+
+/// A shard builds an index a little at a time: when it learns of it, or when a query needs it. No snapshot has it.
+extension ViewShard {
+    /// Drops all other indexes, and builds these. Returns false if there is no memory for them.
+    package func keep(indexes orders: [[SortKey]]) async -> Bool {
+        if orders != indexing.orders {
+            indexing = Indexing(orders: orders, number: indexing.number + 1)
+            source.indexes.clear(except: orders)
+        }
+        for keys in orders {
+            while indexing.orders == orders, indexing.hasRoom, !Task.isCancelled, source.index(keys) == nil {
+                await Task.yield()
+            }
+        }
+        return indexing.hasRoom
+    }
+
+    struct Indexing {
+        var orders: [[SortKey]] = []
+        /// Counts the changes of `orders`. After each, the indexes get another chance to fit into memory.
+        var number: Int = 0
+        var hasRoom: Bool = true
+    }
+
+    /// What the memory of the indexes is counted under, and how much it is. nil if there are none.
+    var indexMemory: (account: RelationID, bytes: Int)? {
+        guard !source.indexes.isEmpty else { return nil }
+        return (RelationID("\(id.rawValue) (indexes \(indexing.number))"), source.indexes.byteCount)
+    }
+
+    /// Views need the memory. Queries read all rows from now on.
+    func releaseIndexes() {
+        indexing.hasRoom = false
+        source.indexes.clear()
+    }
+
+    /// The rows that an index names: see ``IndexScan/slots(of:first:)`` and ``ShardRows/rows(asOf:indexed:needed:)``.
+    /// nil if the query must read all rows.
+    func rows(
+        asOf epoch: Epoch, _ scan: IndexScan, first count: Int, needed: Set<Int>?
+    ) async -> (found: [Delta], others: [Delta], isAll: Bool)? {
+        while indexing.hasRoom, keeps(epoch), !Task.isCancelled {
+            guard let index: RowIndex = source.index(scan.keys) else {
+                await Task.yield()
+                continue
+            }
+            guard let (slots, isAll) = scan.slots(of: index, first: count) else { return nil }
+            let (found, others): ([Delta], [Delta]) = source.rows(asOf: epoch.rawValue, indexed: slots, needed: needed)
+            return (found, others, isAll)
+        }
+        return nil
+    }
+}

@@ -1,0 +1,66 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Logging
+
+/// Tells this node's shards which indexes they keep. So these are built before a query needs them, and dropped ones
+/// release their memory.
+@NodeActor final class Indexes {
+    let context: NodeContext
+    private let control: ControlLog
+    private let served: Served
+    /// What the shards were told last, and their generation.
+    private var told: (orders: [RelationID: [[SortKey]]], generation: Generation?) = ([:], nil)
+    private var isDue: Bool = true
+    private var work: Task<Void, Never>?
+
+    nonisolated init(_ context: NodeContext, control: ControlLog, served: Served) {
+        (self.context, self.control, self.served) = (context, control, served)
+        control.accepted.listen(self) { indexes, accepted in
+            if case .change = accepted.record { indexes.tell() }
+        }
+        served.relationsChanged.listen(self) { indexes, _ in indexes.isDue = true }
+        served.committed.listen(self) { indexes, _ in
+            if indexes.isDue || indexes.served.serving?.group.placement.generation != indexes.told.generation {
+                indexes.tell()
+            }
+        }
+    }
+
+    private func tell() {
+        guard let group: WorkerGroup = served.serving?.group else { return }
+        var orders: [RelationID: [[SortKey]]] = told.orders.mapValues { _ in [] }
+        for relation in control.state.catalog.ordered where relation.indexes != nil {
+            orders[relation.id] = relation.keptIndexes.map(\.keys)
+        }
+        (told, isDue) = ((orders.filter { !$0.value.isEmpty }, group.placement.generation), false)
+        guard !orders.isEmpty, let member: LocalMember = group.members.compactMap({ $0 as? LocalMember }).first else {
+            return
+        }
+        let former: Task<Void, Never>? = work
+        former?.cancel()
+        work = Task { [orders, logger = context.logger] in
+            await former?.value
+            for id in await member.keep(indexes: orders) {
+                logger.warning(
+                    "indexes have no room in memory, so queries read all rows", metadata: ["relation": "\(id.label)"])
+            }
+        }
+    }
+}
+
+extension LocalMember {
+    /// Returns the relations whose indexes have no room.
+    fileprivate func keep(indexes: [RelationID: [[SortKey]]]) async -> Set<RelationID> {
+        await withTaskGroup(of: RelationID?.self) { group in
+            for (id, orders) in indexes {
+                for case let shard? in shards.map({ $0.shard(.views, of: id) }) {
+                    group.addTask { await shard.keep(indexes: orders) ? nil : id }
+                }
+            }
+            var refused: Set<RelationID> = []
+            for await case let id? in group { refused.insert(id) }
+            return refused
+        }
+    }
+}

@@ -1,0 +1,126 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// Queries of tables. One with a key is in shards, and one without is scanned in the log.
+extension Reads {
+    /// Whether the shards of all nodes have the table's rows. Nodes of another build may keep none.
+    func isInShards(_ table: Relation) -> Bool {
+        guard table.hasShards else { return false }
+        guard let own = context.cluster?.description else { return true }
+        return control.state.cluster.lives.allSatisfy { $0.description.build == own.build }
+    }
+
+    /// Nothing computes the records of a virtual topic before they are needed.
+    func checkIsRead(_ id: RelationID, _ frontier: Frontier) throws(CoordinationError) {
+        guard let schema: TableSchema = control.state.catalog[id]?.schema,
+            let topic: ControlState.Topic = control.state.topics[schema.topic], !control.state.isRead(topic),
+            !topic.partitions.contains(where: { frontier[$0] > 0 })
+        else { return }
+        throw CoordinationError(
+            .refused,
+            "\"\(control.state.catalog.name(of: id))\" has no records until a view or sink reads it; create one first")
+    }
+
+    /// Prepares the scan of a table without a key. It leaves out the records that the fragment's conditions on
+    /// `_partition`, `_offset` and `_append_time` exclude.
+    func scan(of id: RelationID, _ fragment: QueryFragment, at serving: Serving) async throws(CoordinationError) -> TableScan {
+        let (topic, table, release) = try await tableReads.holdRecords(of: id)
+        let lane: LaneID = tableReads.newLane()
+        let end: @Sendable () async -> Void = { [connectors = context.connectors] in
+            await connectors.close(lane: lane)
+            await release()
+        }
+        var source: TableLog = TableLog(
+            table.schema, topic: topic.frontierName, topic.plan.origin, log: context.log, lane: lane)
+        do throws(CoordinationError) {
+            source.parts = try await parts(of: table, in: topic, RowAccess(fragment, key: []), at: serving)
+        } catch {
+            await end()
+            throw error
+        }
+        return TableScan(
+            source, fragment, threadsMax: context.configuration.workers, memory: context.configuration.memory, onEnd: end)
+    }
+
+    private func parts(
+        of table: ControlState.Topic.Table, in topic: ControlState.Topic, _ access: RowAccess, at serving: Serving
+    ) async throws(CoordinationError) -> [TableLog.Part] {
+        if case .nothing = access.path { return [] }
+        let (width, starts): (Int, [Int: Int64]) = (table.schema.columns.count, topic.start(of: table))
+        let (numbers, offsets, times): (Range<Int64>, Range<Int64>, Range<Int64>) = (
+            Self.integers(access.ranges[width]), Self.integers(access.ranges[width + 1]),
+            Self.integers(access.ranges[width + 2])
+        )
+        var wanted: [Int: Range<Int64>] = [:]
+        for partition in topic.partitions where numbers.contains(Int64(partition.partition)) {
+            var (first, end): (Int64, Int64) = (
+                max(starts[partition.partition] ?? 0, offsets.lowerBound), min(serving.frontier[partition], offsets.upperBound)
+            )
+            if topic.plan.origin.isStored, first < end {
+                if times.lowerBound > 0 { first = max(first, try await offset(partition, times.lowerBound)) }
+                if times.upperBound < .max { end = min(end, try await offset(partition, max(times.upperBound, 0))) }
+            }
+            if first < end { wanted[partition.partition] = first..<end }
+        }
+        let skips: Bool = wanted.contains { $0.value.lowerBound > starts[$0.key] ?? 0 }
+        let late: [Int: Set<Int64>]? =
+            skips && table.schema.lateTime != nil ? try await refusedOffsets(of: table.schema.id, at: serving) : [:]
+        let known: [Int: SourceReport] = topic.known(of: table) ?? [:]
+        return wanted.sorted { $0.key < $1.key }.map { number, range in
+            let start: Int64 = starts[number] ?? 0
+            guard range.lowerBound > start, let late else {
+                return TableLog.Part(
+                    partition: number, offsets: start..<range.upperBound, origins: known[number]?.times ?? Origins())
+            }
+            return TableLog.Part(partition: number, offsets: range, origins: nil, late: late[number] ?? [])
+        }
+    }
+
+    private func offset(_ partition: TopicPartition, _ time: Int64) async throws(CoordinationError) -> Int64 {
+        try await context.once { () async throws(LogError) in try await context.log.offset(partition, atOrAfter: time) }
+    }
+
+    /// The values that a column of whole numbers or times may have.
+    private static func integers(_ range: ColumnRange?) -> Range<Int64> {
+        func number(_ bound: ColumnRange.Bound?, adding: (Bool) -> Bool) -> Int64? {
+            guard let bound else { return nil }
+            let value: Int64 =
+                bound.value.type == .integer
+                ? bound.value.withValues(as: Int32.self) { Int64($0[0]) } : bound.value.withValues(as: Int64.self) { $0[0] }
+            return adding(bound.isStrict) && value < .max ? value + 1 : value
+        }
+        let low: Int64 = number(range?.low) { $0 } ?? .min
+        return low..<max(low, number(range?.high) { !$0 } ?? .max)
+    }
+
+    /// A table may have so many dead letters for a scan to begin in the middle of a partition.
+    private static let refusedMax: Int = 1 << 18
+
+    /// The offsets of a table's dead letters, by partition. They tell which records were late without a look at earlier
+    /// records. nil if there are too many, or if they cannot be read.
+    private func refusedOffsets(of id: RelationID, at serving: Serving) async throws(CoordinationError) -> [Int: Set<Int64>]? {
+        let epoch: Epoch = serving.epoch
+        served.pin(epoch)
+        defer { served.release(epoch) }
+        let fragment: QueryFragment = .columns([0, 1], of: TableSchema.deadLetterColumns.map(\.type))
+        let answer: FragmentRows
+        do throws(CoordinationError) {
+            answer = try await serving.group.rows(.deadLetters, of: id, asOf: epoch, through: fragment)
+        } catch {
+            return nil
+        }
+        guard case .success(let found) = answer, found.reduce(0, { $0 + $1.count }) <= Self.refusedMax else { return nil }
+        var offsets: [Int: Set<Int64>] = [:]
+        for rows in found {
+            rows.columns[0].withValues(as: Int32.self) { partitions in
+                rows.columns[1].withValues(as: Int64.self) { values in
+                    for row in 0..<rows.count { offsets[Int(partitions[row]), default: []].insert(values[row]) }
+                }
+            }
+        }
+        return offsets
+    }
+}

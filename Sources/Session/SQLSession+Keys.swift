@@ -1,0 +1,25 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+
+extension SQLSession {
+    /// The committed rows of a table that have these keys, with its ``TableSchema/sourceColumns``. `keys` has a column for
+    /// each of the key's.
+    func committedRows(of table: TableSchema, keys: [Column]) async throws(SessionError) -> [Delta] {
+        guard keys[0].count > 0 else { return [] }
+        let columns: [ColumnSchema] = table.sourceColumns
+        let scan: GraphNode = GraphNode(
+            id: OperatorID(1), kind: .scan(relation: table.id), inputs: [], types: columns.map(\.type), owner: "")
+        let wanted: HiddenKeys = HiddenKeys(keys, of: table.primaryKey)
+        var plan: QueryPlan = QueryPlan(graph: Graph(nodes: [scan]), output: scan.id, columns: columns)
+        plan.wanted = wanted
+        let read: ViewRead = try await platform.read(
+            [table.id], for: plan, after: settings.after.merging(seen), needsClock: false,
+            timeout: min(settings.waitLimit, deadline - .now), watched: nil)
+        if let failure: QueryError = read.failure { throw SessionError(failure) }
+        seen = seen.merging(read.frontier)
+        do throws(QueryError) {
+            return (read.rows[table.id] ?? []).map(try wanted.filter(keeps: true)).filter { $0.count > 0 }
+        } catch { throw SessionError(error) }
+    }
+}
