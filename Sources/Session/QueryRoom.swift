@@ -243,13 +243,15 @@ final class RunningQuery: Sendable {
 
     /// `longFrom` is nil if the query has no thread of its own. Then it never becomes a long one.
     fileprivate func run(
-        _ plan: QueryPlan, _ scans: [RelationID: [Delta]], _ logs: [RelationID: TableScan] = [:], longFrom: ContinuousClock.Instant?
+        _ plan: QueryPlan, _ scans: [RelationID: [Delta]], _ logs: [RelationID: TableScan] = [:],
+        longFrom: ContinuousClock.Instant?
     ) -> Result<(rows: Rows, statistics: [OperatorStatistics]), SessionError> {
         var statistics: [OperatorStatistics] = []
         do throws(QueryError) {
             let result = try QueryRunner.run(
                 plan, scans: scans,
-                more: { (table) throws(QueryError) in try logs[table]?.waitForNext { self.isOver(longFrom: longFrom) } },
+                more: { (table) throws(QueryError) in try logs[table]?.waitForNext { self.isOver(longFrom: longFrom) }
+                },
                 hold: { self.hold(bytes: $0) },
                 isCancelled: { self.isOver(longFrom: longFrom) },
                 clock: { Int64((ContinuousClock.now - self.began) / .nanoseconds(1)) }, observe: { statistics = $0 })

@@ -24,8 +24,8 @@ extension SQLSession {
         }
     }
 
-    /// Runs a query. The parts that look at rows one by one run where the rows are, unless the plan must show every
-    /// operator. It sees tables with the `own` rows of its transaction.
+    /// Runs a query. The parts that look at rows one by one run where the rows are.
+    /// It sees tables with the `own` rows of its transaction.
     func query(
         _ plan: QueryPlan, _ relations: [RelationID], isExplained: Bool, isLookUp: Bool = false,
         own: [RelationID: OwnRows] = [:]
@@ -43,12 +43,15 @@ extension SQLSession {
             text.isEmpty ? "the rows of " + relations.map(\.label).joined(separator: ", ") : text, before: deadline,
             within: use.share(.memory, rights))
         defer { queries.leave(query) }
+        var asked: QueryPlan = plan
+        (asked.scansLogs, asked.isAnalyzed) = (true, isExplained ? true : nil)
+        let changes: [RelationID: OwnRows.Resolved] = OwnRows.resolved(own, for: &asked)
         var read: ViewRead
         do throws(SessionError) {
             let point: ReadPoint? = try await readPoint(
                 for: relations, needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now))
             read = try await platform.read(
-                relations.filter { own[$0]?.replacesAll != true }, for: isExplained || !own.isEmpty ? nil : plan,
+                relations.filter { own[$0]?.replacesAll != true }, for: asked,
                 after: settings.after.merging(seen),
                 needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now),
                 watched: isLookUp && point == nil ? nil : query, at: point)
@@ -56,13 +59,12 @@ extension SQLSession {
             throw error.origin == .node(.timeout) && .now >= deadline ? .late : error
         }
         if let failure = read.failure { throw SessionError(failure) }
-        for (table, changes) in own {
-            let (rows, hidden): ([Delta], HiddenKeys?) = changes.resolved()
-            do throws(QueryError) {
-                read.rows[table] = (read.rows[table] ?? []).map(try hidden?.filter() ?? { $0 }) + rows
-            } catch { throw SessionError(error) }
-        }
-        let answer = try await queries.run(query, read.query ?? plan.at(clock: read.clock), read.rows)
+        do throws(QueryError) {
+            for (table, own) in changes {
+                read.rows[table] = try OwnRows.adding(own, to: read.rows[table] ?? [], read.fragments[table])
+            }
+        } catch { throw SessionError(error) }
+        let answer = try await finish(query, read.query ?? plan.at(clock: read.clock), read)
         try applyConfigured()
         seen = seen.merging(read.frontier)
         var result = StatementResult(.rows(answer.rows, of: .select))
@@ -71,5 +73,15 @@ extension SQLSession {
         result.stoppedTables = read.stoppedTables
         result.limit(to: rights, reading: relations)
         return (result, answer.statistics)
+    }
+
+    /// Runs the rest of a query over what was read.
+    private func finish(
+        _ query: RunningQuery, _ plan: QueryPlan, _ read: ViewRead
+    ) async throws(SessionError) -> (rows: Rows, statistics: [OperatorStatistics]) {
+        guard let (id, scan) = read.scans.first,
+            let stream: TableStream = TableStream(scan, then: plan, own: read.rows[id] ?? [])
+        else { return try await queries.run(query, plan, read.rows, logs: read.scans) }
+        return (try await stream.rows(query, queries.memory.share(.answers), timeout: settings.statementLimit), [])
     }
 }

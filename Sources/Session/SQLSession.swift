@@ -159,7 +159,7 @@ package actor SQLSession {
         case .insert(let plan): return try await insert(plan, catalog)
         case .query(let plan, let relations):
             let isLookUp =
-                relations.count == 1 && catalog[relations[0]]?.isQueryable == true
+                relations.count == 1 && catalog[relations[0]]?.hasShards == true
                 && plan.findsRow(in: relations[0], key: catalog[relations[0]]?.key ?? [])
             return try await query(plan, relations, isExplained: false, isLookUp: isLookUp).result
         case .explain(let lines): return Self.explanation(lines)

@@ -18,7 +18,8 @@ actor TableStream {
     private static let firstBytes: Int = 4 << 20
 
     /// nil if the plan does more with the fragment's rows than to show them.
-    init?(_ scan: TableScan, _ fragment: QueryFragment, of table: TableSchema, then plan: QueryPlan, own: [Delta]) {
+    init?(_ scan: TableScan, then plan: QueryPlan, own: [Delta]) {
+        let (fragment, table): (QueryFragment, TableSchema) = (scan.fragment, scan.schema)
         guard plan.graph.nodes.count == 1, fragment.top == nil, fragment.isAnalyzed != true,
             fragment.followsArrival(plan.orderBy, in: table),
             own.isEmpty || fragment.sources(of: plan.orderBy).map(\.column) == table.arrivalColumns
@@ -27,10 +28,11 @@ actor TableStream {
     }
 
     /// Makes the first rows. Each later batch may take `timeout`.
-    func rows(_ query: RunningQuery, _ memory: MemoryBudget.Share, timeout: Duration) async throws(SessionError) -> Rows {
+    func rows(_ query: RunningQuery, _ memory: MemoryBudget.Share, timeout: Duration) async throws(SessionError) -> Rows
+    {
         var (first, bytes): ([Delta], Int) = ([], 0)
         while bytes < Self.firstBytes {
-            guard let batch: Delta = try await next({ () async throws(SessionError) in try query.check() }) else {
+            guard let batch: Delta = try await next({ () throws(SessionError) in try query.check() }) else {
                 return Rows(QueryResult(columns: plan.columns, batches: first), memory)
             }
             first.append(batch)
@@ -40,11 +42,11 @@ actor TableStream {
             QueryResult(columns: plan.columns, batches: first), memory,
             then: { () async throws(SessionError) in
                 let end: ContinuousClock.Instant = .now + timeout
-                return try await self.next { () async throws(SessionError) in if .now > end { throw .late } }
+                return try await self.next { () throws(SessionError) in if .now > end { throw .late } }
             })
     }
 
-    private func next(_ check: @Sendable () async throws(SessionError) -> Void) async throws(SessionError) -> Delta? {
+    private func next(_ check: @Sendable () throws(SessionError) -> Void) async throws(SessionError) -> Delta? {
         while left > 0 {
             if let batch: Delta = ready.popFirst() {
                 let start: Int = min(skipped, batch.count)
@@ -55,7 +57,7 @@ actor TableStream {
                 return shown.slice(start..<start + count)
             }
             guard let scan else { return nil }
-            try await check()
+            try check()
             do throws(QueryError) {
                 let found: [Delta]? = try await scan.next(inOrder: plan.orderBy)
                 ready = (found ?? own)[...]

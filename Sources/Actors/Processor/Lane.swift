@@ -249,7 +249,9 @@ final class Lane {
     func releaseLastRows(of names: Set<RelationID>) {
         for name in names { lastRows.removeValue(forKey: name)?.assumeIsolated { $0.release() } }
         for (_, shard) in names.isEmpty ? [] : Array([shards.views, shards.tables].joined()) {
-            shard.assumeIsolated { if let account = $0.indexMemory?.account, names.contains(account) { $0.releaseIndexes() } }
+            shard.assumeIsolated {
+                if let account = $0.indexMemory?.account, names.contains(account) { $0.releaseIndexes() }
+            }
         }
     }
 

@@ -28,7 +28,8 @@ package struct TableLog: Sendable {
         }
     }
 
-    package init(_ schema: TableSchema, topic name: String, _ origin: TopicPlan.Origin, log: any EventLog, lane: LaneID) {
+    package init(_ schema: TableSchema, topic name: String, _ origin: TopicPlan.Origin, log: any EventLog, lane: LaneID)
+    {
         (self.schema, self.name, self.origin, self.log, self.lane) = (schema, name, origin, log, lane)
         reader = origin.outside?.reader(name: name)
     }

@@ -10,7 +10,8 @@ internal import Synchronization
 /// Use either ``next()`` or ``next(inOrder:)``, by one task at a time.
 package final class TableScan: Sendable {
     fileprivate let table: TableLog
-    fileprivate let fragment: QueryFragment
+    package let fragment: QueryFragment
+    package var schema: TableSchema { table.schema }
     fileprivate let memory: MemoryBudget
     /// If each partition's first rows are enough: how many.
     fileprivate let enough: Int?
@@ -26,7 +27,9 @@ package final class TableScan: Sendable {
         _ table: TableLog, _ fragment: QueryFragment, threadsMax: Int, memory: MemoryBudget,
         onEnd: @escaping @Sendable () async -> Void
     ) {
-        (self.table, self.fragment, self.threadsMax, self.memory, self.onEnd) = (table, fragment, threadsMax, memory, onEnd)
+        (self.table, self.fragment, self.threadsMax, self.memory, self.onEnd) = (
+            table, fragment, threadsMax, memory, onEnd
+        )
         enough = fragment.top.flatMap { fragment.followsArrival($0.orderBy, in: table.schema) ? $0.limit : nil }
         state = Mutex((table.parts[...], nil))
     }
@@ -52,7 +55,8 @@ package final class TableScan: Sendable {
             guard var part: TableLog.Part = state.waiting.first else { return nil }
             let end: Int64 = (part.offsets.lowerBound / Self.pieceRecords + 1) * Self.pieceRecords
             // Whether a record is late depends on those before it.
-            guard end < part.offsets.upperBound, enough == nil, part.origins == nil || table.schema.lateTime == nil else {
+            guard end < part.offsets.upperBound, enough == nil, part.origins == nil || table.schema.lateTime == nil
+            else {
                 return state.waiting.popFirst()
             }
             state.waiting[state.waiting.startIndex].offsets = end..<part.offsets.upperBound
@@ -69,7 +73,9 @@ package final class TableScan: Sendable {
         await withTaskGroup(of: Result<[Delta]?, QueryError>.self) { group in
             for scanner in scanners {
                 group.addTask {
-                    do throws(QueryError) { return .success(try await scanner.next(of: self)) } catch { return .failure(error) }
+                    do throws(QueryError) { return .success(try await scanner.next(of: self)) } catch {
+                        return .failure(error)
+                    }
                 }
             }
             for await result in group { results.append(result) }
@@ -103,7 +109,9 @@ private actor Scanner {
         /// Results that were not given yet.
         var rows: Delta?
 
-        init(_ cursor: RecordCursor, passedBefore: Int = 0) { (self.cursor, self.passedBefore) = (cursor, passedBefore) }
+        init(_ cursor: RecordCursor, passedBefore: Int = 0) {
+            (self.cursor, self.passedBefore) = (cursor, passedBefore)
+        }
     }
 
     private static let niceness: Int32 = 5
@@ -135,7 +143,9 @@ private actor Scanner {
 
     func next(of scan: TableScan) async throws(QueryError) -> [Delta]? {
         guard !isDone else { return nil }
-        let (runner, limit): (FragmentRunner, Int64) = (try runner(of: scan), MonotonicClock.nanoseconds + Self.turnLength)
+        let (runner, limit): (FragmentRunner, Int64) = (
+            try runner(of: scan), MonotonicClock.nanoseconds + Self.turnLength
+        )
         var (found, bytes): ([Delta], Int) = ([], 0)
         while bytes < Self.turnBytes, MonotonicClock.nanoseconds < limit {
             guard let input: Input = inputs.first, !input.cursor.isAtEnd,
@@ -169,7 +179,9 @@ private actor Scanner {
                 Input(RecordCursor($0, of: scan.table, needed: scan.fragment.needed, readBytesMax: bytes))
             }
         }
-        let (runner, limit): (FragmentRunner, Int64) = (try runner(of: scan), MonotonicClock.nanoseconds + Self.turnLength)
+        let (runner, limit): (FragmentRunner, Int64) = (
+            try runner(of: scan), MonotonicClock.nanoseconds + Self.turnLength
+        )
         for input in inputs {
             while input.rows == nil, !input.cursor.isAtEnd {
                 guard MonotonicClock.nanoseconds < limit else { return [] }
@@ -184,7 +196,8 @@ private actor Scanner {
         func compare(_ a: Delta, _ row: Int, toLastOf b: Delta) -> Int {
             SortedRows.compare(a.columns, row, b.columns, b.count - 1, by: order)
         }
-        guard let first: Delta = inputs.compactMap(\.rows).min(by: { compare($0, $0.count - 1, toLastOf: $1) < 0 }) else {
+        guard let first: Delta = inputs.compactMap(\.rows).min(by: { compare($0, $0.count - 1, toLastOf: $1) < 0 })
+        else {
             end()
             return nil
         }

@@ -1,5 +1,5 @@
 package import Dataflow
-package import Log
+internal import Log
 
 /// A shard builds an index a little at a time: when it learns of it, or when a query needs it. No snapshot has it.
 extension ViewShard {

@@ -90,7 +90,9 @@ extension ViewShard {
         for start in starts {
             guard !Task.isCancelled else { throw .cancelled }
             let slots: Range<Int32> = start..<start + Self.slotsPerPart
-            guard let part = await part(slots, asOf: epoch, needed: needed, sieve: runner.sieve(access)) else { return nil }
+            guard let part = await part(slots, asOf: epoch, needed: needed, sieve: runner.sieve(access)) else {
+                return nil
+            }
             guard part.layout == layout else {
                 return try await scan(asOf: epoch, fragment, access, in: room, beforePart: beforePart, isOver: isOver)
             }
@@ -116,10 +118,12 @@ private actor SlowScan {
     deinit { executor.stop() }
 
     func rows(
-        of shard: ViewShard, asOf epoch: Epoch, _ fragment: QueryFragment, _ access: RowAccess, in room: MemoryBudget.Share
+        of shard: ViewShard, asOf epoch: Epoch, _ fragment: QueryFragment, _ access: RowAccess,
+        in room: MemoryBudget.Share
     ) async throws(QueryError) -> [Delta]? {
         // This affects only the calling thread.
         _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Self.niceness)
-        return try await shard.scan(asOf: epoch, fragment, access, in: room, beforePart: {}, isOver: { Task.isCancelled })
+        return try await shard.scan(
+            asOf: epoch, fragment, access, in: room, beforePart: {}, isOver: { Task.isCancelled })
     }
 }

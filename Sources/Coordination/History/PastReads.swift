@@ -200,7 +200,7 @@ extension Coordinator {
 
     /// Whether workers keep the relation's rows.
     func hasShards(_ id: RelationID) -> Bool {
-        state.nodes.contains { if case .view(let view) = $0.kind { view.id == id } else { false } }
+        state.catalog[id].map { $0.isQueryable || reads.isInShards($0) } ?? false
     }
 
     /// The moment of a point, which a committed epoch covers, and what `now()` is there.

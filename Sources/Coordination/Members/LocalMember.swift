@@ -58,7 +58,9 @@ package actor LocalMember: Member {
     }
 
     func rows(of view: RelationID, asOf epoch: Epoch, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
-        guard pool.local.contains(key.worker), let shard = shards[key.worker - pool.local.lowerBound].shard(.views, of: view) else {
+        guard pool.local.contains(key.worker),
+            let shard = shards[key.worker - pool.local.lowerBound].shard(.views, of: view)
+        else {
             throw Self.dropped(view)
         }
         guard let rows = await shard.rows(asOf: epoch, key: key.values, types: key.types) else {

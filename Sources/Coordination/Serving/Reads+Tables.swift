@@ -26,7 +26,9 @@ extension Reads {
 
     /// Prepares the scan of a table without a key. It leaves out the records that the fragment's conditions on
     /// `_partition`, `_offset` and `_append_time` exclude.
-    func scan(of id: RelationID, _ fragment: QueryFragment, at serving: Serving) async throws(CoordinationError) -> TableScan {
+    func scan(of id: RelationID, _ fragment: QueryFragment, at serving: Serving) async throws(CoordinationError)
+        -> TableScan
+    {
         let (topic, table, release) = try await tableReads.holdRecords(of: id)
         let lane: LaneID = tableReads.newLane()
         let end: @Sendable () async -> Void = { [connectors = context.connectors] in
@@ -42,7 +44,8 @@ extension Reads {
             throw error
         }
         return TableScan(
-            source, fragment, threadsMax: context.configuration.workers, memory: context.configuration.memory, onEnd: end)
+            source, fragment, threadsMax: context.configuration.workers, memory: context.configuration.memory,
+            onEnd: end)
     }
 
     private func parts(
@@ -57,7 +60,8 @@ extension Reads {
         var wanted: [Int: Range<Int64>] = [:]
         for partition in topic.partitions where numbers.contains(Int64(partition.partition)) {
             var (first, end): (Int64, Int64) = (
-                max(starts[partition.partition] ?? 0, offsets.lowerBound), min(serving.frontier[partition], offsets.upperBound)
+                max(starts[partition.partition] ?? 0, offsets.lowerBound),
+                min(serving.frontier[partition], offsets.upperBound)
             )
             if topic.plan.origin.isStored, first < end {
                 if times.lowerBound > 0 { first = max(first, try await offset(partition, times.lowerBound)) }
@@ -89,7 +93,8 @@ extension Reads {
             guard let bound else { return nil }
             let value: Int64 =
                 bound.value.type == .integer
-                ? bound.value.withValues(as: Int32.self) { Int64($0[0]) } : bound.value.withValues(as: Int64.self) { $0[0] }
+                ? bound.value.withValues(as: Int32.self) { Int64($0[0]) }
+                : bound.value.withValues(as: Int64.self) { $0[0] }
             return adding(bound.isStrict) && value < .max ? value + 1 : value
         }
         let low: Int64 = number(range?.low) { $0 } ?? .min
@@ -101,7 +106,9 @@ extension Reads {
 
     /// The offsets of a table's dead letters, by partition. They tell which records were late without a look at earlier
     /// records. nil if there are too many, or if they cannot be read.
-    private func refusedOffsets(of id: RelationID, at serving: Serving) async throws(CoordinationError) -> [Int: Set<Int64>]? {
+    private func refusedOffsets(of id: RelationID, at serving: Serving) async throws(CoordinationError) -> [Int: Set<
+        Int64
+    >]? {
         let epoch: Epoch = serving.epoch
         served.pin(epoch)
         defer { served.release(epoch) }
@@ -112,7 +119,9 @@ extension Reads {
         } catch {
             return nil
         }
-        guard case .success(let found) = answer, found.reduce(0, { $0 + $1.count }) <= Self.refusedMax else { return nil }
+        guard case .success(let found) = answer, found.reduce(0, { $0 + $1.count }) <= Self.refusedMax else {
+            return nil
+        }
         var offsets: [Int: Set<Int64>] = [:]
         for rows in found {
             rows.columns[0].withValues(as: Int32.self) { partitions in

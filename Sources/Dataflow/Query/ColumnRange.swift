@@ -134,7 +134,8 @@ struct RangeFinder {
             if case .literal = part { return true }
             return !part.children.isEmpty && part.children.allSatisfy(isConstant)
         }
-        return isConstant(expression) && !expression.callsSystem && !expression.isVolatile ? evaluate(expression, [], count: 1) : nil
+        return isConstant(expression) && !expression.callsSystem && !expression.isVolatile
+            ? evaluate(expression, [], count: 1) : nil
     }
 
     private static func evaluate(_ expression: Expression, _ columns: [Column], count: Int) -> Column? {

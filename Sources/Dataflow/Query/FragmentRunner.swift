@@ -68,7 +68,9 @@ package final class FragmentRunner {
                 given.append(delta)
                 givenBytes += delta.byteCount
             }
-            large.counting { if let worker { worker.push(delta, source: nodes[0].id) } else { collector.consume(delta) } }
+            large.counting {
+                if let worker { worker.push(delta, source: nodes[0].id) } else { collector.consume(delta) }
+            }
             if fragment.hasGroups, let worker, worker.stateBytes > Self.groupBytesMax {
                 worker.finishSources()
                 try begin()

@@ -34,6 +34,31 @@ package struct OwnRows: Sendable {
     }
 }
 
+extension OwnRows {
+    package typealias Resolved = (rows: [Delta], hidden: HiddenKeys?)
+
+    /// What a plan sees of the changes of its transaction. It learns which committed rows it must not see.
+    package static func resolved(_ own: [RelationID: OwnRows], for plan: inout QueryPlan) -> [RelationID: Resolved] {
+        guard !own.isEmpty else { return [:] }
+        let fragments: [RelationID: QueryFragment] = plan.split { own[$0] != nil }.fragments
+        var resolved: [RelationID: Resolved] = [:]
+        for (table, rows) in own { resolved[table] = rows.resolved(key: fragments[table]?.values(of: rows.key)) }
+        plan.hidden = resolved.compactMapValues(\.hidden)
+        return resolved
+    }
+
+    /// A table's rows as the transaction sees them. With a fragment, `committed` and the result are its results.
+    package static func adding(
+        _ own: Resolved, to committed: [Delta], _ fragment: QueryFragment?
+    ) throws(QueryError) -> [Delta] {
+        guard var fragment else { return committed.map(try own.hidden?.filter() ?? { $0 }) + own.rows }
+        fragment.hidden = nil
+        let runner: FragmentRunner = try FragmentRunner(fragment)
+        try runner.push(own.rows)
+        return committed + (try runner.finish())
+    }
+}
+
 extension HiddenKeys {
     /// The keys of a table's columns, given as one column for each.
     package init(_ keys: [Column], of columns: [Int]) {

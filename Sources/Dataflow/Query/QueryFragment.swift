@@ -57,10 +57,12 @@ package struct QueryFragment: Hashable, Sendable, Codable {
 
     /// One that gives some columns of all rows.
     package static func columns(_ columns: [Int], of types: [DataType]) -> QueryFragment {
-        let scan: GraphNode = GraphNode(id: OperatorID(1), kind: .scan(relation: ""), inputs: [], types: types, owner: "")
+        let scan: GraphNode = GraphNode(
+            id: OperatorID(1), kind: .scan(relation: ""), inputs: [], types: types, owner: "")
         let list: [Expression] = columns.map { .column($0, type: types[$0]) }
         return QueryFragment(nodes: [
-            scan, GraphNode(id: OperatorID(2), kind: .project(list), inputs: [scan.id], types: list.map(\.type), owner: ""),
+            scan,
+            GraphNode(id: OperatorID(2), kind: .project(list), inputs: [scan.id], types: list.map(\.type), owner: ""),
         ])
     }
 
@@ -122,7 +124,8 @@ extension QueryPlan {
                 chain.append(next[0])
                 next = next[0].id == output ? [] : readers[next[0].id] ?? []
             }
-            var fragment = QueryFragment(nodes: chain, hidden: hidden?[relation], wanted: wanted, isAnalyzed: isAnalyzed)
+            var fragment = QueryFragment(
+                nodes: chain, hidden: hidden?[relation], wanted: wanted, isAnalyzed: isAnalyzed)
             var end = chain[chain.count - 1]
             let ids: (OperatorID, OperatorID) = (OperatorID(lastID + 1), OperatorID(lastID + 2))
             lastID += 2
@@ -171,4 +174,3 @@ extension OperatorKind {
         }
     }
 }
-

@@ -101,7 +101,9 @@ package struct QueryRunner {
         )
     }
 
-    private static func feed(_ worker: Worker, _ plan: QueryPlan, _ scans: [RelationID: [Delta]], _ more: MoreRows?) throws(QueryError) {
+    private static func feed(_ worker: Worker, _ plan: QueryPlan, _ scans: [RelationID: [Delta]], _ more: MoreRows?)
+        throws(QueryError)
+    {
         worker.beginEpoch(watermarks: [:])
         for node in plan.graph.nodes {
             guard case .scan(let relation) = node.kind else { continue }

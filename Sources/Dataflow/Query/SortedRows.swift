@@ -15,7 +15,8 @@ package struct SortedRows {
             Column.concatenating(deltas.map { $0.columns[index] })
         }
         rows = Delta(columns: columns, weights: weights, count: deltas.reduce(0) { $0 + $1.count })
-        let keys: [SortKey] = orderBy + columns.indices.map { SortKey(column: $0, descending: false, nullsFirst: false) }
+        let keys: [SortKey] =
+            orderBy + columns.indices.map { SortKey(column: $0, descending: false, nullsFirst: false) }
         var order: [Int32] = RowSieve.all(0..<Int32(rows.count))
         var (comparisons, isOver): (Int, Bool) = (0, false)
         order.sort { first, second in

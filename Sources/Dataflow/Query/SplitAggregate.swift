@@ -15,7 +15,8 @@ struct SplitAggregate {
             -> Expression
         {
             first.append(AggregateCall(function: own, argument: call.argument, filter: call.filter, type: type))
-            second.append(AggregateCall(function: own == .count ? .sum : own, argument: width + second.count, type: result))
+            second.append(
+                AggregateCall(function: own == .count ? .sum : own, argument: width + second.count, type: result))
             return .column(width + second.count - 1, type: result)
         }
         var results: [Expression] = (0..<width).map { .column($0, type: node.types[$0]) }
@@ -38,9 +39,11 @@ struct SplitAggregate {
             default: return nil
             }
         }
-        func aggregate(_ id: OperatorID, _ input: OperatorID, by columns: [Int], _ calls: [AggregateCall]) -> GraphNode {
+        func aggregate(_ id: OperatorID, _ input: OperatorID, by columns: [Int], _ calls: [AggregateCall]) -> GraphNode
+        {
             GraphNode(
-                id: id, kind: .aggregate(OperatorKind.Aggregate(groupBy: columns, calls: calls, inputIsAppendOnly: true)),
+                id: id,
+                kind: .aggregate(OperatorKind.Aggregate(groupBy: columns, calls: calls, inputIsAppendOnly: true)),
                 inputs: [input], types: node.types[..<width] + calls.map(\.type), owner: node.owner)
         }
         partial = aggregate(ids.0, node.inputs[0], by: whole.groupBy, first)

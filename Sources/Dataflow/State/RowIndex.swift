@@ -170,7 +170,8 @@ package final class RowIndex {
         }
         let first: SortKey = keys[0]
         for row in made.indices {
-            made[row] = column.isNull(row) ? (first.nullsFirst ? .min : .max) : first.descending ? ~made[row] : made[row]
+            made[row] =
+                column.isNull(row) ? (first.nullsFirst ? .min : .max) : first.descending ? ~made[row] : made[row]
         }
         return made
     }
@@ -202,7 +203,9 @@ package final class RowIndex {
     func slots(
         from start: End, to end: End, isReversed: Bool, count: Int, tied: Int, most: Int
     ) -> (slots: [Int32], isAll: Bool)? {
-        let (first, last): (Position, Position) = (position(of: start, isStart: true), position(of: end, isStart: false))
+        let (first, last): (Position, Position) = (
+            position(of: start, isStart: true), position(of: end, isStart: false)
+        )
         guard first < last else { return ([], true) }
         let (ties, step): ([SortKey], Int) = (Array(order.prefix(tied)), isReversed ? -1 : 1)
         var (found, boundary): ([Int32], Int32) = ([], -1)

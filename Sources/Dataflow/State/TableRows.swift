@@ -50,7 +50,8 @@ package final class TableRows: ShardRows {
     /// Goes on with the operator that replaces the present one. Its rows count as if they had always been there.
     func follow(_ next: UpsertOperator) {
         (upsert.reader, next.reader, upsert) = (nil, self, next)
-        (lives, pages, history) = (StateArray(), [], [])
+        lives = StateArray()
+        (pages, history) = ([], [])
         layout += 1
         indexes.clear()
         stamp(next.currentRows, epoch: .min)

@@ -75,7 +75,9 @@ struct RowsAnswer: Sendable {
                 channel.eventLoop.scheduleTask(in: TimeAmount(deadline - .now)) { channel.close(promise: nil) }
             }
             defer { end?.cancel() }
-            while let batch = try await rows.pull() { try await writer.write(ByteBuffer(bytes: self.text(batch, names))) }
+            while let batch = try await rows.pull() {
+                try await writer.write(ByteBuffer(bytes: self.text(batch, names)))
+            }
             try await writer.finish(nil)
         }
         return Response(status: .ok, headers: headers, body: body)

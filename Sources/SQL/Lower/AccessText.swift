@@ -21,7 +21,8 @@ enum AccessText {
         switch access.path {
         case .nothing: return nil
         case .keys: return " by its key"
-        case .index(let scan): return relation.keptIndexes.first { $0.keys == scan.keys }.map { " using index \($0.name)" }
+        case .index(let scan):
+            return relation.keptIndexes.first { $0.keys == scan.keys }.map { " using index \($0.name)" }
         case .all: break
         }
         guard let table: TableSchema = relation.schema, !relation.hasShards else { return nil }
