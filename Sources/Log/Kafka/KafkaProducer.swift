@@ -358,7 +358,8 @@ final class KafkaTransactions: @unchecked Sendable {
             throw client.error(rd_kafka_last_error(), "cannot append to \(append.topic)")
         }
         let partition = append.partition.map(Int32.init) ?? RD_KAFKA_PARTITION_UA
-        let records = try rest.unpacked ?? append.packed?.unpacked() ?? append.records
+        var records: RecordSet = rest.unpacked ?? append.records
+        if rest.unpacked == nil, let packed = append.packed { records = try packed.unpacked() }
         defer { rest.unpacked = rest.record < records.count ? records : nil }
         var messages: [rd_kafka_message_t] = []
         messages.reserveCapacity(min(records.count, Self.messagesAtOnce))
