@@ -18,6 +18,8 @@ struct DeployedRelation: Sendable, Equatable, Codable {
     var since: Int64?
     /// The statements that give a relation with this name the same grants and owner. nil if none are needed.
     var rights: [String]?
+    /// The tables that its foreign keys refer to. nil if there are none.
+    var references: [String]?
 
     /// In the order of creation.
     static func all(_ relations: [Relation]? = nil, of catalog: Catalog, _ access: Access?) -> [DeployedRelation] {
@@ -38,10 +40,12 @@ struct DeployedRelation: Sendable, Equatable, Codable {
             )
         }
         return (relations ?? catalog.ordered).map { relation in
-            DeployedRelation(
+            let targets: [RelationID] = relation.constraints?.compactMap(\.target) ?? []
+            return DeployedRelation(
                 name: relation.name, kind: relation.kind.statementName, statement: relation.statement,
                 dependencies: catalog.names(of: relation.dependencies), lostRecords: relation.cut.map { _ in true },
-                lostRows: relation.lostRows.map { _ in true }, since: relation.since, rights: rights[relation.id])
+                lostRows: relation.lostRows.map { _ in true }, since: relation.since, rights: rights[relation.id],
+                references: targets.isEmpty ? nil : catalog.names(of: Set(targets)))
         }
     }
 

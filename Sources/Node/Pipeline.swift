@@ -21,6 +21,9 @@ struct ReplaceFlags: ParsableArguments {
 struct Pipeline: Sendable {
     /// The CREATE statements of the file, in order.
     let statements: [(name: String, text: String)]
+    /// Its schemas are created before these, if they are missing. Its comments are set after them.
+    private var schemas: [String] = []
+    private var comments: [String] = []
 
     /// Reads and binds a file of CREATE statements. Each may use those before it.
     init(path: String) throws {
@@ -35,13 +38,22 @@ struct Pipeline: Sendable {
             catalog.numbersIDs = true
             var statements: [(name: String, text: String)] = []
             for parsed in try SQLCompiler.parse(text, own: SQLSession.ownStatements) {
-                guard
-                    case .create(let deployment, _) = try SQLCompiler.bind(
-                        parsed, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
-                else {
+                let bound: BoundStatement = try SQLCompiler.bind(
+                    parsed, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
+                if case .change(_, tag: "COMMENT") = bound {
+                    comments.append(Self.normalized(parsed.text))
+                    continue
+                }
+                if case .change(let operations, tag: "CREATE SCHEMA") = bound, case .setSchema(let new) = operations[0] {
+                    catalog.apply(operations[0])
+                    let owner: String = new.owner.map { " AUTHORIZATION \(SQLText.identifier($0))" } ?? ""
+                    schemas.append("CREATE SCHEMA IF NOT EXISTS \(SQLText.identifier(new.name))\(owner)")
+                    continue
+                }
+                guard case .create(let deployment, _) = bound else {
                     throw SQLError(
                         code: .featureNotSupported,
-                        message: "a pipeline file may hold only CREATE statements of tables, views and sinks",
+                        message: "a pipeline file may hold only CREATE statements of tables, views, sinks and schemas, and comments",
                         position: parsed.position,
                         hint: "Run other statements with: dataprism sql")
                 }
@@ -105,7 +117,8 @@ struct Pipeline: Sendable {
                 "the data directory runs another pipeline:\n\(differences.joined(separator: "\n"))\n  hint: use --replace to drop these relations and everything that depends on them, and to build them as in the file; to run the deployed pipeline as it is, use dataprism node, or cluster up without a file"
             )
         }
-        for relation in deployed where relation.dependencies.contains(where: { outdated.contains($0) }) {
+        for relation in deployed
+        where (relation.dependencies + (relation.references ?? [])).contains(where: { outdated.contains($0) }) {
             outdated.insert(relation.name)
         }
         if !force { try Self.checkComputable(outdated, deployed) }
@@ -116,7 +129,7 @@ struct Pipeline: Sendable {
         }
         return Change(
             drops: deployed.filter { outdated.contains($0.name) }.reversed(),
-            text: (missing.map(\.text) + rights).map { $0 + ";" }.joined(separator: "\n"))
+            text: (schemas + missing.map(\.text) + rights + comments).map { $0 + ";" }.joined(separator: "\n"))
     }
 
     /// Refuses to drop rows that were made of deleted records.

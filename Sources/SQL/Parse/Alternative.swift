@@ -33,8 +33,6 @@ enum Alternative {
             return "A materialized view over the table follows every change."
         case PG_QUERY__NODE__NODE_CREATE_SEQ_STMT:
             return "Events bring their own ids; _offset numbers a partition's records."
-        case PG_QUERY__NODE__NODE_CREATE_SCHEMA_STMT:
-            return "Names have no schema; a prefix such as sales_ does the same."
         case PG_QUERY__NODE__NODE_CREATE_ENUM_STMT, PG_QUERY__NODE__NODE_CREATE_DOMAIN_STMT: return "Use text."
         case PG_QUERY__NODE__NODE_LISTEN_STMT, PG_QUERY__NODE__NODE_NOTIFY_STMT:
             return "Ask a materialized view again and again: \\watch does it in the console."

@@ -40,39 +40,12 @@ extension TreeReader {
         for element in Self.list(create.table_elts, create.n_table_elts) {
             switch element.pointee.node_case {
             case PG_QUERY__NODE__NODE_COLUMN_DEF: try addColumn(element.pointee.column_def.pointee, to: &table)
-            case PG_QUERY__NODE__NODE_CONSTRAINT:
-                let constraint = element.pointee.constraint.pointee
-                let location = Int(constraint.location)
-                table.hasNullKeys = Self.isKeyWithNulls(constraint)
-                guard constraint.contype == PG_QUERY__CONSTR_TYPE__CONSTR_PRIMARY || table.hasNullKeys else {
-                    throw Self.unsupported(constraint)
-                }
-                try Self.setPrimaryKey(
-                    Self.names(constraint.keys, constraint.n_keys).map { ($0, location) }, location, of: &table)
+            case PG_QUERY__NODE__NODE_CONSTRAINT: try add(element.pointee.constraint.pointee, of: nil, to: &table)
             default: throw .unsupported(Self.description(element), at: nil)
             }
         }
-        for node in Self.list(create.constraints, create.n_constraints) {
-            throw Self.unsupported(node.pointee.constraint.pointee)
-        }
+        table.isUnlogged = Self.string(create.relation?.pointee.relpersistence) == "u"
         return table
-    }
-
-    /// `UNIQUE NULLS NOT DISTINCT` is a primary key in which NULL is a value like any other.
-    private static func isKeyWithNulls(_ constraint: PgQuery__Constraint) -> Bool {
-        constraint.contype == PG_QUERY__CONSTR_TYPE__CONSTR_UNIQUE && constraint.nulls_not_distinct != 0
-    }
-
-    private static func setPrimaryKey(
-        _ names: [(String, Int)], _ location: Int, of table: inout CreateTableSyntax
-    ) throws(Failure) {
-        guard table.primaryKey.isEmpty else {
-            throw Failure(
-                .invalidTableDefinition, "multiple primary keys for table \"\(table.name.name)\" are not allowed",
-                at: location)
-        }
-        table.primaryKey = names.map { (name: $0.0, location: $0.1) }
-        table.primaryKeyLocation = location
     }
 
     mutating func column(_ definition: PgQuery__ColumnDef) throws(Failure) -> ColumnSyntax {
@@ -93,29 +66,15 @@ extension TreeReader {
         var column = try column(definition)
         for node in Self.list(definition.constraints, definition.n_constraints) {
             let constraint = node.pointee.constraint.pointee
+            Self.endConstraint(of: column, at: constraint, in: &table)
             switch constraint.contype {
             case PG_QUERY__CONSTR_TYPE__CONSTR_NOTNULL: column.isNotNull = true
             case PG_QUERY__CONSTR_TYPE__CONSTR_NULL: break
             case PG_QUERY__CONSTR_TYPE__CONSTR_DEFAULT: column.defaultValue = try optional(constraint.raw_expr)
-            case let type where type == PG_QUERY__CONSTR_TYPE__CONSTR_PRIMARY || Self.isKeyWithNulls(constraint):
-                table.hasNullKeys = Self.isKeyWithNulls(constraint)
-                try Self.setPrimaryKey([(column.name, column.location)], Int(constraint.location), of: &table)
-            default: throw Self.unsupported(constraint)
+            default: try add(constraint, of: column, to: &table)
             }
         }
         table.columns.append(column)
-    }
-
-    private static func unsupported(_ constraint: PgQuery__Constraint) -> Failure {
-        let name =
-            switch constraint.contype {
-            case PG_QUERY__CONSTR_TYPE__CONSTR_CHECK: "a CHECK constraint"
-            case PG_QUERY__CONSTR_TYPE__CONSTR_UNIQUE: "a UNIQUE constraint"
-            case PG_QUERY__CONSTR_TYPE__CONSTR_FOREIGN: "a FOREIGN KEY constraint"
-            case PG_QUERY__CONSTR_TYPE__CONSTR_IDENTITY, PG_QUERY__CONSTR_TYPE__CONSTR_GENERATED: "a generated column"
-            default: "this constraint"
-            }
-        return .unsupported(name, at: Int(constraint.location))
     }
 
     /// `WITH (name = value, …)`.

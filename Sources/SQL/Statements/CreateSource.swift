@@ -1,7 +1,7 @@
 /// Another name for CREATE TABLE. A connector that has fixed columns needs no list of them.
 struct CreateSource: OwnStatement {
     static let form = "CREATE SOURCE [IF NOT EXISTS] name (column type, …) WITH (connector = '…')"
-    private var table: CreateTableSyntax
+    private(set) var table: CreateTableSyntax
 
     init(_ parser: inout StatementParser) throws(Failure) {
         let ifNotExists = parser.take("IF NOT EXISTS")
@@ -21,7 +21,7 @@ struct CreateSource: OwnStatement {
 /// PostgreSQL's grammar reads every other CREATE TABLE.
 struct CreateTableWithoutColumns: OwnStatement {
     static let form = "CREATE TABLE [IF NOT EXISTS] name [(column type, …)] WITH (connector = '…')"
-    private var table: CreateTableSyntax
+    private(set) var table: CreateTableSyntax
 
     init(_ parser: inout StatementParser) throws(Failure) {
         let ifNotExists = parser.take("IF NOT EXISTS")

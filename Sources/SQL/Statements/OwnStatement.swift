@@ -22,5 +22,6 @@ extension SQLCompiler {
     package static let definitions: [any OwnStatement.Type] = [
         CreateSource.self, CreateTableWithoutColumns.self, CreateSink.self, DropSource.self, DropSink.self,
         AlterSink.self, LimitView.self, CreateIndex.self, CreateUniqueIndex.self, DropIndex.self,
+        CreateSchema.self, DropSchema.self, AlterSchema.self, CommentOn.self,
     ]
 }

@@ -32,7 +32,9 @@ package struct CreateTableSyntax: Sendable {
     package var ifNotExists = false
     var columns: [ColumnSyntax] = []
     var primaryKey: [(name: String, location: Int)] = []
-    var primaryKeyLocation = -1
+    /// With the primary key.
+    var constraints: [ConstraintSyntax] = []
+    var isUnlogged: Bool = false
     var hasNullKeys: Bool = false
     package var options: [OptionSyntax] = []
 }

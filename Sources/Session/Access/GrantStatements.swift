@@ -22,13 +22,16 @@ struct RevokeStatement: OwnStatement {
 
 private struct Granting: Sendable {
     static let form: String =
-        "{role, … | {SELECT | INSERT | UPDATE | DELETE | ALL}, … ON relation, … | CREATE ON SCHEMA public"
+        "{role, … | {SELECT | INSERT | UPDATE | DELETE | ALL}, … ON relation, … | CREATE ON SCHEMA name"
         + " | USAGE ON {FILES | ADDRESSES | SECRETS | SECRET '…'}}"
 
     private enum Subject {
         case roles([String])
-        /// nil for all that exist.
-        case relations([Right], [NameSyntax]?)
+        case relations([Right], [NameSyntax])
+        /// All relations that these schemas have now.
+        case members([Right], [String])
+        /// CREATE on these schemas. Everybody may use every schema.
+        case schemas([String], hasCreate: Bool)
         case others([Grant])
     }
 
@@ -92,16 +95,17 @@ private struct Granting: Sendable {
                 "a right on a database", at: location,
                 hint: "Every user may connect. Grant the roles reader, writer or deployer, or rights on relations.")
         }
-        if parser.take("SCHEMA PUBLIC") {
-            // Everybody may use the one schema.
+        ahead = parser
+        if ahead.take("SCHEMA"), !ahead.sees("TO"), !ahead.sees("FROM"), !ahead.sees(","), !ahead.sees(".") {
+            parser = ahead
             try check(["create", "usage"], "a schema")
-            return .others(words == ["usage"] ? [] : [Grant(.create)])
+            return .schemas(try parser.roles(), hasCreate: words != ["usage"])
         }
         try check(Right.ofRelations.map(\.rawValue), "a relation")
         let rights: [Right] = Right.ofRelations.filter { words.contains("all") || words.contains($0.rawValue) }
         if parser.take("ALL TABLES") {
-            try parser.expect("IN SCHEMA PUBLIC")
-            return .relations(rights, nil)
+            try parser.expect("IN SCHEMA")
+            return .members(rights, try parser.roles())
         }
         _ = parser.take("TABLE")
         var names: [NameSyntax] = []
@@ -111,16 +115,26 @@ private struct Granting: Sendable {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         var (operations, needs): ([AccessOperation], [Demand]) = ([], [.right(.admin)])
+        func give(_ rights: [Right], on ids: [RelationID]) {
+            let grants: [Grant] = ids.flatMap { id in rights.map { Grant($0, on: id.rawValue) } }
+            (operations, needs) = (grantees.map { .grant(grants, to: $0, isGranted: isGranted) }, ids.map(Demand.own))
+        }
         switch subject {
         case .roles(let groups):
             operations = grantees.flatMap { name in groups.map { .member(name, of: $0, isMember: isGranted) } }
         case .others(let grants): operations = grantees.map { .grant(grants, to: $0, isGranted: isGranted) }
         case .relations(let rights, let names):
-            let ids: [RelationID] =
-                try names?.map { name throws(Failure) in try binder.relation(name).id }
-                ?? binder.catalog.shown.map(\.id)
-            let grants: [Grant] = ids.flatMap { id in rights.map { Grant($0, on: id.rawValue) } }
-            (operations, needs) = (grantees.map { .grant(grants, to: $0, isGranted: isGranted) }, ids.map(Demand.own))
+            give(rights, on: try names.map { name throws(Failure) in try binder.relation(name).id })
+        case .members(let rights, let schemas):
+            for name in schemas { _ = try binder.catalog.namespace(name, at: nil) }
+            give(rights, on: binder.catalog.shown.filter { schemas.contains($0.schemaName) }.map(\.id))
+        case .schemas(let names, let hasCreate):
+            let grants: [Grant] = try names.map { name throws(Failure) in
+                Grant(.create, on: name == Namespace.standard ? nil : try binder.catalog.namespace(name, at: nil).id)
+            }
+            operations = grantees.map { .grant(hasCreate ? grants : [], to: $0, isGranted: isGranted) }
+            // CREATE on `public` also allows new schemas.
+            needs = names.map { $0 == Namespace.standard ? .right(.admin) : .ownSchema($0) }
         }
         let tag: String = isGranted ? "GRANT" : "REVOKE"
         return .access(tag) { [operations, needs] context in
@@ -143,7 +157,12 @@ private struct Granting: Sendable {
             return "these sinks go on, although their owners may not read their inputs: "
                 + catalog.names(of: sinks).joined(separator: ", ")
         }
-        guard case .relations(let rights, _) = subject else { return nil }
+        let rights: [Right]
+        switch subject {
+        case .relations(let named, _), .members(let named, _): rights = named
+        case .schemas(_, hasCreate: false): return "everybody may use every schema; revoke the rights on its relations"
+        default: return nil
+        }
         for name in grantees {
             for case .own(let id) in needs {
                 guard let right: Right = rights.first(where: { policy.has(name, $0, on: id) }) else { continue }

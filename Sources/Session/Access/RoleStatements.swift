@@ -181,15 +181,21 @@ struct AlterOwner: OwnStatement {
     private let name: NameSyntax
     private let kind: String
     private let owner: String
+    private let ifExists: Bool
 
     init(_ parser: inout StatementParser) throws(Failure) {
         guard let kind: String = Rename.kinds.first(where: { parser.take($0) }) else { throw parser.unexpected() }
+        ifExists = parser.take("IF EXISTS")
+        _ = parser.take("ONLY")
         (self.kind, name) = (kind, try parser.name())
         try parser.expect("OWNER TO")
         owner = try parser.identifier()
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        if ifExists, binder.catalog[name] == nil {
+            return .nothing(notice: "relation \"\(name.text)\" does not exist, skipping")
+        }
         let relation: Relation = try binder.relation(name, kind.lowercased()) { Rename.fits(kind, $0) }
         return .change([.own(relation.id, owner: owner == Access.admin ? nil : owner)], tag: "ALTER \(kind)")
     }
@@ -207,8 +213,12 @@ struct ReassignOwned: OwnStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        let operations: [CatalogOperation] = binder.catalog.shown.filter { former.contains($0.owner ?? Access.admin) }
+        var operations: [CatalogOperation] = binder.catalog.shown.filter { former.contains($0.owner ?? Access.admin) }
             .map { .own($0.id, owner: owner == Access.admin ? nil : owner) }
+        for var schema in binder.catalog.namespaces.values where former.contains(schema.owner ?? Access.admin) {
+            schema.owner = owner
+            operations.append(.setSchema(schema))
+        }
         return operations.isEmpty
             ? .nothing(notice: "no relation has this owner, skipping") : .change(operations, tag: "REASSIGN OWNED")
     }

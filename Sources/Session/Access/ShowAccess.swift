@@ -46,7 +46,9 @@ struct ShowAccess: OwnStatement {
                     ]
                 ])
         case .roles, .users: return roles(context, policy)
-        case .grants: return grants(context, policy)
+        case .grants:
+            return .shown(
+                [("role", .text), ("right", .text)], policy.grants(shownTo: context.rights).map { $0.map(Datum.text) })
         case .tokens:
             let tokens: [Token] = policy.access.tokens.values.filter {
                 $0.expires > WallClock.microseconds
@@ -83,41 +85,45 @@ struct ShowAccess: OwnStatement {
         }
     }
 
-    private func shownRoles(_ context: Action.Context, _ policy: Policy) -> [(name: String, role: Role)] {
-        policy.access.roleNames.filter { context.allows(.right(.admin)) || context.rights?.roles.contains($0) == true }
-            .compactMap { name in policy.access[role: name].map { (name, $0) } }
-    }
-
     private func roles(_ context: Action.Context, _ policy: Policy) -> StatementResult.Effect {
         .shown(
             [("name", .text), ("login", .boolean), ("password", .boolean), ("member_of", .text)]
                 + RoleLimit.allCases.map { ($0.rawValue, .bigint) },
-            shownRoles(context, policy).filter { list == .roles || $0.role.canLogIn }.map { name, role in
+            policy.roles(shownTo: context.rights).filter { list == .roles || $0.role.canLogIn }.map { name, role in
                 [.text(name), .boolean(role.canLogIn), .boolean(role.verifier != nil), Self.list(role.memberOf)]
                     + RoleLimit.allCases.map { role.limits[$0].map { .bigint(Int64($0)) } ?? .null }
             })
     }
 
-    /// What the client's roles have, and who has what on the client's relations.
-    private func grants(_ context: Action.Context, _ policy: Policy) -> StatementResult.Effect {
-        let catalog: Catalog = policy.catalog.limited(to: context.rights)
-        let own: Set<String> = Set(shownRoles(context, policy).map(\.name))
-        var rows: [[String]] = catalog.shown.map { [$0.owner ?? Access.admin, "OWNER OF \($0.name)"] }
-        for name in policy.access.roleNames {
-            for grant in policy.access[role: name]?.grants ?? [] {
-                let isOfOwn: Bool =
-                    Right.ofRelations.contains(grant.right) && context.allows(.own(RelationID(grant.object ?? "")))
-                if own.contains(name) || isOfOwn { rows.append([name, grant.text(catalog)]) }
-            }
-        }
-        return .shown(
-            [("role", .text), ("right", .text)],
-            rows.sorted { $0.lexicographicallyPrecedes($1) }.map { $0.map(Datum.text) })
-    }
-
     private static func text(_ text: String?) -> Datum { text.map(Datum.text) ?? .null }
 
     private static func list(_ names: some Sequence<String>) -> Datum { .text(names.sorted().joined(separator: ", ")) }
+}
+
+extension Policy {
+    func roles(shownTo rights: Rights?) -> [(name: String, role: Role)] {
+        access.roleNames.filter { rights?.allows(.right(.admin)) != false || rights?.roles.contains($0) == true }
+            .compactMap { name in access[role: name].map { (name, $0) } }
+    }
+
+    /// Pairs of a role and a right: what the client's roles have, and who has what on the client's relations and schemas.
+    func grants(shownTo rights: Rights?) -> [[String]] {
+        let catalog: Catalog = catalog.limited(to: rights)
+        let own: Set<String> = Set(roles(shownTo: rights).map(\.name))
+        var rows: [[String]] = catalog.shown.map { [$0.owner ?? Access.admin, "OWNER OF \($0.name)"] }
+        for name in access.roleNames {
+            for grant in access[role: name]?.grants ?? [] {
+                let owning: Demand? =
+                    Right.ofRelations.contains(grant.right)
+                    ? .own(RelationID(grant.object ?? ""))
+                    : catalog.namespaces.values.first { $0.id == grant.object }.map { .ownSchema($0.name) }
+                if own.contains(name) || owning.map({ rights?.allows($0) != false }) == true {
+                    rows.append([name, grant.text(catalog)])
+                }
+            }
+        }
+        return rows.sorted { $0.lexicographicallyPrecedes($1) }
+    }
 }
 
 extension StatementResult.Effect {

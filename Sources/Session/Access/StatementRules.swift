@@ -58,9 +58,9 @@ extension Caller {
                     + (old.owner == namespace.owner ? [] : [.member(namespace.owner ?? Access.admin)])
             }
             let owner: String = namespace.owner ?? rights.owner ?? Access.admin
-            namespace.owner = owner == Access.admin ? nil : owner
+            namespace.owner = owner
             operation = .setSchema(namespace)
-            return [.right(.create), .member(owner)]
+            return [.right(.create), .member(owner == Access.everybody ? Access.admin : owner)]
         }
     }
 
@@ -142,4 +142,20 @@ extension Caller {
 
 extension [CatalogOperation] {
     func text(_ catalog: Catalog) -> String { map { $0.text(catalog) }.joined(separator: ", ") }
+}
+
+extension CatalogOperation {
+    /// `admin` is stored as no owner. PostgreSQL's clients know it as `dataprism`, unless a role has that name.
+    func withStoredOwner(_ access: Access?) -> CatalogOperation {
+        func stored(_ owner: String?) -> String? {
+            owner == Access.admin || owner == "dataprism" && access?[role: "dataprism"] == nil ? nil : owner
+        }
+        switch self {
+        case .own(let id, let owner): return .own(id, owner: stored(owner))
+        case .setSchema(var namespace):
+            namespace.owner = stored(namespace.owner)
+            return .setSchema(namespace)
+        default: return self
+        }
+    }
 }

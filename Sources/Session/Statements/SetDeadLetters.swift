@@ -16,6 +16,9 @@ struct SetDeadLetters: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let table: Relation = try binder.relation(name, "table") { $0.kind.statementName == "TABLE" }
         var operations: [CatalogOperation] = []
+        if let notice: String = StorageParameters.notice(options), options.allSatisfy(StorageParameters.has) {
+            return .nothing(notice: notice)
+        }
         for option in options {
             guard option.name == "dead_letters", ["retention", "forever"].contains(option.value) else {
                 throw Failure(

@@ -8,6 +8,7 @@ extension SQLSession {
             Vacuum.self, Analyze.self, Checkpoint.self, RefreshView.self,
             CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self, GrantStatement.self,
             RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,
-            DropIdentityProvider.self, ShowAccess.self,
+            DropIdentityProvider.self, ShowAccess.self, SetSchema.self, ShowCreate.self, SetConstraints.self,
+            AlterTable.self,
         ]
 }

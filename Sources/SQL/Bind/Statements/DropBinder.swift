@@ -15,15 +15,7 @@ enum DropBinder {
             try checkKind(relation, drop.kind)
             named.append(relation)
         }
-        // Everything that depends on the dropped relations. The closest dependents come last.
-        var (order, seen) = ([RelationID](), Set<RelationID>())
-        let readers = catalog.readers()
-        func visit(_ id: RelationID) {
-            guard seen.insert(id).inserted else { return }
-            for reader in (readers[id] ?? []).reversed() { visit(reader) }
-            order.append(id)
-        }
-        for relation in named { visit(relation.id) }
+        let order: [RelationID] = withDependents(named.map(\.id), catalog)
         let ids = Set(named.map(\.id))
         if !drop.cascade, let extra = order.last(where: { !ids.contains($0) }), let dependent = catalog[extra] {
             let target = named.first { dependent.dependencies.contains($0.id) } ?? named[0]
@@ -32,7 +24,35 @@ enum DropBinder {
                 "cannot drop \(word(target)) \(target.name) because other objects depend on it", at: nil,
                 hint: "Use DROP ... CASCADE to drop the dependent objects too.", detail: details(order, ids, catalog))
         }
+        if !drop.cascade { try checkForeignKeys(to: ids, catalog) }
         return order
+    }
+
+    /// These relations and everything that depends on them. The closest dependents come last.
+    static func withDependents(_ ids: [RelationID], _ catalog: Catalog) -> [RelationID] {
+        var (order, seen) = ([RelationID](), Set<RelationID>())
+        let readers = catalog.readers()
+        func visit(_ id: RelationID) {
+            guard seen.insert(id).inserted else { return }
+            for reader in (readers[id] ?? []).reversed() { visit(reader) }
+            order.append(id)
+        }
+        ids.forEach(visit)
+        return order
+    }
+
+    /// With CASCADE, the foreign keys go, and their tables stay.
+    private static func checkForeignKeys(to ids: Set<RelationID>, _ catalog: Catalog) throws(Failure) {
+        for other in catalog.ordered where !ids.contains(other.id) {
+            for key in other.constraints ?? [] {
+                guard let id: RelationID = key.target, ids.contains(id) else { continue }
+                let (target, table): (String, String) = (catalog.name(of: id), catalog.name(of: other.id))
+                throw Failure(
+                    .dependentObjectsStillExist, "cannot drop table \(target) because other objects depend on it",
+                    hint: "Use DROP ... CASCADE to drop the dependent objects too.",
+                    detail: "constraint \(key.name) on table \(table) depends on table \(target)")
+            }
+        }
     }
 
     private static func details(_ order: [RelationID], _ named: Set<RelationID>, _ catalog: Catalog) -> String {
@@ -44,7 +64,7 @@ enum DropBinder {
         }.joined(separator: "; ")
     }
 
-    private static func word(_ relation: Relation) -> String {
+    static func word(_ relation: Relation) -> String {
         switch relation.kind {
         case .table: "table"
         case .view: "view"

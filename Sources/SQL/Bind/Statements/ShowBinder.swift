@@ -11,7 +11,7 @@ package struct ShowResult: Hashable, Sendable {
     }
 }
 
-/// SHOW TABLES, SOURCES, VIEWS, SINKS, or the columns of one relation.
+/// SHOW TABLES, SOURCES, VIEWS, SINKS, SCHEMAS, or the columns of one relation.
 enum ShowBinder {
     static func bind(_ name: String, _ location: Int, catalog: Catalog) throws(Failure) -> ShowResult {
         switch name {
@@ -37,6 +37,10 @@ enum ShowBinder {
                 guard case .sink = relation.kind else { return nil }
                 return [catalog.names(of: relation.dependencies).joined(separator: ", "), columns(relation)]
             }
+        case "schemas" where catalog.relation(name, in: nil) == nil:
+            return ShowResult(
+                columns: [ColumnSchema(name: "name", type: .text, isNullable: false)],
+                rows: catalog.namespaces.keys.sorted().map { [.text($0)] })
         default: break
         }
         guard let relation = catalog.relation(name, in: nil) else {

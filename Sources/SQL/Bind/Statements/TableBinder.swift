@@ -6,7 +6,7 @@ enum TableBinder {
         _ create: CreateTableSyntax, _ statement: String, catalog: Catalog, _ connectors: [ConnectorDescription]
     ) throws(Failure) -> (Deployment, Lowering) {
         let name = create.name.text
-        let options = try TableOptions(create.options, table: create.name.name, connectors)
+        let options = try TableOptions(create.options.filter { !StorageParameters.has($0) }, table: create.name.name, connectors)
         var columns = try self.columns(create)
         if let fixed = options.source.columns?(options.options) { columns = try check(columns, fixed, create) }
         guard !columns.isEmpty else {
@@ -38,6 +38,7 @@ enum TableBinder {
             schema, newestBy: try newestBy(schema, create), statement, catalog)
         deployment.relation.dropsDeadLetters = try dropsDeadLetters(schema, create, catalog) ? true : nil
         if catalog.emptiesNewTables, options.source.isPushed, options.topic == nil { deployment.beginsEmpty = true }
+        try ConstraintBinder.add(create, to: &deployment, statement, catalog)
         return (deployment, lowering)
     }
 

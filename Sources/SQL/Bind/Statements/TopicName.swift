@@ -15,7 +15,7 @@ enum TopicName {
     }
 
     /// Other bytes become `_`. A hash then keeps names apart, and gives the same name the same topic again.
-    private static func valid(_ name: String) -> String {
+    static func valid(_ name: String) -> String {
         let bytes: [UInt8] = name.utf8.map { byte in
             let isAllowed: Bool =
                 (0x61...0x7A).contains(byte | 0x20) || (0x30...0x39).contains(byte) || "._-".utf8.contains(byte)

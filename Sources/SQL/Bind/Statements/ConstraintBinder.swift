@@ -1,0 +1,138 @@
+internal import Dataflow
+
+/// Checks a constraint against its table, and names it as PostgreSQL would.
+struct ConstraintBinder {
+    /// With the constraints that it has so far.
+    private(set) var table: Relation
+    let catalog: Catalog
+    /// The statement.
+    let text: String
+
+    private static let countMax: Int = 200
+
+    /// Adds the constraints of CREATE TABLE.
+    static func add(
+        _ create: CreateTableSyntax, to deployment: inout Deployment, _ text: String, _ catalog: Catalog
+    ) throws(Failure) {
+        deployment.relation.schemaName = create.name.qualifier ?? Namespace.standard
+        var binder: ConstraintBinder = ConstraintBinder(table: deployment.relation, catalog: catalog, text: text)
+        if var key: Constraint = create.constraints.first(where: { $0.constraint.kind == .primaryKey })?.constraint,
+            !key.name.isEmpty, key.name != binder.table.primaryKeyName
+        {
+            (key.columns, key.deferral) = (binder.table.key, nil)
+            binder.table.constraints = [key]
+        }
+        for syntax in create.constraints where syntax.constraint.kind != .primaryKey { try binder.add(syntax) }
+        deployment.relation = binder.table
+        let notices: [String] = [
+            binder.table.constraints?.notice, StorageParameters.notice(create.options),
+            create.isUnlogged ? "UNLOGGED has no effect: the records of every table are in the log" : nil,
+        ].compactMap { $0 }
+        if !notices.isEmpty { deployment.notice = notices.joined(separator: "; ") }
+    }
+
+    @discardableResult
+    mutating func add(_ syntax: ConstraintSyntax) throws(Failure) -> Constraint {
+        var new: Constraint = syntax.constraint
+        let taken: [String] = table.allConstraints.map(\.name)
+        guard taken.count < Self.countMax else {
+            throw Failure(
+                .programLimitExceeded, "a table can have \(Self.countMax) constraints at most", at: syntax.location)
+        }
+        guard !taken.contains(new.name) else {
+            throw Failure(
+                .duplicateObject, "constraint \"\(new.name)\" for relation \"\(table.localName)\" already exists",
+                at: syntax.location)
+        }
+        if let check: ExpressionSyntax = syntax.check {
+            new.columns = try columns(of: check)
+            new.check = condition(at: syntax.location)
+        } else {
+            new.columns = try Self.places(syntax.columns, in: table, syntax)
+        }
+        if let name: NameSyntax = syntax.target { try refer(&new, to: name, syntax) }
+        if new.name.isEmpty {
+            let shown: [Int] = new.kind == .check && new.columns.count != 1 ? [] : new.columns
+            let ending: String = new.kind == .check ? "check" : new.kind == .unique ? "key" : "fkey"
+            let stem: String = ([table.localName] + shown.map { table.columns[$0].name } + [ending])
+                .joined(separator: "_")
+            new.name = stem
+            for number in 1...Self.countMax where taken.contains(new.name) { new.name = "\(stem)\(number)" }
+        }
+        table.constraints = (table.constraints ?? []) + [new]
+        return new
+    }
+
+    mutating func remove(_ name: String) { table.constraints?.removeAll { $0.name == name } }
+
+    static func places(_ names: [String], in table: Relation, _ syntax: ConstraintSyntax) throws(Failure) -> [Int] {
+        try names.map { name throws(Failure) in
+            if let place: Int = table.columns.firstIndex(where: { $0.name == name }) { return place }
+            let use: String = syntax.target == nil ? "named in key" : "referenced in foreign key constraint"
+            throw Failure(
+                .undefinedColumn, "column \"\(name)\" \(use) does not exist", at: syntax.location,
+                hint: Suggestion.hint(for: name, among: table.columns.map(\.name)))
+        }
+    }
+
+    private func columns(of check: ExpressionSyntax) throws(Failure) -> [Int] {
+        let columns: [Scope.Column] = table.columns.map {
+            Scope.Column(table: table.localName, name: $0.name, type: $0.type, isNullable: true)
+        }
+        let binder: ExpressionBinder = ExpressionBinder(scope: Scope(columns: columns), clause: "check constraints")
+        return try binder.condition(check, "CHECK").columns.sorted()
+    }
+
+    /// The text in the first brackets after this place.
+    private func condition(at location: Int) -> String {
+        let bytes: [UInt8] = Array(text.utf8)
+        let rest: ArraySlice<Token> = Lexer.tokens(bytes).drop { $0.range.lowerBound < location || !$0.isSymbol("(") }
+        return SQLText.text(of: rest.bracketed, in: bytes)
+    }
+
+    private func refer(_ key: inout Constraint, to name: NameSyntax, _ syntax: ConstraintSyntax) throws(Failure) {
+        // The table itself is not in the catalog while it is being created.
+        let isOwn: Bool =
+            name.name == table.localName
+            && name.qualifier ?? catalog[name]?.schemaName ?? table.schemaName == table.schemaName
+        guard let target: Relation = isOwn ? table : catalog[name] else {
+            throw Failure(
+                .undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location,
+                hint: Suggestion.hint(for: name.text, among: catalog.names))
+        }
+        if !isOwn { try catalog.check(.read, target.id, at: name.location) }
+        guard target.schema != nil else {
+            throw Failure(.wrongObjectType, "referenced relation \"\(name.name)\" is not a table", at: name.location)
+        }
+        guard !syntax.targetColumns.isEmpty || !target.key.isEmpty else {
+            throw Failure(
+                .undefinedObject, "there is no primary key for referenced table \"\(name.name)\"", at: name.location)
+        }
+        key.target = target.id
+        key.targetColumns =
+            syntax.targetColumns.isEmpty ? target.key : try Self.places(syntax.targetColumns, in: target, syntax)
+        guard key.targetColumns.count == key.columns.count else {
+            throw Failure(
+                .invalidForeignKey, "number of referencing and referenced columns for foreign key disagree",
+                at: syntax.location)
+        }
+    }
+}
+
+/// The options with which PostgreSQL tunes the files of a table. They are accepted, because tools send them.
+package enum StorageParameters {
+    private static let names: [String] = [
+        "fillfactor", "parallel_workers", "toast_tuple_target", "user_catalog_table", "log_autovacuum_min_duration",
+        "vacuum_index_cleanup", "vacuum_truncate", "oids",
+    ]
+
+    package static func has(_ option: OptionSyntax) -> Bool {
+        names.contains(option.name) || option.name.hasPrefix("autovacuum_") || option.name.hasPrefix("toast.")
+    }
+
+    /// nil if there are none among the options.
+    package static func notice(_ options: [OptionSyntax]) -> String? {
+        let given: [String] = options.filter(has).map(\.name)
+        return given.isEmpty ? nil : "PostgreSQL's storage parameters have no effect: \(given.joined(separator: ", "))"
+    }
+}

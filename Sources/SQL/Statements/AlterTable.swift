@@ -1,0 +1,96 @@
+internal import CPgQuery
+internal import Dataflow
+
+/// The forms of ALTER TABLE that PostgreSQL's grammar reads. It must be tried after our own.
+package struct AlterTable: OwnStatement {
+    package static let form: String = "ALTER TABLE [IF EXISTS] name {ADD constraint | DROP CONSTRAINT name}, …"
+
+    private enum Step: Sendable {
+        case add(ConstraintSyntax)
+        case drop(String, ifExists: Bool)
+        /// It is about PostgreSQL's files, or about checks that are not made. The text says which.
+        case nothing(String)
+    }
+
+    private let name: NameSyntax
+    private let ifExists: Bool
+    private var steps: [Step] = []
+
+    package init(_ parser: inout StatementParser) throws(Failure) {
+        self = try parser.postgres(parser.rest.count, after: "ALTER TABLE") { reader, node throws(Failure) in
+            try AlterTable(node, &reader)
+        }
+    }
+
+    private init(_ node: TreeReader.Node, _ reader: inout TreeReader) throws(Failure) {
+        let refusal: Failure = .unsupported("this form of ALTER TABLE", at: 0, hint: Alternative.hint(node))
+        guard node.pointee.node_case == PG_QUERY__NODE__NODE_ALTER_TABLE_STMT else { throw refusal }
+        let statement: PgQuery__AlterTableStmt = node.pointee.alter_table_stmt.pointee
+        guard let relation: PgQuery__RangeVar = statement.relation?.pointee else { throw refusal }
+        (name, ifExists) = (try reader.relationName(relation), statement.missing_ok != 0)
+        for item in TreeReader.list(statement.cmds, statement.n_cmds) {
+            let command: PgQuery__AlterTableCmd = item.pointee.alter_table_cmd.pointee
+            switch command.subtype {
+            case PG_QUERY__ALTER_TABLE_TYPE__AT_AddConstraint:
+                steps.append(.add(try reader.constraint(command.def.pointee.constraint.pointee, of: nil)))
+            case PG_QUERY__ALTER_TABLE_TYPE__AT_DropConstraint:
+                steps.append(.drop(TreeReader.string(command.name), ifExists: command.missing_ok != 0))
+            case PG_QUERY__ALTER_TABLE_TYPE__AT_ValidateConstraint:
+                steps.append(.nothing("constraints are not validated"))
+            case PG_QUERY__ALTER_TABLE_TYPE__AT_EnableTrigAll, PG_QUERY__ALTER_TABLE_TYPE__AT_DisableTrigAll:
+                steps.append(.nothing("there are no triggers"))
+            case PG_QUERY__ALTER_TABLE_TYPE__AT_SetLogged, PG_QUERY__ALTER_TABLE_TYPE__AT_SetUnLogged,
+                PG_QUERY__ALTER_TABLE_TYPE__AT_SetStatistics, PG_QUERY__ALTER_TABLE_TYPE__AT_SetStorage,
+                PG_QUERY__ALTER_TABLE_TYPE__AT_SetCompression, PG_QUERY__ALTER_TABLE_TYPE__AT_ClusterOn,
+                PG_QUERY__ALTER_TABLE_TYPE__AT_DropCluster, PG_QUERY__ALTER_TABLE_TYPE__AT_ReplicaIdentity:
+                steps.append(.nothing("settings of PostgreSQL's storage have no effect"))
+            default: throw refusal
+            }
+        }
+    }
+
+    package func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        if ifExists, binder.catalog[name] == nil {
+            return .nothing(notice: "relation \"\(name.text)\" does not exist, skipping")
+        }
+        let table: Relation = try binder.relation(name)
+        try binder.catalog.check(.see, table.id, at: name.location)
+        guard table.schema != nil else {
+            throw Failure(.wrongObjectType, "\"\(name.text)\" is not a table", at: name.location)
+        }
+        var constraints: ConstraintBinder = ConstraintBinder(table: table, catalog: binder.catalog, text: binder.text)
+        var (operations, notices): ([CatalogOperation], [String]) = ([], [])
+        for step in steps {
+            switch step {
+            case .add(let syntax) where syntax.constraint.kind == .primaryKey:
+                return try addKey(syntax, to: table, binder)
+            case .add(let syntax): operations.append(.addConstraint(table.id, try constraints.add(syntax)))
+            case .nothing(let reason): notices.append("\(reason), skipping")
+            case .drop(let name, _) where name == table.primaryKeyName:
+                throw .unsupported(
+                    "dropping a primary key", at: nil, hint: "Create a table without one, and copy the rows.")
+            case .drop(let name, _) where constraints.table.allConstraints.contains(where: { $0.name == name }):
+                constraints.remove(name)
+                operations.append(.dropConstraint(table.id, name: name))
+            case .drop(let name, let ifExists):
+                let message: String = "constraint \"\(name)\" of relation \"\(table.localName)\" does not exist"
+                guard ifExists else { throw Failure(.undefinedObject, message) }
+                notices.append("\(message), skipping")
+            }
+        }
+        return operations.isEmpty
+            ? .nothing(notice: notices.joined(separator: "; ")) : .change(operations, tag: "ALTER TABLE")
+    }
+
+    private func addKey(
+        _ key: ConstraintSyntax, to table: Relation, _ binder: StatementBinder
+    ) throws(Failure) -> BoundStatement {
+        guard table.key.isEmpty else {
+            throw Failure(
+                .invalidTableDefinition, "multiple primary keys for table \"\(table.localName)\" are not allowed",
+                at: key.location)
+        }
+        throw .unsupported(
+            "adding a primary key", at: key.location, hint: "Create a table with the key, and copy the rows.")
+    }
+}
