@@ -51,14 +51,14 @@ enum DefinitionCases {
         Case(
             "CREATE TABLE t (a bigint PRIMARY KEY, b bigint «PRIMARY KEY)", "42P16",
             "multiple primary keys for table \"t\" are not allowed"),
-        Case("CREATE TABLE t (a bigint «UNIQUE)", "0A000", "a UNIQUE constraint is not supported"),
+        Case("CREATE TABLE t (a bigint REFERENCES «nosuch)", "42P01", "relation \"nosuch\" does not exist"),
         Case(
             "CREATE TABLE t (a bigint DEFAULT «true)", "42804",
             "column \"a\" is of type bigint but default expression is of type boolean"),
         Case("CREATE TABLE t (a bigint DEFAULT «'x')", "22P02", "invalid input syntax for type bigint: \"x\""),
         Case("CREATE TABLE t (a text DEFAULT «pg_sleep(1))", "0A000", "pg_sleep() in a default is not supported"),
         Case("CREATE TABLE «t ()", "42P16", "table \"t\" has no columns"),
-        Case("CREATE TABLE «x.t (a bigint)", "0A000", "a schema in the name of a new relation is not supported"),
+        Case("CREATE TABLE «x.t (a bigint)", "3F000", "schema \"x\" does not exist"),
         Case("CREATE TABLE «\"a.dead\" (a bigint)", "42939", "relation name \"a.dead\" is reserved"),
         Case(
             "CREATE TABLE t (a bigint) WITH («conector = 'http')", "22023", "unknown option \"conector\"",

@@ -112,7 +112,7 @@ import Testing
             #expect(await refusal(session, "ALTER MATERIALIZED VIEW w RESUME")?.code == "42P01")
             #expect(await refusal(session, "ALTER MATERIALIZED VIEW t RESUME")?.code == "42809")
             #expect(await refusal(session, "ALTER MATERIALIZED VIEW v RESUM")?.hint?.contains("name RESUME") == true)
-            #expect(await refusal(session, "ALTER MATERIALIZED VIEW v SET SCHEMA other")?.code == "0A000")
+            #expect(await refusal(session, "ALTER MATERIALIZED VIEW v SET SCHEMA other")?.code == "3F000")
             let skipped = try await session.execute("ALTER MATERIALIZED VIEW IF EXISTS w RESUME")
             #expect(texts(skipped)[0].hasPrefix("skipped"))
             #expect(await refusal(session, "BEGIN; ALTER MATERIALIZED VIEW v RESUME")?.code == "25001")
