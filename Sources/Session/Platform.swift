@@ -6,11 +6,13 @@ internal import SQL
 /// What sessions need from the node. Besides this, only the actions in `Statements` call the coordinator.
 struct Platform: Sendable {
     let coordinator: Coordinator
+    let sessions: Sessions
     let caller: Caller
     let connection: OpenSession?
 
-    init(_ coordinator: Coordinator, for client: Client, on connection: OpenSession? = nil) {
-        (self.coordinator, caller, self.connection) = (coordinator, Caller(client, coordinator), connection)
+    init(_ sessions: Sessions, for client: Client, on connection: OpenSession? = nil) {
+        (self.sessions, coordinator) = (sessions, sessions.coordinator)
+        (caller, self.connection) = (Caller(client, coordinator), connection)
     }
 
     /// The relations that statements can name, and the version to expect when changing them.
@@ -35,7 +37,7 @@ struct Platform: Sendable {
         _ action: any StatementAction, _ version: Int64, isInTransaction: Bool
     ) async throws(SessionError) -> StatementResult {
         let context: Action.Context = Action.Context(
-            coordinator: coordinator, caller: caller, rights: try await caller.rights(), version: version,
+            coordinator: coordinator, sessions: sessions, caller: caller, rights: try await caller.rights(), version: version,
             connection: connection)
         return try await Action.run(action, context, await catalog().0, isInTransaction: isInTransaction)
     }

@@ -83,7 +83,7 @@ package actor SQLSession {
             (executorOwner, unownedExecutor) = (own, own.unownedExecutor)
         }
         (connected, self.connection) = (shared.connected, connection)
-        platform = Platform(shared.coordinator, for: client, on: connection)
+        platform = Platform(shared, for: client, on: connection)
         use = shared.use
         queries = shared.queries
         self.settings = settings

@@ -21,9 +21,11 @@ struct Definition {
         case .view, .materializedView:
             let view: CreateViewSyntax = try viewSyntax()
             let names: String = view.columns.map(SQLText.typed).joined(separator: ", ")
-            let memory: String = relation.memory.map { " WITH (memory = '\(Self.size($0))')" } ?? ""
+            let options: [(String, String)] =
+                view.options.filter { $0.name != "memory" }.map { ($0.name, $0.value) }
+                + (relation.memory.map { [("memory", Self.size($0))] } ?? [])
             return "CREATE \(view.isMaterialized ? "MATERIALIZED " : "")VIEW \(name)\(names.isEmpty ? "" : " (\(names))")"
-                + "\(memory) AS \(try query())"
+                + "\(Self.with(options)) AS \(try query())"
         }
     }
 
@@ -49,6 +51,11 @@ struct Definition {
         return all
     }
 
+    private static func with(_ options: [(String, String)]) -> String {
+        let list: String = options.map { "\($0.0) = \(SQLText.literal($0.1))" }.joined(separator: ", ")
+        return list.isEmpty ? "" : " WITH (\(list))"
+    }
+
     private static func size(_ bytes: Int) -> String {
         if bytes % (1 << 20) == 0 { return "\(bytes >> 20)MB" }
         return bytes % 1024 == 0 ? "\(bytes >> 10)kB" : "\(Double(bytes) / 1024)kB"
@@ -72,9 +79,8 @@ struct Definition {
             lines.append(head + constraint.definition(of: relation, in: catalog))
         }
         if let key { lines.append(key) }
-        let options: String = options(syntax.options, topic: topic)
         return "CREATE TABLE \(name) (\n    \(lines.joined(separator: ",\n    "))\n)"
-            + (options.isEmpty ? "" : " WITH (\(options))")
+            + Self.with(options(syntax.options, topic: topic))
     }
 
     /// The definitions of the columns, without the constraints in them.
@@ -92,8 +98,8 @@ struct Definition {
         }
     }
 
-    private func options(_ written: [OptionSyntax], topic other: String?) -> String {
-        var options: [(name: String, value: String)] = written.filter {
+    private func options(_ written: [OptionSyntax], topic other: String?) -> [(String, String)] {
+        var options: [(String, String)] = written.filter {
             $0.name != "topic" && $0.name != "dead_letters" && !StorageParameters.has($0)
         }.map { ($0.name, $0.value) }
         if let topic: String = other ?? relation.schema?.topic,
@@ -104,7 +110,7 @@ struct Definition {
         if relation.schema?.retention != nil, relation.dropsDeadLetters != true {
             options.append(("dead_letters", "forever"))
         }
-        return options.map { "\($0.name) = \(SQLText.literal($0.value))" }.joined(separator: ", ")
+        return options
     }
 
     // MARK: Sinks and views
@@ -180,7 +186,10 @@ extension SQLText {
     package static func definition(of relation: Relation, in catalog: Catalog) -> String {
         let definition: Definition = Definition(relation, catalog)
         let create: String = orWritten(relation) { () throws(Failure) in try definition.create() }
-        return ([create] + definition.others).map { $0 + ";" }.joined(separator: "\n")
+        var all: [String] = [create]
+        if let zone: String = relation.zone { all = ["SET TimeZone = \(literal(zone))"] + all + ["RESET TimeZone"] }
+        if relation.readsDayFirst == true { all = ["SET DateStyle = 'ISO, DMY'"] + all + ["RESET DateStyle"] }
+        return (all + definition.others).map { $0 + ";" }.joined(separator: "\n")
     }
 
     /// The query of a view, with the present names of its inputs.

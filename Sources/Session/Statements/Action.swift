@@ -7,6 +7,7 @@ struct Action: StatementAction {
     /// What an action works with.
     struct Context {
         let coordinator: Coordinator
+        let sessions: Sessions
         let caller: Caller
         /// nil if no rule holds for the client.
         let rights: Rights?

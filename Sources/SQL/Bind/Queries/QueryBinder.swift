@@ -321,7 +321,7 @@ final class QueryBinder {
     /// The relations that a view's own query names, and where.
     func mentions(in query: QuerySyntax, of view: Relation) throws(Failure) -> [(name: NameSyntax, Relation)] {
         views = [view]
-        _ = try bind(query, isTop: true)
+        _ = try view.style.apply { () throws(Failure) in try bind(query, isTop: true) }
         return mentions
     }
 

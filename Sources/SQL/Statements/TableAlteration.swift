@@ -1,10 +1,8 @@
 internal import CPgQuery
-internal import Dataflow
+package import Dataflow
 
-/// The forms of ALTER TABLE that PostgreSQL's grammar reads. It must be tried after our own.
-package struct AlterTable: OwnStatement {
-    package static let form: String = "ALTER TABLE [IF EXISTS] name {ADD constraint | DROP CONSTRAINT name}, …"
-
+/// What follows ALTER TABLE in PostgreSQL's grammar.
+package struct TableAlteration: Sendable {
     private enum Step: Sendable {
         case add(ConstraintSyntax)
         case drop(String, ifExists: Bool)
@@ -18,7 +16,7 @@ package struct AlterTable: OwnStatement {
 
     package init(_ parser: inout StatementParser) throws(Failure) {
         self = try parser.postgres(parser.rest.count, after: "ALTER TABLE") { reader, node throws(Failure) in
-            try AlterTable(node, &reader)
+            try TableAlteration(node, &reader)
         }
     }
 
@@ -63,7 +61,13 @@ package struct AlterTable: OwnStatement {
         for step in steps {
             switch step {
             case .add(let syntax) where syntax.constraint.kind == .primaryKey:
-                return try addKey(syntax, to: table, binder)
+                throw table.key.isEmpty
+                    ? .unsupported(
+                        "ADD PRIMARY KEY among other changes", at: syntax.location,
+                        hint: "Give it a statement of its own.")
+                    : Failure(
+                        .invalidTableDefinition,
+                        "multiple primary keys for table \"\(table.localName)\" are not allowed", at: syntax.location)
             case .add(let syntax): operations.append(.addConstraint(table.id, try constraints.add(syntax)))
             case .nothing(let reason): notices.append("\(reason), skipping")
             case .drop(let name, _) where name == table.primaryKeyName:
@@ -82,15 +86,56 @@ package struct AlterTable: OwnStatement {
             ? .nothing(notice: notices.joined(separator: "; ")) : .change(operations, tag: "ALTER TABLE")
     }
 
-    private func addKey(
-        _ key: ConstraintSyntax, to table: Relation, _ binder: StatementBinder
-    ) throws(Failure) -> BoundStatement {
-        guard table.key.isEmpty else {
-            throw Failure(
-                .invalidTableDefinition, "multiple primary keys for table \"\(table.localName)\" are not allowed",
-                at: key.location)
+    /// nil unless the statement only gives a table its first key.
+    package func keyedCopy(_ binder: StatementBinder) throws(Failure) -> KeyedCopy? {
+        guard steps.count == 1, case .add(let key) = steps[0], key.constraint.kind == .primaryKey,
+            let table: Relation = binder.catalog[name], table.schema?.primaryKey.isEmpty == true
+        else { return nil }
+        try binder.catalog.check(.read, table.id, at: name.location)
+        return try KeyedCopy(of: table, key, binder)
+    }
+}
+
+/// The statements that give a table a primary key. A key decides the partition of each record, so the rows are copied into
+/// a table with a new topic, which then takes the name.
+package struct KeyedCopy: Sendable {
+    package let table: Relation
+    /// The copy's name, as SQL.
+    package let name: String
+    package let topic: String
+    package let create: String
+    /// Puts the copy in the table's place.
+    package let exchange: String
+
+    fileprivate init(of table: Relation, _ syntax: ConstraintSyntax, _ binder: StatementBinder) throws(Failure) {
+        let catalog: Catalog = binder.catalog
+        var key: Constraint = syntax.constraint
+        (key.columns, key.deferral) = (try ConstraintBinder.places(syntax.columns, in: table, syntax), nil)
+        if let obstacle: String = Self.obstacle(table, binder) {
+            throw .unsupported(
+                "adding a primary key to a table \(obstacle)", at: syntax.location,
+                hint: "Create a table with the key, and copy the rows with INSERT … SELECT.")
         }
-        throw .unsupported(
-            "adding a primary key", at: key.location, hint: "Create a table with the key, and copy the rows.")
+        self.table = table
+        name = SQLText.typed("with_key_\(catalog.nextOperator)", in: table.schemaName)
+        topic = "\(TopicName.valid(table.name))-\(catalog.nextOperator)"
+        let definition: Definition = Definition(table, catalog)
+        let head: String = key.name.isEmpty ? "" : "CONSTRAINT \(SQLText.typed(key.name)) "
+        create = try definition.table(named: name, key: head + key.definition(of: table, in: catalog), topic: topic)
+        let renaming: [String] = [
+            "DROP TABLE \(SQLText.typed(table))", "ALTER TABLE \(name) RENAME TO \(SQLText.typed(table.localName))",
+        ]
+        exchange = (renaming + definition.others).joined(separator: "; ")
+    }
+
+    private static func obstacle(_ table: Relation, _ binder: StatementBinder) -> String? {
+        if binder.connectors.first(where: { $0.name == table.schema?.connector })?.source?.isPushed != true {
+            return "whose rows come from a connector"
+        }
+        if table.columns.contains(where: { $0.identity != nil }) { return "that numbers its rows" }
+        let isUsed: Bool = binder.catalog.ordered.contains { other in
+            other.dependencies.contains(table.id) || other.constraints?.contains { $0.target == table.id } == true
+        }
+        return isUsed ? "that views, sinks or foreign keys depend on" : nil
     }
 }

@@ -1,0 +1,67 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+/// The forms of ALTER TABLE that PostgreSQL's grammar reads. It must be tried after our own.
+struct AlterTable: OwnStatement {
+    static let form: String = "ALTER TABLE [IF EXISTS] name {ADD constraint | DROP CONSTRAINT name}, …"
+    private let alteration: TableAlteration
+
+    init(_ parser: inout StatementParser) throws(Failure) { alteration = try TableAlteration(&parser) }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        guard let copy: KeyedCopy = try alteration.keyedCopy(binder) else { return try alteration.bind(binder) }
+        return .action("ALTER TABLE … ADD PRIMARY KEY", needs: [.own(copy.table.id)]) { try await copy.run($0) }
+    }
+}
+
+extension KeyedCopy {
+    /// The table stays as it is until the copy is whole, so a failure at any step loses nothing.
+    fileprivate func run(_ context: Action.Context) async throws(SessionError) -> StatementResult {
+        var settings: SessionSettings = SessionSettings()
+        settings.statementLimit = .seconds(86_400)
+        let session: SQLSession = context.sessions.open(settings, for: context.caller.client)
+        let (own, grants): (String, [String]) = (SQLText.typed(table), try context.policy.grantStatements(on: table))
+        let owner: String = SQLText.identifier(table.owner ?? Access.admin)
+        func hasRow(where condition: String) async throws(SessionError) -> Bool {
+            try await session.execute("SELECT 1 WHERE \(condition)").first?.rows?.count == 1
+        }
+        do throws(SessionError) {
+            try await session.execute(create)
+            let written: [StatementResult] = try await session.execute("INSERT INTO \(name) SELECT * FROM \(own)")
+            guard case .inserted(let count)? = written.first?.effect else { preconditionFailure("an INSERT inserts") }
+            // A row has replaced another one that has its key.
+            if try await hasRow(where: "(SELECT count(*) FROM \(name)) <> \(count)") {
+                throw SessionError(
+                    .execution, .uniqueViolation,
+                    "could not create the primary key: \"\(table.name)\" has several rows with the same key")
+            }
+            if try await hasRow(where: "(SELECT count(*) FROM \(own)) <> \(count)") {
+                throw SessionError(
+                    .execution, .serializationFailure, "rows were added to \"\(table.name)\" while it got its key",
+                    hint: "Stop its writers, and try again.")
+            }
+            try await session.execute("BEGIN; \(exchange); ALTER TABLE \(own) OWNER TO \(owner); COMMIT")
+        } catch {
+            var failure: SessionError = error
+            failure.position = nil
+            // A task of its own, because this one may have been cancelled.
+            let tidying: Task<Void, any Error> = Task { try await session.execute("ROLLBACK; DROP TABLE IF EXISTS \(name)") }
+            if case .failure = await tidying.result { failure.hint = "Drop the unfinished copy \(name)." }
+            throw failure
+        }
+        try await session.execute(grants.joined(separator: "; "))
+        return StatementResult(
+            .session("ALTER TABLE"),
+            notice: "the rows of \"\(table.name)\" were copied to the new topic \"\(topic)\"; pushes must go there now")
+    }
+}
+
+extension Policy {
+    fileprivate func grantStatements(on relation: Relation) -> [String] {
+        access.roleNames.flatMap { role in
+            Right.ofRelations.filter { access[role: role]?.grants.contains(Grant($0, on: relation.id.rawValue)) == true }
+                .map { "GRANT \($0.rawValue) ON TABLE \(SQLText.typed(relation)) TO \(SQLText.identifier(role))" }
+        }
+    }
+}
