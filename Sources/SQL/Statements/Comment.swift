@@ -57,7 +57,7 @@ struct CommentOn: OwnStatement {
             namespace.comment = text
             return .setSchema(namespace)
         case .index(let name):
-            guard let found = binder.catalog.index(name) else {
+            guard let found = binder.catalog.index(name.name, in: name.qualifier) else {
                 throw Failure(.undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location)
             }
             var index: RelationIndex = found.index

@@ -112,8 +112,7 @@ extension StatementBinder {
         let name: NameSyntax = NameSyntax(qualifier: schema, name: relation.localName, location: -1)
         try Self.checkName(name)
         for part in [name.name] + (relation.indexes ?? []).map(\.name) {
-            let whole: String = Namespace.fullName(part, in: schema)
-            guard catalog[named: whole] != nil || catalog.index(named: whole) != nil else { continue }
+            guard catalog.relation(part, in: schema) != nil || catalog.index(part, in: schema) != nil else { continue }
             throw Failure(.duplicateTable, "relation \"\(part)\" already exists in schema \"\(schema)\"")
         }
         let statement: String = SQLText.definition(relation.statement, named: name.name, in: schema)
