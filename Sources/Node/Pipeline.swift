@@ -44,7 +44,8 @@ struct Pipeline: Sendable {
                     comments.append(Self.normalized(parsed.text))
                     continue
                 }
-                if case .change(let operations, tag: "CREATE SCHEMA") = bound, case .setSchema(let new) = operations[0] {
+                if case .change(let operations, tag: "CREATE SCHEMA") = bound, case .setSchema(let new) = operations[0]
+                {
                     catalog.apply(operations[0])
                     let owner: String = new.owner.map { " AUTHORIZATION \(SQLText.identifier($0))" } ?? ""
                     schemas.append("CREATE SCHEMA IF NOT EXISTS \(SQLText.identifier(new.name))\(owner)")
@@ -53,7 +54,8 @@ struct Pipeline: Sendable {
                 guard case .create(let deployment, _) = bound else {
                     throw SQLError(
                         code: .featureNotSupported,
-                        message: "a pipeline file may hold only CREATE statements of tables, views, sinks and schemas, and comments",
+                        message:
+                            "a pipeline file may hold only CREATE statements of tables, views, sinks and schemas, and comments",
                         position: parsed.position,
                         hint: "Run other statements with: dataprism sql")
                 }

@@ -37,7 +37,8 @@ struct Platform: Sendable {
         _ action: any StatementAction, _ version: Int64, isInTransaction: Bool
     ) async throws(SessionError) -> StatementResult {
         let context: Action.Context = Action.Context(
-            coordinator: coordinator, sessions: sessions, caller: caller, rights: try await caller.rights(), version: version,
+            coordinator: coordinator, sessions: sessions, caller: caller, rights: try await caller.rights(),
+            version: version,
             connection: connection)
         return try await Action.run(action, context, await catalog().0, isInTransaction: isInTransaction)
     }

@@ -84,7 +84,8 @@ extension TreeReader {
     }
 
     /// Notes where the column's last constraint ends, unless `next` still belongs to it.
-    static func endConstraint(of column: ColumnSyntax, at next: PgQuery__Constraint, in table: inout CreateTableSyntax) {
+    static func endConstraint(of column: ColumnSyntax, at next: PgQuery__Constraint, in table: inout CreateTableSyntax)
+    {
         guard next.contype.rawValue < PG_QUERY__CONSTR_TYPE__CONSTR_ATTR_DEFERRABLE.rawValue,
             let last: Int = table.constraints.indices.last, table.constraints[last].location > column.location,
             table.constraints[last].end == nil

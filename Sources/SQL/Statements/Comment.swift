@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 struct CommentOn: OwnStatement {
     static let form: String =

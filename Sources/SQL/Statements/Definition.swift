@@ -24,7 +24,8 @@ struct Definition {
             let options: [(String, String)] =
                 view.options.filter { $0.name != "memory" }.map { ($0.name, $0.value) }
                 + (relation.memory.map { [("memory", Self.size($0))] } ?? [])
-            return "CREATE \(view.isMaterialized ? "MATERIALIZED " : "")VIEW \(name)\(names.isEmpty ? "" : " (\(names))")"
+            return
+                "CREATE \(view.isMaterialized ? "MATERIALIZED " : "")VIEW \(name)\(names.isEmpty ? "" : " (\(names))")"
                 + "\(Self.with(options)) AS \(try query())"
         }
     }
@@ -86,7 +87,9 @@ struct Definition {
     /// The definitions of the columns, without the constraints in them.
     private func columns(_ syntax: CreateTableSyntax) -> [String] {
         guard !syntax.columns.isEmpty else {
-            return relation.columns.map { "\(SQLText.typed($0.name)) \($0.typeName)\($0.isNullable ? "" : " NOT NULL")" }
+            return relation.columns.map {
+                "\(SQLText.typed($0.name)) \($0.typeName)\($0.isNullable ? "" : " NOT NULL")"
+            }
         }
         return tokens.drop { !$0.isSymbol("(") }.bracketed.items.compactMap { item in
             let start: Int = item.first?.range.lowerBound ?? 0
@@ -120,7 +123,9 @@ struct Definition {
             let input: Relation = catalog.ordered.last(where: { relation.dependencies.contains($0.id) })
         else { return relation.statement }
         let read: String = input.localName + (target.deadLetters == nil ? "" : RelationID.deadSuffix)
-        let with: Int? = tokens.indices.dropLast().last { tokens[$0].isWord("with", in: text) && tokens[$0 + 1].isSymbol("(") }
+        let with: Int? = tokens.indices.dropLast().last {
+            tokens[$0].isWord("with", in: text) && tokens[$0 + 1].isSymbol("(")
+        }
         return "CREATE SINK \(name) FROM \(SQLText.typed(read, in: input.schemaName)) "
             + SQLText.text(of: tokens[(with ?? tokens.endIndex)...], in: text)
     }
@@ -138,7 +143,8 @@ struct Definition {
         binder.allowsSystem = true
         var edits: [Int: (count: Int, text: String)] = [:]
         for (name, input) in try binder.mentions(in: try viewSyntax().query, of: relation) {
-            guard name.text != input.name, let first = tokens.firstIndex(where: { $0.range.lowerBound == name.location })
+            guard name.text != input.name,
+                let first = tokens.firstIndex(where: { $0.range.lowerBound == name.location })
             else { continue }
             let needsAlias: Bool = binder.unaliased.contains(name.location) && name.name != input.localName
             let alias: String = needsAlias ? " AS \(SQLText.typed(name.name))" : ""

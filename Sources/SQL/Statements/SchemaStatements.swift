@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 struct CreateSchema: OwnStatement {
     static let form: String = "CREATE SCHEMA [IF NOT EXISTS] name [AUTHORIZATION role]"
@@ -54,7 +54,9 @@ struct DropSchema: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let catalog: Catalog = binder.catalog
-        let found: [String] = names.filter { !ifExists || catalog.namespaces[$0] != nil || Namespace.system.contains($0) }
+        let found: [String] = names.filter {
+            !ifExists || catalog.namespaces[$0] != nil || Namespace.system.contains($0)
+        }
         guard !found.isEmpty else { return .nothing(notice: "schema \"\(names[0])\" does not exist, skipping") }
         var members: [RelationID] = []
         for name in found {
@@ -132,6 +134,7 @@ extension Catalog {
         guard isReserved else { return }
         throw Failure(
             .reservedName, "unacceptable schema name \"\(name.prefix(70))\"", at: location,
-            hint: "A name has at most 63 bytes and no point. dataprism and names that begin with pg_ are the node's own.")
+            hint:
+                "A name has at most 63 bytes and no point. dataprism and names that begin with pg_ are the node's own.")
     }
 }

@@ -46,7 +46,9 @@ extension KeyedCopy {
             var failure: SessionError = error
             failure.position = nil
             // A task of its own, because this one may have been cancelled.
-            let tidying: Task<Void, any Error> = Task { try await session.execute("ROLLBACK; DROP TABLE IF EXISTS \(name)") }
+            let tidying: Task<Void, any Error> = Task {
+                try await session.execute("ROLLBACK; DROP TABLE IF EXISTS \(name)")
+            }
             if case .failure = await tidying.result { failure.hint = "Drop the unfinished copy \(name)." }
             throw failure
         }
@@ -60,8 +62,10 @@ extension KeyedCopy {
 extension Policy {
     fileprivate func grantStatements(on relation: Relation) -> [String] {
         access.roleNames.flatMap { role in
-            Right.ofRelations.filter { access[role: role]?.grants.contains(Grant($0, on: relation.id.rawValue)) == true }
-                .map { "GRANT \($0.rawValue) ON TABLE \(SQLText.typed(relation)) TO \(SQLText.identifier(role))" }
+            Right.ofRelations.filter {
+                access[role: role]?.grants.contains(Grant($0, on: relation.id.rawValue)) == true
+            }
+            .map { "GRANT \($0.rawValue) ON TABLE \(SQLText.typed(relation)) TO \(SQLText.identifier(role))" }
         }
     }
 }

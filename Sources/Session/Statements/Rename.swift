@@ -36,7 +36,9 @@ struct Rename: OwnStatement {
         var newName: NameSyntax = newName
         newName.qualifier = relation.schemaName
         try StatementBinder.checkName(newName)
-        guard binder.catalog[named: newName.text] == nil, binder.catalog.index(newName.name, in: relation.schemaName) == nil else {
+        guard binder.catalog[named: newName.text] == nil,
+            binder.catalog.index(newName.name, in: relation.schemaName) == nil
+        else {
             throw Failure(.duplicateTable, "relation \"\(newName.name)\" already exists", at: newName.location)
         }
         let statement: String = SQLText.definition(relation.statement, named: newName.name, in: relation.schemaName)

@@ -6,7 +6,8 @@ enum TableBinder {
         _ create: CreateTableSyntax, _ statement: String, catalog: Catalog, _ connectors: [ConnectorDescription]
     ) throws(Failure) -> (Deployment, Lowering) {
         let name = create.name.text
-        let options = try TableOptions(create.options.filter { !StorageParameters.has($0) }, table: create.name.name, connectors)
+        let options = try TableOptions(
+            create.options.filter { !StorageParameters.has($0) }, table: create.name.name, connectors)
         var columns = try self.columns(create)
         if let fixed = options.source.columns?(options.options) { columns = try check(columns, fixed, create) }
         guard !columns.isEmpty else {
