@@ -7,7 +7,7 @@ internal import SQL
 extension SQLSession {
     /// nil if the statement must run as a query.
     func lookUp(_ plan: KeptPlan, _ values: [Datum]) async -> StatementResult? {
-        guard connection != nil, readsNewest, let entry: KeptPlan.Entry = plan.entry,
+        guard connection != nil, let entry: KeptPlan.Entry = plan.entry,
             let query: KeyQuery = entry.keyQuery,
             entry.fits(values), let key: [Datum] = query.key(for: values)
         else { return nil }
@@ -16,7 +16,7 @@ extension SQLSession {
             try admit()
             rights = try await platform.caller.rights()
         } catch { return nil }
-        guard transaction?.work.isEmpty != false,
+        guard readsNewest, transaction?.work.isEmpty != false,
             let ticket: LookUpTicket = await platform.coordinator.ticket(for: query.relation),
             generation(of: ticket.catalog) == entry.generation, ticket.frontier.covers(settings.after),
             seen == ticket.frontier || ticket.frontier.covers(seen),

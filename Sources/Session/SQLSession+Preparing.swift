@@ -11,6 +11,8 @@ struct Preparations {
     var bytes: Int = 0
     /// Statements without a name that may come again, with the types that were declared, by their text.
     var recent: [String: (declared: [UInt32], statement: PreparedStatement)] = [:]
+    /// Texts such as `COMMIT`. Reaching the parser's thread takes longer than running them.
+    var commands: [String: ParsedStatement] = [:]
     /// All that plans depend on, and a number that changes with it.
     var basis: (catalog: Catalog, policy: Policy?, style: TextStyle, searchPath: [String])?
     var generation: Int = 0
@@ -19,6 +21,14 @@ struct Preparations {
     static let bytesMax: Int = 16 << 20
     static let recentMax: Int = 32
     static let recentBytesMax: Int = 4096
+
+    mutating func note(_ statements: [ParsedStatement], of text: String) {
+        guard statements.count == 1, case .transaction? = statements[0].command, text.utf8.count <= 100,
+            text.utf8.allSatisfy({ $0 < 0x80 })
+        else { return }
+        if commands.count >= Self.recentMax { commands = [:] }
+        commands[text] = statements[0]
+    }
 
     mutating func removeAll() { (named, bytes, recent) = ([:], 0, [:]) }
 }

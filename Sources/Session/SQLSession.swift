@@ -101,10 +101,14 @@ package actor SQLSession {
                 .statement, .programLimitExceeded,
                 "the text has \(text.utf8.count) bytes; the limit is \(Self.textBytesMax)")
         }
+        if text.utf8.count <= 100, let known: ParsedStatement = prepared.commands[text] {
+            return StatementResults(session: self, rest: [known])
+        }
         let statements = try await compile(bytes: text.utf8.count) { () throws(SQLError) in
             try SQLCompiler.parse(text, arguments: arguments, own: Self.ownStatements)
         }
         try admitTransfers(statements)
+        prepared.note(statements, of: text)
         return StatementResults(session: self, rest: statements[...])
     }
 

@@ -76,6 +76,13 @@ package final class Parameters: Sendable {
         return .parameter(index, type: type)
     }
 
+    /// The same for a cast to a type of PostgreSQL's catalogue, such as `oid`.
+    func deduce(_ index: Int, as alias: PostgresType, isArray: Bool) {
+        var column: ColumnSchema = ColumnSchema(name: "", type: isArray ? .array(of: alias.type) : alias.type)
+        column.alias = alias.oid
+        state.withLock { if $0.types.indices.contains(index), $0.types[index] == nil { $0.types[index] = column } }
+    }
+
     /// The constant that the planner needs. While describing, it is any plausible value.
     func settled(_ expression: Expression) -> Expression {
         guard let values else {

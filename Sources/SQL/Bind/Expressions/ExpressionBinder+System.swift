@@ -39,6 +39,9 @@ extension ExpressionBinder {
                 operand.kind = .string(
                     parts.isEmpty ? "{}" : "[0:\(parts.count - 1)]={\(parts.joined(separator: ","))}")
             }
+            if case .parameter(let number) = operand.kind, !alias.isVector {
+                Parameters.current?.deduce(number - 1, as: alias, isArray: syntax.isArray)
+            }
             return try bind(ExpressionSyntax(kind: .cast(operand, plain), location: location))
         }
         let bound: Bound = try bind(operand)
