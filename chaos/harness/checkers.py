@@ -20,8 +20,8 @@ def difference(found, expected):
 
 
 def all_reads(events):
-    """Those of clients, and those of nodes on restored backups."""
-    return select(events, "read") + select(events, "restore")
+    """Those of clients, also of earlier epochs, and those of nodes on restored backups."""
+    return select(events, "read") + select(events, "past") + select(events, "restore")
 
 
 def during_faults(events, *names):
@@ -179,6 +179,47 @@ def posts(events):
             yield last.get(name), f"the requests of {name} have {reason}"
 
 
+def subscriptions(events):
+    """After each event, a subscriber's changes add up to the view at its token. No epoch comes twice."""
+    if "subscribers" not in model.parts(events):
+        return
+    known, answers, folded, last = model.Prefixes(events), model.batch_answers(events), {}, {}
+    sums = {"balances": ("account", {"balance": "balance"}), "counters": ("counter", {"times": "times", "total": "total"})}
+    for event in select(events, "changes"):
+        name = event["name"]
+        if event["is_first"]:
+            folded[name] = Counter()
+        elif event["epoch"] < last[name]["epoch"] + bool(event["rows"]):
+            yield event, f"{name} had reached epoch {last[name]['epoch']}"
+        last[name] = event
+        for change in event["rows"]:
+            row = tuple(sorted(change["row"].items()))
+            folded[name][row] += change["diff"]
+            if folded[name][row] < 0:
+                yield event, f"{change['row']} is taken back from {name}, which does not have it"
+        folded[name] = +folded[name]
+        if name in sums:
+            key, columns = sums[name]
+            found, expected = Counter(), known.at(event["frontier"])
+            for row in map(dict, folded[name].elements()):
+                found.update({(kind, row[key]): row[column] for kind, column in columns.items()})
+            if found != expected:
+                yield event, f"the changes of {name} add up to {dict(found)}, not {dict(expected)}"
+    for name in model.SUBSCRIBED:
+        if reason := difference(map(dict, folded.get(name, Counter()).elements()), answers[name]):
+            yield last.get(name), f"the changes of {name} have {reason}"
+
+
+def history(events):
+    """An earlier epoch is read at the frontier that it had. It is too old only if records get deleted."""
+    for read in select(events, "past"):
+        if read["frontier"] != read["then"]:
+            yield read, f"this epoch was at {read['then']}"
+    if "retention" not in model.parts(events):
+        for event in select(events, "too old"):
+            yield event, "the log has all records"
+
+
 def retention(events):
     """A table has all records from some offset on. None goes before its time, unless a clock has jumped."""
     sent = {append["key"]: append for append in select(events, "append", "invoke")[::-1]}
@@ -245,9 +286,9 @@ def refusals(events):
             yield event, f"a valid request got the status {event['status']}"
 
 
-AT_ANY_TIME = [transfers, places, order, monotonic, own_writes, decisions, refusals, backups, budgets, rescues]
+AT_ANY_TIME = [transfers, places, order, monotonic, own_writes, decisions, refusals, backups, budgets, rescues, history]
 # These need the outcome of every append.
-AT_THE_END = [prefixes, durable, batch, sinks, posts, retention]
+AT_THE_END = [prefixes, durable, batch, sinks, posts, subscriptions, retention]
 
 
 def is_complete(events):

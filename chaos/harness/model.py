@@ -22,7 +22,7 @@ VIEWS = {
     "keyless": "SELECT count(*) AS entries, max(amount) AS highest FROM entries GROUP BY transfer % 50",
 }
 # What a run has besides tables, views and file sinks.
-PARTS = ("retention", "posts", "backups", "budget", "rescue")
+PARTS = ("retention", "posts", "backups", "budget", "rescue", "subscribers")
 RETENTION_SECONDS = 6
 # These faults take the disk away, damage it, or may leave a stopped process with the log's lock.
 HINDER_BACKUPS = ("power-cut", "lying-disk", "full-disk", "flip-snapshot", "truncate-snapshot", "pause", "point-pause")
@@ -31,6 +31,8 @@ GREEDY = "padded"
 GREEDY_VIEWS = {GREEDY: f"SELECT counter, n, count(*) AS times, counter || '{'x' * 200}' AS pad FROM ticks GROUP BY counter, n"}
 # Each sink's input, and its key.
 SINKS = {"ticks": None, "balances": "account", "counters": "counter"}
+# What is subscribed to, and the table that it is made of.
+SUBSCRIBED = {"balances": "entries", "largest": "entries", "keyless": "entries", "counters": "ticks"}
 # One statement over several views. Each row is a kind, a key and a value.
 READ = """SELECT 'balance' AS kind, account AS k, balance::bigint AS v FROM balances
 UNION ALL SELECT 'received', payee, sum(amount)::bigint FROM flows GROUP BY payee

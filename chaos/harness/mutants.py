@@ -187,6 +187,22 @@ def no_way_out_of_a_full_disk(events):
     add(events, {"f": "rescue", "type": "fail", "what": "drop", "status": 507})
 
 
+@caught_by(checkers.subscriptions, "subscribers")
+def epoch_of_a_subscriber_lost(events):
+    named(events, "changes", "counters")[-1]["rows"] = []
+
+
+@caught_by(checkers.subscriptions, "subscribers")
+def epoch_of_a_subscriber_repeated(events):
+    add(events, named(events, "changes", "largest")[-1], is_first=False)
+
+
+@caught_by(checkers.history, "subscribers")
+def newest_rows_for_an_earlier_epoch(events):
+    reads = select(events, "read")
+    add(events, reads[-1], f="past", then=reads[0]["frontier"])
+
+
 @caught_by(checkers.decisions)
 def fenced_writer_accepted(events):
     add(events, {"f": "decision", "kind": "remove", "who": "a#1", "what": "b#2"})

@@ -11,6 +11,7 @@ from .chores import Chores
 from .clients import Clients
 from .history import History, Violation, select
 from .nemeses import NEMESES, Fault
+from .subscribers import Subscribers
 from .system import System
 
 PASSED, FAILED, VOID = 0, 1, 3
@@ -24,7 +25,7 @@ def run(options, folder, is_isolated):
     history.add("run", seed=options.seed, nodes=options.nodes, log=options.log, parts=parts, time=time.time())
     system = System(folder, history, options.patience, parts)
     clients = Clients(system, options.seed, options.rate)
-    chores = Chores(clients)
+    chores, subscribers = Chores(clients), Subscribers(clients)
     try:
         if is_isolated:
             system.isolate(has_network=options.log == "embedded" or not kafka.is_given())
@@ -32,8 +33,10 @@ def run(options, folder, is_isolated):
         clients.start()
         clients.progress()
         chores.start()
+        subscribers.start()
         inject(options, system, clients, chores)
         chores.finish()
+        subscribers.finish()
         clients.finish()
         record_sinks(system, clients)
         if "retention" in parts:
@@ -120,6 +123,7 @@ def judge(events, with_mutants):
           f"{len(select(events, 'sink'))} files of sinks, {events[-1]['t']:.0f} s")
     if model.parts(events):
         counted = {"post": "posts", "kept": "looks at the retention", "restore": "backups restored", "suspended": "suspensions",
-                   "rescue": "acts on a full disk"}
+                   "rescue": "acts on a full disk", "changes": "events of subscribers", "past": "reads of earlier epochs",
+                   "too old": "of both too old"}
         print("chaos: also " + ", ".join(f"{len(select(events, f))} {words}" for f, words in counted.items()))
     return PASSED

@@ -1,0 +1,93 @@
+"""Reads the server-sent events of `GET /views/{view}/changes`."""
+
+import http.client
+import json
+import socket
+from collections import Counter
+from typing import Any, Self
+
+from node import Node, Refused
+
+
+class Ended(Exception):
+    """The node has ended the subscription with an error."""
+
+    def __init__(self, error: dict[str, str]) -> None:
+        super().__init__(error)
+        self.error = error
+
+
+class Events:
+    """One connection. `rows` has what all changes add up to, and `token` is that of the last event."""
+
+    def __init__(self, node: Node, view: str, query: str = "", *, token: str | None = None, rows: Counter | None = None,
+                 timeout: float = 120, window: int | None = None) -> None:
+        """`window` is the most bytes that the socket takes while nobody reads."""
+        self.token, self.rows, self.epoch = token, Counter(rows), 0
+        self.connection = http.client.HTTPConnection(node.host, node.port)
+        self.connection.sock = socket.socket()
+        headers = ({"Last-Event-ID": token} if token else {}) | ({"Authorization": f"Bearer {node.token}"} if node.token else {})
+        try:
+            if window:
+                self.connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, window)
+            self.connection.sock.settimeout(timeout)
+            self.connection.sock.connect((node.host, node.port))
+            self.connection.request("GET", f"/views/{view}/changes?{query}", headers=headers)
+            self.answer = self.connection.getresponse()
+            if self.answer.status != 200:
+                raise Refused(self.answer.status, self.answer.read())
+        except BaseException as error:
+            self.connection.close()
+            if isinstance(error, http.client.HTTPException):
+                raise OSError(str(error)) from error
+            raise
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.answer.close()
+        self.connection.close()
+
+    def read(self) -> list[dict[str, Any]] | None:
+        """The changes of the next event, or None for a heartbeat. An event that is cut off raises OSError, and does not count."""
+        fields: dict[str, str] = {}
+        while (line := self.line()) != "":
+            name, _, value = line.partition(": ")
+            fields[name] = fields.get(name, "") + value
+        if "data" not in fields:
+            return None
+        data = json.loads(fields["data"])
+        if fields.get("event") == "error":
+            raise Ended(data)
+        self.token, self.epoch = fields["id"], data["epoch"]
+        for change in data["changes"]:
+            self.rows[tuple(json.dumps(value) if isinstance(value, dict | list) else value for value in change["row"].values())] += change["diff"]
+        self.rows = Counter({row: count for row, count in self.rows.items() if count})
+        return data["changes"]
+
+    def line(self) -> str:
+        try:
+            line = self.answer.readline()
+        except http.client.HTTPException as error:
+            raise OSError(str(error)) from error
+        if not line.endswith(b"\n"):
+            raise OSError("the events have ended")
+        return line[:-1].decode()
+
+    def next(self) -> list[tuple[int, ...]]:
+        """The changes of the next event that is no heartbeat, each as its diff and its values."""
+        while (changes := self.read()) is None:
+            pass
+        return [(change["diff"], *change["row"].values()) for change in changes]
+
+    def change(self) -> list[tuple[int, ...]]:
+        """The same for the next event that has changes."""
+        while not (changes := self.next()):
+            pass
+        return changes
+
+
+def frontier_of(token: str) -> str:
+    """The frontier inside a subscription's token. Only tests may look."""
+    return token.split(".", 3)[3].rsplit(".", 1)[0]
