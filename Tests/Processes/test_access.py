@@ -70,14 +70,16 @@ def test_the_first_user_closes_the_node_and_its_file_gets_back_in(bare):
 def test_every_route_has_a_rule(admin, users):
     allowed = {"a log-in": set(ROLES), "the role monitor": {"monitor", "operator", "admin"},
                "the role operator": {"operator", "admin"}, "the role admin": {"admin"}}
-    of_relations = {"/views/{view}": {"reader", "admin"}, "/topics/{topic}/records": {"writer", "admin"}}
+    of_relations = {"/views/{view}": {"reader", "admin"}, "/views/{view}/changes": {"reader", "admin"},
+                    "/topics/{topic}/records": {"writer", "admin"}}
     paths = json.loads(admin.request("GET", "/openapi.json")[2])["paths"]
     assert len(paths) > 25
     for template, methods in paths.items():
         path = re.sub(r"\{\w+}", "999", template.replace("{view}", "teams").replace("/topics/{topic}/r", "/topics/clicks/r"))
         for method, operation in methods.items():
             def status(user, method=method, path=path):
-                return user.request(method.upper(), path, b"SELECT 1" if method == "post" else None)[0]
+                # Changes have no end.
+                return user.request("HEAD" if path.endswith("/changes") else method.upper(), path, b"SELECT 1" if method == "post" else None)[0]
 
             if template in ("/healthz", "/readyz"):
                 assert status(User(admin.node, None)) == status(User.bearing(admin.node, "wrong")) == 200
@@ -97,7 +99,7 @@ STATEMENTS = {
     "SELECT 1": EVERYBODY, "TABLE teams": "reader", "SELECT n FROM teams WHERE team = 'sales'": "reader", "TABLE sales": "reader",
     "TABLE staff.dead": "reader", "TABLE teams.dead": "reader", "WITH t AS (TABLE staff) SELECT (SELECT count(*) FROM t)": "reader",
     "EXPLAIN TABLE teams": "reader", "EXPLAIN ANALYZE TABLE teams": "reader", "EXPLAIN CREATE VIEW {n} AS TABLE staff": "reader",
-    "PREPARE p AS TABLE teams; EXECUTE p": "reader", "BEGIN; TABLE teams; COMMIT": "reader",
+    "PREPARE p AS TABLE teams; EXECUTE p": "reader", "BEGIN; TABLE teams; COMMIT": "reader", "SUBSCRIBE TO teams": "reader",
     "INSERT INTO clicks VALUES (1)": "writer", "BEGIN; INSERT INTO staff VALUES (9); COMMIT": "writer",
     "SHOW TABLES; SET statement_timeout = 9000; RESET ALL; DEALLOCATE ALL": EVERYBODY, "SHOW staff": "reader writer operator",
     "CREATE TABLE {n} (a int)": "deployer", "CREATE SOURCE {n} (a int)": "deployer", "CREATE VIEW {n} AS SELECT 1": "deployer",

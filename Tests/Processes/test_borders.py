@@ -170,7 +170,8 @@ def test_any_parameter_and_header_of_any_route(bare):
                 target = path.format(**given) + "?" + "&".join(f"{name}={text}" for name, text in given.items() if f"{{{name}}}" not in path)
                 header = {chance.choice(headers): chance.choice(["", "text/csv; charset="]) + value("")} if chance.random() < 0.2 else {}
                 body = None if method == "get" else "SELECT * FROM v" if path == "/sql" else '{"a": 1}'
-                status, _, answer = node.request(method.upper(), target, body, header)
+                # Changes have no end.
+                status, _, answer = node.request("HEAD" if path.endswith("/changes") else method.upper(), target, body, header)
                 assert status < 500 or status == 504, (target, header, answer)
                 sent += 1
     assert sent > 1000

@@ -11,6 +11,7 @@ from events import Ended, Events
 from node import Refused
 from postgres_client import connect
 from support import until
+from users import User
 
 pytestmark = pytest.mark.seconds(10)
 SHOP = """CREATE TABLE sales (item text, amount integer) WITH (partitions = 1);
@@ -284,6 +285,18 @@ def test_rights_hold_for_as_long_as_a_subscription_lasts(bare):
     bare.start().sql(SHOP)
     with Events(bare, "totals") as anonymous:
         anonymous.next()
-        bare.command("sql", "CREATE USER ada PASSWORD 'a long password'")
-        assert "log-in" in end(anonymous)["message"]
-    keeper = bare.token = (bare.folder if hasattr(bare, "folder") else None) or open(f"{bare.data}/token").read().strip()
+        bare.sql("CREATE USER ada")
+        assert "asks for a log-in" in end(anonymous)["message"]
+    assert refusal(bare, "totals")[0] == 401
+    keeper = User.keeper(bare)
+    bare.token = keeper.sql("CREATE TOKEN FOR ada")[0]["token"]
+    assert refusal(bare, "totals")[0] == 403
+    keeper.sql("CREATE TABLE secrets (a integer); INSERT INTO secrets VALUES (1); GRANT SELECT ON totals, items TO ada")
+    with Events(bare, "totals") as totals, Events(bare, "items") as items:
+        keeper.append("sales", [{"item": "tea", "amount": 1}])
+        assert totals.change() == [(1, "tea", 1)] and "secrets" not in totals.token
+        keeper.sql("REVOKE SELECT ON totals FROM ada; INSERT INTO sales VALUES ('jam', 2)")
+        assert end(totals)["code"] == "42501" and list(totals.rows) == [("tea", 1)]
+        assert items.change() + items.change() == [(1, "tea"), (1, "jam")]
+        keeper.sql("DROP USER ada")
+        assert "revoked" in end(items)["message"]
