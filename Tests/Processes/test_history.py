@@ -94,7 +94,7 @@ def test_as_of_gives_what_was_answered_then_until_records_are_deleted(bare):
 def test_views_of_the_clock_and_of_a_generator_are_as_they_were(bare):
     bare.start().sql("""CREATE TABLE visits (at timestamptz);
         CREATE MATERIALIZED VIEW recent AS SELECT count(*) AS n FROM visits WHERE at > now() - interval '1 hour';
-        CREATE SOURCE bids WITH (connector = 'generator', kind = 'bids', rate = 20, storage = 'virtual');
+        CREATE SOURCE bids WITH (connector = 'generator', kind = 'bid', rate = 20);
         CREATE MATERIALIZED VIEW counted AS SELECT count(*) AS n FROM bids""")
     bare.sql("INSERT INTO visits VALUES (now() - interval '59 minutes 57 seconds'), (now())")
     seen = {}

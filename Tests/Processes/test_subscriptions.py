@@ -252,7 +252,7 @@ def test_table_with_a_key(bare):
         while len(events.rows) < 2:
             events.next()
         token = events.token
-        bare.append("prices", [{"item": "tea", "price": 3}])
+        bare.append("prices", [{"item": "tea", "price": 3}, {"item": "jam", "price": 2}])
         assert events.change() == [(-1, "tea", 1), (1, "tea", 3)]
         bare.append("prices", [{"item": "jam", "_deleted": True}])
         assert events.change() == [(-1, "jam", 2)]

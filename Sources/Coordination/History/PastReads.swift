@@ -164,6 +164,7 @@ extension Coordinator {
         let (moment, time): (Moment, Int64) = try await find(point, for: relations, timeout: timeout)
         guard var past: Serving = served.serving else { throw served.catchingUp }
         let views: [RelationID] = relations.filter(hasShards)
+        for table in relations where !views.contains(table) { try checkHasRecords(table, at: moment) }
         let lineage: Lineage = Lineage(of: views, state)
         let hasDeadLetters: Bool = relations.contains { $0.ownerOfDeadLetters != nil }
         // If nothing that they read has changed since, the newest rows are those of then.
@@ -196,6 +197,15 @@ extension Coordinator {
         var replayed: ViewRead = try await reads.read(relations, for: query, at: past)
         replayed.epoch = moment.epoch
         return replayed
+    }
+
+    /// A table that is read from the log shows the records that are left. It must not look as if it had none.
+    private func checkHasRecords(_ id: RelationID, at moment: Moment) throws(CoordinationError) {
+        guard state.isCut(id),
+            let topic: ControlState.Topic = state.catalog[id]?.schema.flatMap({ state.topics[$0.topic] }),
+            topic.trimmed.contains(where: { moment.frontier[TopicPartition(topic.frontierName, $0.key)] < $0.value })
+        else { return }
+        throw CoordinationError(.refused, "the records that \"\(state.catalog.name(of: id))\" had then were deleted")
     }
 
     /// Whether workers keep the relation's rows.

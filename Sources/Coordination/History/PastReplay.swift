@@ -2,7 +2,7 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Computes views as they were at a moment, on workers of their own: from a snapshot before it, or from the log's start.
+/// Computes views and tables with a key as they were at a moment, on workers of their own: from a snapshot before it, or from the log's start.
 struct PastReplay: Sendable {
     struct Baseline: Sendable {
         let manifest: SnapshotManifest
@@ -27,7 +27,8 @@ struct PastReplay: Sendable {
 
     init(_ views: Set<RelationID>, at moment: Moment, _ state: ControlState, _ context: NodeContext) {
         (self.views, self.moment, self.state, self.context) = (views, moment, state, context)
-        nodes = state.feeders { if case .view(let view) = $0.kind { views.contains(view.id) } else { false } }
+        let outputs: Set<OperatorID> = Set(views.compactMap { state.catalog[$0]?.node })
+        nodes = state.feeders { outputs.contains($0.id) }
         let needed: Set<OperatorID> = Set(nodes.map(\.id))
         topics = state.orderedTopics.compactMap { topic in
             var topic: ControlState.Topic = topic
@@ -93,7 +94,7 @@ struct PastReplay: Sendable {
         for var topic in topics {
             // A hold keeps records that the control log has given up.
             topic.trimmed = [:]
-            setup.sources.append(LaneSetup.Source(topic, tables: topic.tables, keeping: []))
+            setup.sources.append(LaneSetup.Source(topic, tables: topic.tables, keeping: views))
         }
         var (source, reports): (SnapshotSource?, SourceReports) = (nil, SourceReports())
         if let baseline {
@@ -135,9 +136,12 @@ struct PastReplay: Sendable {
                 throw CoordinationError(.tooLarge, memory.refusal("computing the earlier rows of \(names)"))
             }
         } while position.contains { $0.value < moment.frontier[$0.key] }
-        var bytes: Int = 0
-        for shard in shards.flatMap(\.views.values) { bytes += await shard.size.bytes }
-        memory.set(bytes)
+        // The rows of a table are its operator's. Without one, only the shards stay.
+        if shards.allSatisfy(\.tables.isEmpty) {
+            var bytes: Int = 0
+            for shard in shards.flatMap(\.views.values) { bytes += await shard.size.bytes }
+            memory.set(bytes)
+        }
         let member: LocalMember = LocalMember(pool, memory: context.configuration.memory)
         await member.merge(shards)
         return Result(group: WorkerGroup(placement: pool.placement, members: [member]), epoch: epoch, memory: memory)

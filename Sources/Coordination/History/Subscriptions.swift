@@ -37,6 +37,7 @@ extension Coordinator {
     @NodeActor private final class Feed {
         let view: RelationID
         let name: String
+        let width: Int
         let tokens: ResumeTokens
         /// How far the subscribers have got the changes. Its epoch is pinned.
         var moment: Moment
@@ -53,7 +54,7 @@ extension Coordinator {
 
         init(_ view: Relation, _ state: ControlState, at moment: Moment) {
             (self.view, name, tokens) = (view.id, view.name, ResumeTokens(for: view, state))
-            (self.moment, told) = (moment, moment)
+            (self.moment, told, width) = (moment, moment, view.columns.count)
             gate.commit(moment.frontier, isOpen: true)
         }
     }
@@ -140,7 +141,7 @@ extension Coordinator {
         }
         let epoch: Epoch = max(now.epoch, since?.epoch ?? .min)
         let first: ViewChanges = await ViewChanges.make(
-            rows, without: before, epoch: epoch, token: feed.tokens.token(of: now), in: memory)
+            rows, without: before, width: feed.width, epoch: epoch, token: feed.tokens.token(of: now), in: memory)
         guard first.fits else { throw CoordinationError(.tooLarge, first.memory.refusal("the subscription's start")) }
         subscriber.begin(with: first)
         hasBegun = true
@@ -170,6 +171,9 @@ extension Coordinator {
         guard served.catalog[view] != nil else { throw CoordinationError(.relationUnknown, "\"\(name)\" was dropped") }
         if let reason: String = state.suspension(of: view) { throw CoordinationError(.notWritable, reason) }
         try generation.progress.checkNotLost(view, state)
+        guard state.catalog[view] == nil || past.hasShards(view) else {
+            throw CoordinationError(.notReady, "\"\(name)\" has no changes to follow until all nodes run one release")
+        }
         guard seat.holdsLease else {
             throw CoordinationError(.notReady, "this node has lost touch with the control log")
         }
@@ -232,7 +236,8 @@ extension Coordinator {
         var changes: ViewChanges?
         if !rows.isEmpty || !before.isEmpty {
             changes = await ViewChanges.make(
-                rows, without: before, epoch: next.epoch, token: feed.tokens.token(of: next), in: memory)
+                rows, without: before, width: feed.width, epoch: next.epoch, token: feed.tokens.token(of: next),
+                in: memory)
         }
         // From here on, nothing is awaited. So whoever joins has either the old moment and these changes, or neither.
         served.pin(next.epoch)

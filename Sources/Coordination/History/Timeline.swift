@@ -57,7 +57,7 @@ struct Timeline: Sendable {
             // The log answers with its first offset for all times of deleted records.
             for table in topic.tables where !topic.trimmed.isEmpty {
                 guard let relation: Relation = state.catalog[table.schema.id],
-                    let since: Int64 = state.catalog.since(relation), time < since
+                    let since: Int64 = relation.lostRows?.time, time < since
                 else { continue }
                 throw CoordinationError(
                     .refused,

@@ -23,7 +23,7 @@ package final class ViewChanges: Sendable {
             part.weights?.withValues(as: Int64.self) { $0.contains { $0 < 0 } } == true
         }
         if retracts {
-            if parts.count > 1 { parts = Consolidation.consolidate(parts, types: parts[0].columns.map(\.type)) }
+            parts = Consolidation.consolidate(parts, types: parts[0].columns.map(\.type))
             parts = parts.map { Self.rows(of: $0, retracted: true) } + parts.map { Self.rows(of: $0, retracted: false) }
         }
         rows = parts.filter { $0.count > 0 }
@@ -32,11 +32,15 @@ package final class ViewChanges: Sendable {
         fits = memory.set(byteCount)
     }
 
-    /// The same away from the node's actor. The rows of `before` are taken back.
+    /// The same away from the node's actor, with the first `width` columns. The rows of `before` are taken back.
     @concurrent static func make(
-        _ parts: [Delta], without before: [Delta] = [], epoch: Epoch, token: String, in budget: MemoryBudget
+        _ rows: [Delta], without before: [Delta], width: Int, epoch: Epoch, token: String, in budget: MemoryBudget
     ) async -> ViewChanges {
-        ViewChanges(before.map { $0.negated() } + parts, epoch: epoch, token: token, in: budget)
+        // The shards of a table also have the place of each row's record.
+        let parts: [Delta] = (before.map { $0.negated() } + rows).map {
+            Delta(columns: Array($0.columns.prefix(width)), weights: $0.weights, count: $0.count)
+        }
+        return ViewChanges(parts, epoch: epoch, token: token, in: budget)
     }
 
     private static func rows(of part: Delta, retracted: Bool) -> Delta {

@@ -24,7 +24,7 @@ struct Subscribe: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let view: Relation = try binder.relation(name)
-        guard view.isQueryable else {
+        guard view.hasShards else {
             throw Failure(
                 .wrongObjectType, "\"\(name.text)\" is neither a materialized view nor a table with a key",
                 at: name.location, hint: "Create a materialized view of its rows, and subscribe to that.")

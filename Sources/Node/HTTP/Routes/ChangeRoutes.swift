@@ -22,7 +22,7 @@ struct ChangeRoutes {
 
     private func changes(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         let name: String = try context.name("view")
-        guard let view: Relation = await coordinator.catalogForQueries()[named: name], view.isQueryable else {
+        guard let view: Relation = await coordinator.catalogForQueries()[named: name], view.hasShards else {
             throw Failure(
                 .notFound, "there is no materialized view or table with a key \"\(name)\"",
                 hint: "GET /views lists the views.")
