@@ -5,6 +5,8 @@ package import Reading
 /// Where the records of a table without a key are, for one query.
 package struct TableLog: Sendable {
     let schema: TableSchema
+    /// The table's source. No other table ever has this number.
+    let node: OperatorID
     /// The topic's name in frontiers.
     let name: String
     let origin: TopicPlan.Origin
@@ -28,10 +30,12 @@ package struct TableLog: Sendable {
         }
     }
 
-    package init(_ schema: TableSchema, topic name: String, _ origin: TopicPlan.Origin, log: any EventLog, lane: LaneID)
-    {
+    package init(
+        _ schema: TableSchema, node: OperatorID, topic name: String, _ origin: TopicPlan.Origin, log: any EventLog,
+        lane: LaneID
+    ) {
         (self.schema, self.name, self.origin, self.log, self.lane) = (schema, name, origin, log, lane)
-        reader = origin.outside?.reader(name: name)
+        (self.node, reader) = (node, origin.outside?.reader(name: name))
     }
 
     /// Records from an offset on. There may be none for the moment.
@@ -70,6 +74,8 @@ final class RecordCursor {
     /// The first read is small, because the query may need little.
     private var readBytes: Int = 32 << 10
     private let readBytesMax: Int
+    /// The append time of the first record, once that was read.
+    private(set) var firstTime: Int64?
 
     /// Columns that are not `needed` may lack values.
     init(_ part: TableLog.Part, of table: TableLog, needed: Set<Int>?, readBytesMax: Int = 1 << 20) {
@@ -111,6 +117,7 @@ final class RecordCursor {
         pass(min(Int(position - batch.firstOffset), batch.records.count) - done.records, of: batch)
         let count: Int = min(most, batch.records.count - done.records)
         let rows: Delta? = count > 0 ? decode(count, of: batch, with: decoder) : nil
+        if count > 0, firstTime == nil { firstTime = batch.appendTime }
         pass(count, of: batch)
         position += Int64(count)
         if done.records == batch.records.count { (held, done) = (Array(held.dropFirst())[...], (0, 0)) }

@@ -15,12 +15,17 @@ package final class TableScan: Sendable {
     fileprivate let memory: MemoryBudget
     /// If each partition's first rows are enough: how many.
     fileprivate let enough: Int?
+    /// If the query wants the newest rows: `_offset` or `_append_time`. Partitions are then read from their ends.
+    private let newestBy: Int?
+    fileprivate let access: RowAccess
+    /// nil if it has no use for the ``ColumnCache``.
+    fileprivate let began: ContinuousClock.Instant?
     private let threadsMax: Int
     private let onEnd: @Sendable () async -> Void
     private let state: Mutex<(waiting: ArraySlice<TableLog.Part>, scanners: [Scanner]?)>
 
     /// How many records of a partition a thread takes at once, if several threads can share it.
-    private static let pieceRecords: Int64 = 1 << 18
+    private static let pieceRecords: (forwards: Int64, backwards: Int64) = (1 << 17, 1 << 14)
 
     /// Calls `onEnd` when it is released.
     package init(
@@ -31,6 +36,12 @@ package final class TableScan: Sendable {
             table, fragment, threadsMax, memory, onEnd
         )
         enough = fragment.top.flatMap { fragment.followsArrival($0.orderBy, in: table.schema) ? $0.limit : nil }
+        access = RowAccess(fragment, key: [])
+        let place: Int = table.schema.columns.count
+        newestBy = access.order.first.flatMap {
+            $0.descending && [place + 1, place + 2].contains($0.column) ? $0.column : nil
+        }
+        began = enough == nil && newestBy == nil ? .now : nil
         state = Mutex((table.parts[...], nil))
     }
 
@@ -53,16 +64,26 @@ package final class TableScan: Sendable {
     fileprivate func takePart() -> TableLog.Part? {
         state.withLock { state in
             guard var part: TableLog.Part = state.waiting.first else { return nil }
-            let end: Int64 = (part.offsets.lowerBound / Self.pieceRecords + 1) * Self.pieceRecords
+            let (low, high): (Int64, Int64) = (part.offsets.lowerBound, part.offsets.upperBound)
+            let size: Int64 = Self.pieceRecords.forwards
+            let cut: Int64 = newestBy == nil ? (low / size + 1) * size : high - Self.pieceRecords.backwards
             // Whether a record is late depends on those before it.
-            guard end < part.offsets.upperBound, enough == nil, part.origins == nil || table.schema.lateTime == nil
-            else {
+            guard low < cut, cut < high, enough == nil, part.origins == nil else {
                 return state.waiting.popFirst()
             }
-            state.waiting[state.waiting.startIndex].offsets = end..<part.offsets.upperBound
-            part.offsets = part.offsets.lowerBound..<end
+            (part.offsets, state.waiting[state.waiting.startIndex].offsets) =
+                newestBy == nil ? (low..<cut, cut..<high) : (cut..<high, low..<cut)
             return part
         }
+    }
+
+    /// A thread has read a piece. If it has enough newer rows, the records before that piece are not needed.
+    fileprivate func passed(_ reader: PieceReader, lastKey: Column?) {
+        guard let newestBy, let lastKey,
+            let first: Int64 = newestBy == schema.columns.count + 1 ? reader.part.offsets.lowerBound : reader.firstTime,
+            lastKey.withValues(as: Int64.self, { $0[0] }) > first
+        else { return }
+        state.withLock { $0.waiting.removeAll { $0.partition == reader.part.partition } }
     }
 
     /// More results, in no order. It returns within moments, even if it has none. nil after the last.
@@ -98,20 +119,18 @@ private actor Scanner {
     private nonisolated let executor: WorkerExecutor
     private var runner: FragmentRunner?
     private var room: MemoryBudget.Share?
-    /// The partitions that it reads. Without an order, it has one at a time.
+    /// Without an order: what it reads, and what the runner had counted before.
+    private var piece: (reader: PieceReader, passedBefore: Int)?
+    /// With an order: all partitions.
     private var inputs: [Input] = []
     private var isDone: Bool = false
 
     private final class Input {
         let cursor: RecordCursor
-        /// What the runner had counted when the cursor began.
-        let passedBefore: Int
         /// Results that were not given yet.
         var rows: Delta?
 
-        init(_ cursor: RecordCursor, passedBefore: Int = 0) {
-            (self.cursor, self.passedBefore) = (cursor, passedBefore)
-        }
+        init(_ cursor: RecordCursor) { self.cursor = cursor }
     }
 
     private static let niceness: Int32 = 5
@@ -139,7 +158,7 @@ private actor Scanner {
         if let room, !room.set(held) { throw room.queryError }
     }
 
-    private func end() { (isDone, runner, room, inputs) = (true, nil, nil, []) }
+    private func end() { (isDone, runner, room, piece, inputs) = (true, nil, nil, nil, []) }
 
     func next(of scan: TableScan) async throws(QueryError) -> [Delta]? {
         guard !isDone else { return nil }
@@ -148,24 +167,24 @@ private actor Scanner {
         )
         var (found, bytes): ([Delta], Int) = ([], 0)
         while bytes < Self.turnBytes, MonotonicClock.nanoseconds < limit {
-            guard let input: Input = inputs.first, !input.cursor.isAtEnd,
-                runner.passed - input.passedBefore < scan.enough ?? .max
-            else {
+            guard let (reader, before) = piece, !reader.isAtEnd, runner.passed - before < scan.enough ?? .max else {
+                if let piece { scan.passed(piece.reader, lastKey: runner.lastKey) }
                 guard let part: TableLog.Part = scan.takePart() else {
                     defer { end() }
                     return found + (try runner.finish())
                 }
-                let cursor: RecordCursor = RecordCursor(part, of: scan.table, needed: scan.fragment.needed)
-                inputs = [Input(cursor, passedBefore: runner.passed)]
+                let reader: PieceReader = PieceReader(
+                    part, of: scan.table, needed: scan.fragment.needed, memory: scan.memory, began: scan.began)
+                piece = (reader, runner.passed)
                 continue
             }
-            guard let rows: Delta = try await input.cursor.next() else { continue }
+            guard let rows: Delta = try await reader.next({ runner.sieve(scan.access) }) else { continue }
             try runner.push([rows])
             for made in runner.take() {
                 found.append(made)
                 bytes += made.byteCount
             }
-            try hold(runner.byteCount + bytes)
+            try hold(runner.byteCount + reader.byteCount + bytes)
         }
         return found
     }

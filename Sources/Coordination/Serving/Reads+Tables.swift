@@ -36,7 +36,7 @@ extension Reads {
             await release()
         }
         var source: TableLog = TableLog(
-            table.schema, topic: topic.frontierName, topic.plan.origin, log: context.log, lane: lane)
+            table.schema, node: table.node, topic: topic.frontierName, topic.plan.origin, log: context.log, lane: lane)
         do throws(CoordinationError) {
             source.parts = try await parts(of: table, in: topic, RowAccess(fragment, key: []), at: serving)
         } catch {
@@ -69,19 +69,24 @@ extension Reads {
             }
             if first < end { wanted[partition.partition] = first..<end }
         }
-        let skips: Bool = wanted.contains { $0.value.lowerBound > starts[$0.key] ?? 0 }
-        let late: [Int: Set<Int64>]? =
-            skips && table.schema.lateTime != nil ? try await refusedOffsets(of: table.schema.id, at: serving) : [:]
+        // Only then can a scan begin in the middle of a partition, or several threads share one.
+        let needsRefused: Bool =
+            table.schema.lateTime != nil
+            && wanted.contains { $0.value.lowerBound > starts[$0.key] ?? 0 || $0.value.count > Self.longPartition }
+        let late: [Int: Set<Int64>]? = needsRefused ? await refusedOffsets(of: table.schema.id) : nil
         let known: [Int: SourceReport] = topic.known(of: table) ?? [:]
         return wanted.sorted { $0.key < $1.key }.map { number, range in
-            let start: Int64 = starts[number] ?? 0
-            guard range.lowerBound > start, let late else {
-                return TableLog.Part(
-                    partition: number, offsets: start..<range.upperBound, origins: known[number]?.times ?? Origins())
+            guard late == nil, table.schema.lateTime != nil else {
+                return TableLog.Part(partition: number, offsets: range, origins: nil, late: late?[number] ?? [])
             }
-            return TableLog.Part(partition: number, offsets: range, origins: nil, late: late[number] ?? [])
+            let start: Int64 = starts[number] ?? 0
+            return TableLog.Part(
+                partition: number, offsets: start..<range.upperBound, origins: known[number]?.times ?? Origins())
         }
     }
+
+    /// A partition with more records is worth a look at the dead letters.
+    private static let longPartition: Int = 1 << 16
 
     private func offset(_ partition: TopicPartition, _ time: Int64) async throws(CoordinationError) -> Int64 {
         try await context.once { () async throws(LogError) in try await context.log.offset(partition, atOrAfter: time) }
@@ -102,17 +107,18 @@ extension Reads {
     }
 
     /// A table may have so many dead letters for a scan to begin in the middle of a partition.
-    private static let refusedMax: Int = 1 << 18
+    private static let refusedMax: Int = 1 << 16
 
     /// The offsets of a table's dead letters, by partition. They tell which records were late without a look at earlier
     /// records. nil if there are too many, or if they cannot be read.
-    private func refusedOffsets(of id: RelationID, at serving: Serving) async throws(CoordinationError) -> [Int: Set<
-        Int64
-    >]? {
+    private func refusedOffsets(of id: RelationID) async -> [Int: Set<Int64>]? {
+        // The newest epoch has those of all earlier ones.
+        guard let serving: Serving = served.serving else { return nil }
         let epoch: Epoch = serving.epoch
         served.pin(epoch)
         defer { served.release(epoch) }
-        let fragment: QueryFragment = .columns([0, 1], of: TableSchema.deadLetterColumns.map(\.type))
+        let fragment: QueryFragment = .columns(
+            [0, 1], of: TableSchema.deadLetterColumns.map(\.type), limit: Self.refusedMax + 1)
         let answer: FragmentRows
         do throws(CoordinationError) {
             answer = try await serving.group.rows(.deadLetters, of: id, asOf: epoch, through: fragment)

@@ -52,6 +52,9 @@ package final class FragmentRunner {
     /// The size of the results so far.
     package var byteCount: Int { keptBytes + givenBytes + (fragment.hasGroups ? worker?.stateBytes ?? 0 : 0) }
 
+    /// Of a top-n that has enough rows: the first key of the last one, as a column of one row.
+    package var lastKey: Column? { firstRows.last.first?.value }
+
     /// What the rows that are still to come must be like to count.
     package func sieve(_ access: RowAccess) -> RowSieve {
         guard fragment.isAnalyzed != true else { return RowSieve() }

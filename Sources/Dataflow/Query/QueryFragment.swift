@@ -55,15 +55,19 @@ package struct QueryFragment: Hashable, Sendable, Codable {
         return false
     }
 
-    /// One that gives some columns of all rows.
-    package static func columns(_ columns: [Int], of types: [DataType]) -> QueryFragment {
-        let scan: GraphNode = GraphNode(
-            id: OperatorID(1), kind: .scan(relation: ""), inputs: [], types: types, owner: "")
+    /// One that gives some columns of at most `limit` rows of each place.
+    package static func columns(_ columns: [Int], of types: [DataType], limit: Int) -> QueryFragment {
         let list: [Expression] = columns.map { .column($0, type: types[$0]) }
-        return QueryFragment(nodes: [
-            scan,
-            GraphNode(id: OperatorID(2), kind: .project(list), inputs: [scan.id], types: list.map(\.type), owner: ""),
-        ])
+        let order: [SortKey] = list.indices.map { SortKey(column: $0, descending: false, nullsFirst: false) }
+        let top: OperatorKind.TopN = OperatorKind.TopN(
+            partitionBy: [], orderBy: order, limit: limit, emitsRowNumber: false, inputIsAppendOnly: true)
+        let kinds: [OperatorKind] = [.scan(relation: ""), .project(list), .topN(top)]
+        return QueryFragment(
+            nodes: kinds.enumerated().map { place, kind in
+                GraphNode(
+                    id: OperatorID(place + 1), kind: kind, inputs: place == 0 ? [] : [OperatorID(place)],
+                    types: place == 0 ? types : list.map(\.type), owner: "")
+            })
     }
 
     /// The values that these columns must have for a row to be shown, as columns of one row; nil if the query does not

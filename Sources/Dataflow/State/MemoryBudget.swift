@@ -18,6 +18,8 @@ package final class MemoryBudget: Sendable {
     package let views: Int
     /// Bytes that all others may hold together.
     package let others: Int
+    /// It has what they leave free.
+    package let columns: ColumnCache = ColumnCache()
 
     private struct State {
         var held: [Kind: Int] = [:]
@@ -45,17 +47,17 @@ package final class MemoryBudget: Sendable {
 
     /// Changes what one of the holders holds; false if that is more than it may.
     private func change(_ kind: Kind, from before: Int, to bytes: Int) -> Bool {
-        let (mayHold, isQuiet) = state.withLock { state in
+        let (mayHold, isQuiet, total) = state.withLock { state in
             state.held[kind, default: 0] += bytes - before
             state.holders += (bytes > 0 ? 1 : 0) - (before > 0 ? 1 : 0)
             state.freed += max(0, before - bytes)
             let isQuiet = state.holders == 0 && state.freed >= Self.freedMin
             if isQuiet { state.freed = 0 }
-            let mayHold =
-                bytes <= before || state.held.values.reduce(0, +) <= others
-                || bytes <= others / max(state.holders, 1)
-            return (mayHold, isQuiet)
+            let total: Int = state.held.values.reduce(0, +)
+            return (bytes <= before || total <= others || bytes <= others / max(state.holders, 1), isQuiet, total)
         }
+        // The cache never has more than half.
+        if bytes > before, total > others / 2 { columns.shrink(to: others - total) }
         if isQuiet { whenQuiet() }
         return mayHold
     }

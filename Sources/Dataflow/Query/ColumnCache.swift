@@ -1,0 +1,151 @@
+internal import Synchronization
+
+/// Columns of records that queries scan again and again, so that these are not decoded each time.
+///
+/// It only uses memory that nobody else needs, and gives it back at once when somebody does.
+package final class ColumnCache: Sendable {
+    /// Records of one table. Their rows never change.
+    package struct Key: Hashable, Sendable {
+        let source: OperatorID
+        let partition: Int
+        let offsets: Range<Int64>
+
+        package init(source: OperatorID, partition: Int, offsets: Range<Int64>) {
+            (self.source, self.partition, self.offsets) = (source, partition, offsets)
+        }
+    }
+
+    /// Some columns of the rows of a ``Key``.
+    // SAFETY: one thread fills the stores. They never change once the cache has them.
+    package struct Piece: @unchecked Sendable {
+        package private(set) var count: Int = 0
+        fileprivate var stores: [Int: RowStore] = [:]
+
+        /// Without rows.
+        package init(_ columns: Set<Int>, of types: [DataType]) {
+            for column in columns { stores[column] = RowStore(types: [types[column]]) }
+        }
+
+        package var byteCount: Int { stores.values.reduce(0) { $0 + $1.byteCount } }
+
+        /// Those of the columns that it does not have.
+        package func lacks(_ columns: Set<Int>) -> Set<Int> { columns.subtracting(stores.keys) }
+
+        package mutating func append(_ rows: Delta) {
+            var numbers: [Int32] = Array(repeating: 0, count: rows.count)
+            RowSieve.all(0..<Int32(rows.count)).withUnsafeBufferPointer { places in
+                for (column, store) in stores { store.insert([rows.columns[column]], rows: places, numbers: &numbers) }
+            }
+            count += rows.count
+        }
+
+        /// The rows at some places that pass a sieve. Columns that are not `needed` are `unread`.
+        package func rows(_ places: Range<Int>, needed: Set<Int>, _ sieve: RowSieve, unread: inout [UnreadColumn])
+            -> Delta
+        {
+            func read(_ column: Int, _ rows: UnsafeBufferPointer<Int32>) -> Column {
+                guard let store: RowStore = stores[column] else { preconditionFailure("no column \(column) is kept") }
+                return store.gather(column: 0, rows)
+            }
+            return sieve.narrow(RowSieve.all(Int32(places.lowerBound)..<Int32(places.upperBound)), read)
+                .withUnsafeBufferPointer { rows in
+                    let columns: [Column] = unread.indices.map {
+                        needed.contains($0) ? read($0, rows) : unread[$0].column(count: rows.count)
+                    }
+                    return Delta(columns: columns, count: rows.count)
+                }
+        }
+    }
+
+    /// One column of a piece. Without a column, it only says that the piece was scanned, and how many rows it has.
+    private struct Name: Hashable {
+        let key: Key
+        let column: Int?
+    }
+
+    private struct Entry {
+        var piece: Piece
+        var bytes: Int
+        var used: ContinuousClock.Instant = .now
+    }
+
+    private struct State {
+        var entries: [Name: Entry] = [:]
+        var bytes: Int = 0
+        var isSwept: Bool = false
+
+        /// Drops the entries that were used longest ago, but none that was used since `time`.
+        mutating func shrink(to limit: Int, usedBefore time: ContinuousClock.Instant) {
+            guard bytes > limit else { return }
+            for (name, entry) in entries.filter({ $0.value.used < time }).sorted(by: { $0.value.used < $1.value.used })
+            {
+                guard bytes > limit else { return }
+                (entries[name], bytes) = (nil, bytes - entry.bytes)
+            }
+        }
+    }
+
+    private let state: Mutex<State> = Mutex(State())
+    /// What nobody has read for so long goes.
+    private static let life: Duration = .seconds(300)
+    /// About what an entry takes besides its values.
+    private static let entryBytes: Int = 256
+
+    package var byteCount: Int { state.withLock { $0.bytes } }
+
+    /// What it has of these columns. nil if the records were not scanned lately: then it is not worth keeping any.
+    package func piece(_ key: Key, columns: Set<Int>) -> Piece? {
+        state.withLock { state in
+            guard var piece: Piece = state.entries[Name(key: key, column: nil)]?.piece else { return nil }
+            state.entries[Name(key: key, column: nil)]?.used = .now
+            for column in columns {
+                let name: Name = Name(key: key, column: column)
+                piece.stores[column] = state.entries[name]?.piece.stores[column]
+                state.entries[name]?.used = .now
+            }
+            return piece
+        }
+    }
+
+    /// Keeps a complete piece, if it then has at most `limit` bytes. What was used since `began` stays: so a scan that is
+    /// too large keeps a part, instead of pushing out its own pieces.
+    fileprivate func keep(_ piece: Piece, for key: Key, limit: Int, began: ContinuousClock.Instant) -> Bool {
+        state.withLock { state in
+            for column in [nil] + piece.stores.keys.map(Optional.some) {
+                var part: Piece = piece
+                part.stores = piece.stores.filter { $0.key == column }
+                let (name, bytes): (Name, Int) = (Name(key: key, column: column), part.byteCount + Self.entryBytes)
+                guard state.entries[name] == nil else { continue }
+                state.shrink(to: limit - bytes, usedBefore: began)
+                guard state.bytes + bytes <= limit else { break }
+                state.entries[name] = Entry(piece: part, bytes: bytes)
+                state.bytes += bytes
+            }
+            return !exchange(&state.isSwept, with: true)
+        }
+    }
+
+    /// Drops what is old. Returns whether anything is left.
+    package func sweep() -> Bool {
+        state.withLock { state in
+            state.shrink(to: 0, usedBefore: .now - Self.life)
+            state.isSwept = !state.entries.isEmpty
+            return state.isSwept
+        }
+    }
+
+    func shrink(to limit: Int) {
+        state.withLock { if $0.bytes > max(limit, 0) { $0.shrink(to: limit, usedBefore: .now) } }
+    }
+}
+
+extension MemoryBudget {
+    /// Keeps the columns that a scan has made of some records, in at most half of the room of queries.
+    ///
+    /// If it returns true, call ``ColumnCache/sweep()`` now and then, for as long as that returns true.
+    package func keep(_ piece: ColumnCache.Piece, for key: ColumnCache.Key, scanBegan: ContinuousClock.Instant) -> Bool
+    {
+        let free: Int = Kind.allCases.reduce(others) { $0 - held($1) }
+        return columns.keep(piece, for: key, limit: min(others / 2, free), began: scanBegan)
+    }
+}
