@@ -39,7 +39,8 @@ def both(db, bare, postgres):
     with Wire(address(bare)) as ours, Wire(postgres) as theirs:
         pair = Both(ours.log_in(), theirs.log_in())
         yield pair
-    assert not pair.differences, "\n\n".join(pair.differences)
+    if pair.differences:
+        pytest.fail("\n\n".join(pair.differences[:8]), pytrace=False)
 
 
 def rows(replies):
@@ -116,7 +117,9 @@ VALUES = {
 
 def test_every_type_in_both_formats(both):
     both.ask("SET TimeZone = 'Europe/Berlin'")
-    for kind, texts in VALUES.items():
+    for declared, texts in VALUES.items():
+        # The next test has the modifiers, in a table.
+        kind = declared.split("(")[0].replace("varchar", "text").replace("char", "bpchar")
         cases = [(kind, text.encode()) for text in texts]
         if "[" not in kind:
             quoted = ['"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"' for text in texts]

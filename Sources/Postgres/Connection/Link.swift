@@ -116,6 +116,11 @@ final class Link: ChannelInboundHandler {
         channel.read()
     }
 
+    /// A read that was asked for before now has no effect.
+    func channelActive(context: ChannelHandlerContext) {
+        if isReading { context.read() }
+    }
+
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard ending == nil else { return }
         decoder.append(Self.unwrapInboundIn(data))
