@@ -152,6 +152,7 @@ package actor SQLSession {
         text = first.text
         if let command = first.command { return [try await execute(command)] }
         if let name: String = first.shownName, let shown: StatementResult = await show(setting: name) { return [shown] }
+        if settings.asOf != nil, first.words(1) == ["subscribe"] { try refuseInThePast("SUBSCRIBE") }
         guard let transaction else { return try await executeAtOnce(statements, first) }
         return [try await execute(first, in: transaction)]
     }

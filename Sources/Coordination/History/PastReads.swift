@@ -176,7 +176,8 @@ extension Coordinator {
             && owners.allSatisfy { (past.activeSince[$0] ?? past.activeSince.values.min() ?? 0) <= epoch }
         (past.epoch, past.frontier, past.clock) = (epoch, moment.frontier, time)
         var read: ViewRead?
-        if isSeen {
+        // For a view that is being built or is suspended, this gives the reason.
+        if isSeen || !views.allSatisfy(past.isActive) {
             do throws(CoordinationError) {
                 read = try await reads.read(relations, for: query, at: past)
             } catch {
