@@ -58,10 +58,13 @@ package final class PostgresServer: Sendable {
             .childChannelOption(.autoRead, value: false)
             .childChannelOption(.socketOption(.so_keepalive), value: 1)
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .childChannelInitializer { channel in
-                self.accept(channel)
-                return channel.eventLoop.makeSucceededVoidFuture()
+            .serverChannelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    try channel.pipeline.syncOperations.addHandler(
+                        AcceptBackoffHandler(shouldForwardIOErrorCaught: false))
+                }
             }
+            .childChannelInitializer { channel in channel.eventLoop.makeCompletedFuture { try self.accept(channel) } }
         var port: Int = ports.lowerBound
         while true {
             do {
@@ -88,7 +91,7 @@ package final class PostgresServer: Sendable {
         }
     }
 
-    private func accept(_ channel: any Channel) {
+    private func accept(_ channel: any Channel) throws {
         let (connection, ended, reason): (Connection, Connection?, SessionError) = state.withLock { state in
             var pid: Int32
             repeat { pid = .random(in: 1 ... .max) } while state.known[pid] != nil
@@ -108,6 +111,7 @@ package final class PostgresServer: Sendable {
         }
         ended?.end(reason)
         Task { await connection.run() }
+        try connection.assumeIsolated { try $0.attach() }
     }
 
     /// Counts a connection that has logged in.

@@ -120,7 +120,11 @@ extension SQLSession {
     }
 
     /// Refuses what a failed transaction does not accept, and begins an implicit transaction if one is due.
-    package func admitWork() throws(SessionError) { try admit() }
+    /// It also refuses a log-in that no longer counts.
+    package func admitWork() async throws(SessionError) {
+        try admit()
+        _ = try await platform.caller.rights()
+    }
 }
 
 /// Lends its executor to a session that was given none.

@@ -9,7 +9,9 @@ extension SQLSession {
     func execute(_ command: SessionCommand) async throws(SessionError) -> StatementResult {
         switch command {
         case .transaction(let command): return try await execute(command)
-        case .transfer: return StatementResult(.skipped)
+        case .transfer:
+            try await admitWork()
+            return StatementResult(.skipped)
         case .set(let name, let text, let isLocal):
             try set(name, to: text, isLocal: isLocal)
             let isIdle: Bool = isLocal && !isInTransaction

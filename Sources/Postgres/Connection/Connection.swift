@@ -23,6 +23,9 @@ actor Connection {
 
     nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
+    /// Call it before the channel is active, so that no byte is lost.
+    func attach() throws { try channel.pipeline.syncOperations.addHandler(link) }
+
     func run() async {
         defer { server.forget(pid) }
         do throws(SessionError) {

@@ -24,14 +24,15 @@ final class StartUp {
 
     /// nil if the client only came to cancel a statement.
     func run() async throws(SessionError) -> Greeting? {
-        do { try link.channel.pipeline.syncOperations.addHandler(link) } catch { throw .gone }
         timer = link.end(after: Self.timeLimit, .violation("the log-in has not come within 10 seconds"))
         defer { timer?.cancel() }
         var asked: (tls: Bool, gss: Bool) = (false, false)
         while true {
-            if let ending: SessionError = link.ending { throw ending }
+            // A cancel request counts even if its client has gone already.
             switch try link.decoder.nextStartUp() {
-            case nil: await link.wait()
+            case nil:
+                if let ending: SessionError = link.ending { throw ending }
+                await link.wait()
             case .cancel(let pid, let secret):
                 await server.cancel(pid: pid, secret: secret)
                 return nil

@@ -300,6 +300,12 @@ package final class CopyReader {
         case .timestamp: if let value: Int64 = TimeText.parseTimestamp(text) { return builder.append(value) }
         case .timestamptz: if let value: Int64 = TimeText.parseZoned(text) { return builder.append(value) }
         case .uuid: if let value: UUIDValue = UUIDText.parse(text) { return builder.append(value) }
+        case .date where text.count == 10 && text[4] == UInt8(ascii: "-"):
+            if let value: Int32 = Self.date(text) { return builder.append(value) }
+        case .jsonb:
+            do throws(RowFailure) {
+                return try JSONBParser.parse(text).withUnsafeBufferPointer { builder.append(utf8: $0) }
+            } catch { throw failure(error.message, code: error.code, column: index, row: text) }
         default: break
         }
         do throws(RowError) {
@@ -307,6 +313,20 @@ package final class CopyReader {
         } catch {
             throw failure(error.message, code: error.code, column: index, row: text)
         }
+    }
+
+    /// Reads ten bytes as `2026-01-31`. nil if the general reader must decide.
+    private static func date(_ text: Bytes) -> Int32? {
+        var digits: Int = 0
+        for place in 0..<10 where place != 4 && place != 7 {
+            guard text[place] &- 0x30 <= 9 else { return nil }
+            digits = digits * 10 + Int(text[place] & 15)
+        }
+        let (year, month, day): (Int, Int, Int) = (digits / 10_000, digits / 100 % 100, digits % 100)
+        guard text[7] == text[4], year > 0, month >= 1, month <= 12, day >= 1,
+            day <= Calendar.daysInMonth(year: year, month: month)
+        else { return nil }
+        return Int32(Calendar.days(year: year, month: month, day: day))
     }
 
     // MARK: Binary

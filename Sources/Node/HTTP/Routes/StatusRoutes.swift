@@ -68,6 +68,7 @@ struct StatusRoutes {
             "snapshot_failing", "1 if this node could not write a snapshot, and none was made since.",
             await coordinator.snapshotsFail ? 1 : 0)
         certificates?.append(to: &metrics)
+        metrics.gauge("postgres_sessions", "Open sessions of PostgreSQL's clients.", sessions.connected.all.count)
         requests.append(to: &metrics)
         queries.append(to: &metrics, running: sessions.running.count)
         if let link, let figures = await coordinator.clusterFigures() {
