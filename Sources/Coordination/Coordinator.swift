@@ -18,6 +18,7 @@ package import Logging
     nonisolated let served: Served
     let ticks: Ticks
     let appends: Appends
+    nonisolated let turns: Turns
     let readers: SnapshotHolds
     let snapshots: Snapshots
     let sources: Sources
@@ -53,6 +54,7 @@ package import Logging
         served = Served(context, control: control, seat: seat, generation: generation)
         ticks = Ticks(context, control: control, generation: generation, served: served)
         appends = Appends(context, control: control, served: served, generation: generation)
+        turns = Turns(context, control: control, seat: seat, served: served)
         readers = SnapshotHolds(context, control: control)
         snapshots = Snapshots(
             context, control: control, seat: seat, generation: generation, served: served, holds: readers)
@@ -353,7 +355,7 @@ package import Logging
     /// Makes the actor that answers the calls of other nodes.
     package nonisolated func memberPort(in system: ClusterActorSystem) -> MemberPort {
         MemberPort(
-            current: generation, generations: generations, changes: changes, reports: reports, actorSystem: system)
+            current: generation, generations: generations, changes: changes, reports: reports, turns: turns, actorSystem: system)
     }
 
     /// The cluster's id. The first node creates it together with the log. Call this before ``run()``.

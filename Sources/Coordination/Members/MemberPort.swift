@@ -17,16 +17,18 @@ package distributed actor MemberPort {
     private let generations: Generations
     private let changes: CatalogChanges
     private let reports: Reports
+    private let turns: Turns
 
     init(
         current: CurrentGeneration, generations: Generations, changes: CatalogChanges, reports: Reports,
-        actorSystem: ClusterActorSystem
+        turns: Turns, actorSystem: ClusterActorSystem
     ) {
         self.actorSystem = actorSystem
         self.current = current
         self.generations = generations
         self.changes = changes
         self.reports = reports
+        self.turns = turns
     }
 
     /// Every method, by its name on the wire.
@@ -52,6 +54,7 @@ package distributed actor MemberPort {
         await table.method("member.status", of: Self.self) { _ = try await $0.status() }
         await table.method("member.report", of: Self.self) { _ = try await $0.report() }
         await table.method("member.understands", of: Self.self) { _ = try await $0.understands("") }
+        await table.method("member.write", of: Self.self) { _ = try await $0.write(.isOpen(holder: 0)) }
         table.error("coordination", CoordinationError.self)
         return table
     }
@@ -94,6 +97,12 @@ package distributed actor MemberPort {
     /// Decides a change of the catalog. This node must be the driver.
     package distributed func change(_ request: DriverRequest) async throws -> ChangeAnswer {
         try await changes.answer(request)
+    }
+
+    /// Does something for a transaction of the caller.
+    package distributed func write(_ request: WriteRequest) async throws -> WriteAnswer {
+        guard let caller: NodeID = ClusterActorSystem.caller else { return .no }
+        return try await turns.answer(request, from: caller)
     }
 
     package distributed func status() async -> PipelineStatus { await reports.pipeline() }

@@ -64,7 +64,7 @@ package struct AppendRequest: Sendable {
         }
     }
 
-    private func note(_ frontier: Frontier, _ count: Int, of topic: String, start: Int64) {
+    func note(_ frontier: Frontier, _ count: Int, of topic: String, start: Int64) {
         records[topic, default: 0] += Int64(count)
         let isCovered = served.serving?.frontier.covers(frontier) == true
         served.throughput.appended(frontier, start: start, isCovered: isCovered)
@@ -128,7 +128,7 @@ package struct AppendRequest: Sendable {
     }
 
     /// Where an append goes. The actor decides this at once.
-    private struct AppendTarget: Sendable {
+    struct AppendTarget: Sendable {
         var writer: any LogWriter
         var partitionCount: Int
         /// The table whose key decides the partition. nil if the partition is fixed.
@@ -138,12 +138,13 @@ package struct AppendRequest: Sendable {
         /// Whether requests without an origin go to one partition after the other.
         var spreads: Bool = false
 
-        func place(_ records: RecordSet) -> PlacedRecords {
+        /// `first` is the place of the first record in its append.
+        func place(_ records: RecordSet, from first: Int = 0) -> PlacedRecords {
             let hasOrigins: Bool = requests.contains { $0.origin != nil }
             let records: RecordSet =
                 hasOrigins
                 ? records.marked(only: requests.flatMap { repeatElement($0.origin, count: $0.count) }) : records
-            if let keyed { return KeyPlacement(keyed, partitionCount: partitionCount).place(records) }
+            if let keyed { return KeyPlacement(keyed, partitionCount: partitionCount).place(records, from: first) }
             guard spreads || hasOrigins else { return PlacedRecords(records, partition: partition) }
             var next: Int = partition
             let partitions: [Int] = requests.flatMap { request in
@@ -155,7 +156,7 @@ package struct AppendRequest: Sendable {
         }
     }
 
-    private func target(_ name: String, _ requests: [AppendRequest]) throws(CoordinationError) -> AppendTarget {
+    func target(_ name: String, _ requests: [AppendRequest]) throws(CoordinationError) -> AppendTarget {
         try served.check()
         let topic = try writableTopic(name)
         guard let writer else { preconditionFailure("the node is ready before the writer is open") }

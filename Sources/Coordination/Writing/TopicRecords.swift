@@ -1,0 +1,135 @@
+internal import Actors
+internal import Dataflow
+package import Log
+
+/// The records that a transaction has for one topic, in order. All but the last few are compressed.
+package struct TopicRecords: Sendable {
+    package private(set) var packed: [PackedRecords] = []
+    package private(set) var rest: RecordSet = RecordSet()
+    package private(set) var count: Int = 0
+    private var packedBytes: Int = 0
+
+    /// About how many bytes of records are compressed together.
+    package static let partBytes: Int = 1 << 20
+
+    package init() {}
+
+    package var byteCount: Int { packedBytes + rest.bytes.count + 8 * rest.count }
+
+    package mutating func append(_ records: RecordSet) {
+        if rest.count == 0 { rest = records } else { rest.append(contentsOf: records) }
+        count += records.count
+        if rest.bytes.count >= Self.partBytes { packRest() }
+    }
+
+    package mutating func append(_ records: PackedRecords) {
+        packRest()
+        packed.append(records)
+        (count, packedBytes) = (count + records.count, packedBytes + records.byteCount)
+    }
+
+    private mutating func packRest() {
+        guard rest.count > 0 else { return }
+        packed.append(PackedRecords(exchange(&rest, with: RecordSet())))
+        packedBytes += packed[packed.count - 1].byteCount
+    }
+
+    /// Calls `body` with the records from the `first` on, in parts.
+    package func forEachPart(from first: Int = 0, _ body: (RecordSet) -> Void) throws(CoordinationError) {
+        var start: Int = 0
+        for place in 0...packed.count {
+            let end: Int = start + (place < packed.count ? packed[place].count : rest.count)
+            defer { start = end }
+            guard end > max(first, start) else { continue }
+            let records: RecordSet = place < packed.count ? try Self.unpack(packed[place]) : rest
+            let batch: RecordBatch = RecordBatch(firstOffset: Int64(start), appendTime: 0, records: records)
+            if let part: RecordBatch = batch.slice(Int64(first)..<Int64(end)) { body(part.records) }
+        }
+    }
+
+    fileprivate static func unpack(_ packed: PackedRecords) throws(CoordinationError) -> RecordSet {
+        do throws(LogError) { return try packed.unpacked() } catch { throw CoordinationError(error) }
+    }
+
+    /// The appends that bring the records to their partitions. Parts are sorted by key on several threads.
+    fileprivate func appends(
+        to topic: String, _ target: Appends.AppendTarget
+    ) async throws(CoordinationError) -> [PartitionAppend] {
+        let last: [PartitionAppend] =
+            rest.count == 0 ? [] : target.place(rest, from: count - rest.count).appends(to: topic)
+        guard target.keyed != nil, !packed.isEmpty else {
+            return packed.map { PartitionAppend(partition: TopicPartition(topic, target.partition), packed: $0) } + last
+        }
+        typealias Placed = Result<[PartitionAppend], CoordinationError>
+        let placed: [Placed] = await withTaskGroup(of: (Int, Placed).self) { group in
+            var first: Int = 0
+            for (number, part) in packed.enumerated() {
+                group.addTask(priority: .low) { [first] in
+                    do throws(CoordinationError) {
+                        let appends: [PartitionAppend] =
+                            target.place(try Self.unpack(part), from: first).appends(to: topic)
+                        return (
+                            number,
+                            .success(appends.map { PartitionAppend(partition: $0.partition, packed: PackedRecords($0.records)) })
+                        )
+                    } catch { return (number, .failure(error)) }
+                }
+                first += part.count
+            }
+            var placed: [Placed] = Array(repeating: .success([]), count: packed.count)
+            for await (number, result) in group { placed[number] = result }
+            return placed
+        }
+        var appends: [PartitionAppend] = []
+        for result in placed { appends += try result.get() }
+        return appends + last
+    }
+}
+
+extension Coordinator {
+    /// Appends to several topics, all or nothing. With turns, the append counts only if they still hold, and ends them.
+    ///
+    /// - Parameter judge: gets each part of the topics in which records can be late, and where it is.
+    /// - Throws: as ``append(topic:records:requests:idempotency:)`` does, and `conflict` if a turn was lost.
+    @concurrent package nonisolated func append(
+        _ writes: [String: TopicRecords], in turn: Turn?, judge: (_ topic: String, RecordSet, AppendReceipt) -> Void
+    ) async throws(CoordinationError) -> Frontier {
+        let start: Int64 = MonotonicClock.nanoseconds
+        var all: [PartitionAppend] = []
+        var topics: [(name: String, records: TopicRecords, target: Appends.AppendTarget, first: Int)] = []
+        for (name, records) in writes.sorted(by: { $0.key < $1.key }) where records.count > 0 {
+            let target: Appends.AppendTarget = try await appends.target(name, [])
+            topics.append((name, records, target, all.count))
+            all += try await records.appends(to: name, target)
+        }
+        guard let writer: any LogWriter = topics.first?.target.writer else { return Frontier() }
+        let result: AppendResult
+        if let turn, !turn.isEmpty {
+            result = try await turn.commit(all)
+        } else {
+            do throws(LogError) {
+                result = try await writer.append(all, idempotency: nil)
+            } catch {
+                throw error.code == .topicUnknown
+                    ? CoordinationError(.topicUnknown, error.message) : CoordinationError(error)
+            }
+        }
+        let frontier: Frontier = result.frontier(of: all)
+        for (name, records, target, first) in topics {
+            await appends.note(frontier, records.count, of: name, start: start)
+            guard await tables(of: name).contains(where: { $0.lateTime != nil }) else { continue }
+            var next: Int = first
+            try records.forEachPart { part in
+                let placed: PlacedRecords = target.place(part)
+                let own: Range<Int> = next..<next + placed.sets.count
+                next = own.upperBound
+                let places: AppendResult = AppendResult(
+                    firstOffsets: Array(result.firstOffsets[own]), appendTime: result.appendTime,
+                    runs: result.runs.isEmpty ? [] : Array(result.runs[own]))
+                let locations: [AppendReceipt.Location] = RecordPlaces(placed, places).locations
+                judge(name, part, AppendReceipt(topic: name, locations: locations, appendTime: result.appendTime))
+            }
+        }
+        return frontier
+    }
+}

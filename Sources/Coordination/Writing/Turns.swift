@@ -1,0 +1,280 @@
+internal import Actors
+internal import Cluster
+package import Dataflow
+package import Log
+internal import Synchronization
+
+/// One transaction's right to change topics while no other does. It ends at the latest with its last reference.
+package final class Turn: Sendable {
+    package enum Outcome: Sendable {
+        /// The frontier covers all that earlier transactions have written to the topic.
+        case taken(Frontier)
+        case busy, deadlock
+    }
+
+    fileprivate struct State {
+        var tickets: WriteRequest.Tickets = [:]
+        /// Whom it has asked last. nil for this node.
+        var keeper: NodeID?
+        var isOpen: Bool = false
+    }
+
+    fileprivate let number: UInt64 = .random(in: .min ... .max)
+    fileprivate let state: Mutex<State> = Mutex(State())
+    private let turns: Turns
+
+    package init(_ coordinator: Coordinator) { turns = coordinator.turns }
+
+    deinit {
+        let (turns, number, state): (Turns, UInt64, State) = (turns, number, state.withLock { $0 })
+        if state.isOpen { Task { await turns.release(number, at: state.keeper) } }
+    }
+
+    package func has(_ topic: String) -> Bool { state.withLock { $0.tickets[topic] != nil } }
+
+    var isEmpty: Bool { state.withLock { $0.tickets.isEmpty } }
+
+    /// Waits until the deadline for the topic's turn, or not at all without `waits`.
+    ///
+    /// - Throws: `conflict` if the turns that it had are lost, `refused` if the driver's build knows no turns.
+    package func take(
+        _ topic: String, waits: Bool, until deadline: ContinuousClock.Instant
+    ) async throws(CoordinationError) -> Outcome {
+        try await turns.take(topic, for: self, since: waits ? WallClock.microseconds : nil, until: deadline)
+    }
+
+    /// Appends through the keeper, which then ends all these turns.
+    func commit(_ appends: [PartitionAppend]) async throws(CoordinationError) -> AppendResult {
+        let result: AppendResult = try await turns.commit(appends, number, state.withLock { $0 })
+        await turns.forget(number)
+        state.withLock { $0 = State() }
+        return result
+    }
+
+    /// Returns when others can take the turns.
+    package func release() async {
+        let ended: State = state.withLock { exchange(&$0, with: State()) }
+        if ended.isOpen { await turns.release(number, at: ended.keeper) }
+    }
+}
+
+/// Asks the driver for what this node's transactions need, and answers such requests of other nodes.
+@NodeActor final class Turns {
+    private let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private let served: Served
+    private let keeper: TurnKeeper
+    private let numbering: Numbering
+    /// This node's transactions that have asked for a turn.
+    private var open: Set<UInt64> = []
+
+    /// Opening a writer of Kafka may take this long. A call to a node that is removed ends at once.
+    private static let askLimit: Duration = .seconds(30)
+    private static let retryTime: Duration = .milliseconds(50)
+    /// How long one request waits for a frontier.
+    private static let reachTime: Duration = .milliseconds(250)
+    /// About how many bytes one message brings. Others share its connection.
+    private static let messageBytes: Int = 2 << 20
+
+    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat, served: Served) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.served = served
+        keeper = TurnKeeper(context, control: control, seat: seat)
+        numbering = Numbering(context, control: control, keeper: keeper)
+    }
+
+    // MARK: Answers
+
+    /// - Parameter caller: nil for this node.
+    func answer(_ request: WriteRequest, from caller: NodeID?) async throws(CoordinationError) -> WriteAnswer {
+        func holder(_ number: UInt64) -> TurnKeeper.Holder { TurnKeeper.Holder(node: caller, number: number) }
+        func appends(_ parts: [WriteRequest.Part]) -> [PartitionAppend] {
+            parts.map { PartitionAppend(partition: $0.partition, packed: $0.records) }
+        }
+        switch request {
+        case .take(let number, let topic, let held, let since):
+            return try await keeper.take(topic, for: holder(number), held: held, since: since)
+        case .stage(let number, let held, let parts): try keeper.stage(appends(parts), for: holder(number), held: held)
+        case .commit(let number, let held, let parts, let count):
+            return .appended(result: try await keeper.commit(appends(parts), count: count, for: holder(number), held: held))
+        case .release(let number): keeper.release(holder(number))
+        case .draw(let draw): return try await numbering.draw(draw).map { .drawn(first: $0) } ?? .no
+        case .isOpen(let number): return open.contains(number) ? .yes : .no
+        case .reach(let frontier, let version, let relations):
+            return try await reach(Frontier(token: frontier) ?? Frontier(), version, relations) ? .yes : .no
+        }
+        return .yes
+    }
+
+    private func reach(
+        _ frontier: Frontier, _ version: Int64, _ relations: [RelationID]
+    ) async throws(CoordinationError) -> Bool {
+        if control.state.version < version { try await control.readOn() }
+        // It catches up before it answers any query.
+        guard served.isServing else { return true }
+        // No epoch reads the topic of a table that was dropped.
+        let read: Frontier = Frontier(frontier.offsets.filter { control.state.topics[$0.key.topic] != nil })
+        guard await served.gate.wait(for: read, atMost: Self.reachTime) else { return false }
+        return relations.allSatisfy { control.state.catalog[$0] == nil || served.serving?.isActive($0) == true }
+    }
+
+    // MARK: Requests
+
+    /// nil for this node.
+    private func driver() throws(CoordinationError) -> NodeID? {
+        if keeper.isDriver { return nil }
+        guard let driver: NodeID = seat.gate?.driver else { throw served.catchingUp }
+        return driver
+    }
+
+    private func ask(
+        _ node: NodeID?, _ request: WriteRequest, within limit: Duration? = nil,
+        unanswered: CoordinationError.Code = .superseded
+    ) async throws(CoordinationError) -> WriteAnswer {
+        guard let node, let cluster: ClusterSeat = context.cluster else { return try await answer(request, from: nil) }
+        return try await cluster.actors.callPort(of: node, within: limit ?? Self.askLimit, unanswered: unanswered) {
+            do {
+                return try await $0.write(request)
+            } catch let error as CallError where error.code == .unknownMethod {
+                throw CoordinationError(
+                    .refused, "\(node) runs a build that cannot do this statement: upgrade that node first")
+            }
+        }
+    }
+
+    /// Waits a little if another driver may soon be there. Otherwise it throws the error.
+    private func retry(after error: CoordinationError, until end: ContinuousClock.Instant) async throws(CoordinationError) {
+        guard error.code == .superseded || error.code == .notReady else { throw error }
+        guard .now < end else { throw CoordinationError(.notReady, "the cluster is recovering: \(error.message)") }
+        try await context.pause(Self.retryTime)
+    }
+
+    fileprivate func take(
+        _ topic: String, for turn: Turn, since: Int64?, until deadline: ContinuousClock.Instant
+    ) async throws(CoordinationError) -> Turn.Outcome {
+        try served.check()
+        open.insert(turn.number)
+        while true {
+            var state: Turn.State = turn.state.withLock { $0 }
+            do throws(CoordinationError) {
+                if state.tickets.isEmpty { state.keeper = try driver() }
+                state.isOpen = true
+                turn.state.withLock { [state] in $0 = state }
+                switch try await ask(
+                    state.keeper, .take(holder: turn.number, topic: topic, held: state.tickets, since: since))
+                {
+                case .granted(let ticket, let token):
+                    guard let frontier: Frontier = Frontier(token: token) else { throw TurnKeeper.lost }
+                    turn.state.withLock { $0.tickets[topic] = ticket }
+                    return .taken(frontier)
+                case .deadlock: return .deadlock
+                default: if since == nil || .now >= deadline || Task.isCancelled { return .busy }
+                }
+            } catch {
+                if !state.tickets.isEmpty, error.code == .superseded { throw TurnKeeper.lost }
+                try await retry(after: error, until: deadline)
+            }
+        }
+    }
+
+    fileprivate func commit(
+        _ appends: [PartitionAppend], _ number: UInt64, _ turn: Turn.State
+    ) async throws(CoordinationError) -> AppendResult {
+        guard let node: NodeID = turn.keeper else {
+            let holder: TurnKeeper.Holder = TurnKeeper.Holder(node: nil, number: number)
+            return try await keeper.commit(appends, count: appends.count, for: holder, held: turn.tickets)
+        }
+        var (parts, bytes): ([WriteRequest.Part], Int) = ([], 0)
+        for append in appends {
+            if bytes >= Self.messageBytes {
+                do throws(CoordinationError) {
+                    _ = try await ask(node, .stage(holder: number, held: turn.tickets, parts: parts))
+                } catch { throw error.code == .superseded ? TurnKeeper.lost : error }
+                (parts, bytes) = ([], 0)
+            }
+            parts.append(await Self.part(append))
+            bytes += parts[parts.count - 1].records.byteCount
+        }
+        guard control.state.cluster.isCurrent(node) else { throw TurnKeeper.lost }
+        let answer: WriteAnswer = try await ask(
+            node, .commit(holder: number, held: turn.tickets, parts: parts, count: appends.count),
+            within: context.configuration.changeLimit, unanswered: .indefinite)
+        guard case .appended(let result) = answer, result.firstOffsets.count == appends.count else {
+            throw CoordinationError(.indefinite, "\(node) has not said where the records are")
+        }
+        return result
+    }
+
+    @concurrent private nonisolated static func part(_ append: PartitionAppend) async -> WriteRequest.Part {
+        WriteRequest.Part(partition: append.partition, records: append.packed ?? PackedRecords(append.records))
+    }
+
+    fileprivate func forget(_ number: UInt64) { open.remove(number) }
+
+    fileprivate func release(_ number: UInt64, at node: NodeID?) async {
+        forget(number)
+        do throws(CoordinationError) {
+            _ = try await ask(node, .release(holder: number), within: .seconds(1))
+        } catch {
+            // The keeper asks for the transaction as soon as another one waits.
+            return
+        }
+    }
+
+    fileprivate func draw(_ draw: NumberDraw, until end: ContinuousClock.Instant) async throws(CoordinationError) -> Int64? {
+        try served.check()
+        while true {
+            do throws(CoordinationError) {
+                guard case .drawn(let first) = try await ask(try driver(), .draw(draw: draw)) else { return nil }
+                return first
+            } catch { try await retry(after: error, until: end) }
+        }
+    }
+
+    fileprivate func spread(_ frontier: Frontier, _ created: [RelationID], until end: ContinuousClock.Instant) async -> Bool {
+        let request: WriteRequest = .reach(
+            frontier: frontier.token, version: control.state.version,
+            relations: created.filter { served.serving?.isActive($0) == true })
+        let others: [NodeID] = control.state.cluster.lives.map(\.node).filter { $0 != seat.own }
+        guard context.cluster != nil, !others.isEmpty else { return await hasReached(nil, request, until: end) }
+        return await withTaskGroup(of: Bool.self) { group in
+            group.addTask { await self.hasReached(nil, request, until: end) }
+            for node in others { group.addTask { await self.hasReached(node, request, until: end) } }
+            var haveAll: Bool = true
+            for await hasReached in group where !hasReached { haveAll = false }
+            return haveAll
+        }
+    }
+
+    private func hasReached(_ node: NodeID?, _ request: WriteRequest, until end: ContinuousClock.Instant) async -> Bool {
+        // A node that was removed has lost its lease, and answers no queries.
+        while node.map({ control.state.cluster.isCurrent($0) }) ?? true {
+            var pause: Duration = .milliseconds(2)
+            do throws(CoordinationError) {
+                if case .yes = try await ask(node, request, within: .seconds(2)) { return true }
+            } catch {
+                if error.code == .refused { return true }
+                pause = Self.retryTime
+            }
+            guard .now < end else { return false }
+            do throws(CoordinationError) { try await context.pause(pause) } catch { return false }
+        }
+        return true
+    }
+}
+
+extension Coordinator {
+    /// The first of a column's next numbers. nil if none was drawn before, and the request has no start.
+    package func draw(_ draw: NumberDraw, until end: ContinuousClock.Instant) async throws(CoordinationError) -> Int64? {
+        try await turns.draw(draw, until: end)
+    }
+
+    /// Waits until queries on all nodes see the frontier, the catalog that this node knows, and the rows of the
+    /// `created` relations. Returns false if that takes too long.
+    package func spread(_ frontier: Frontier, created: [RelationID], until end: ContinuousClock.Instant) async -> Bool {
+        await turns.spread(frontier, created, until: end)
+    }
+}
