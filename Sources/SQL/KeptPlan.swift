@@ -44,6 +44,8 @@ extension BoundStatement {
     package func given(_ values: [Datum]) -> BoundStatement? {
         switch self {
         case .query(let plan, let relations): return .query(plan.given(values), relations: relations)
+        case .write(let plan):
+            return values.isEmpty ? self : .write(plan.mapping { $0.given(values) } plans: { $0.given(values) })
         default: return nil
         }
     }
@@ -57,6 +59,7 @@ extension ParsedStatement {
     private static func isPlanned(_ syntax: StatementSyntax) -> Bool {
         switch syntax {
         case .createTable, .createView, .drop, .show, .session, .own: false
+        case .write(.create), .write(.truncate): false
         case .explain(let inner, _): isPlanned(inner)
         default: true
         }

@@ -33,7 +33,8 @@ package struct ParsedStatement: Sendable {
         }
     }
 
-    package var isInsert: Bool { if case .insert = syntax { true } else { false } }
+    /// Whether it changes rows.
+    package var isWrite: Bool { if case .write = syntax { true } else { false } }
 
     /// The name in a SHOW statement.
     package var shownName: String? {
@@ -55,7 +56,7 @@ package enum BoundStatement: Sendable {
     case action(any StatementAction)
     /// The relations to scan are sorted.
     case query(QueryPlan, relations: [RelationID])
-    case insert(InsertPlan)
+    case write(WritePlan)
     /// The lines of a plan.
     case explain([String])
     /// A query to run, and the lines of its plan. What its operators did is added to them.
@@ -117,11 +118,10 @@ package enum SQLCompiler {
     ///
     /// - Parameters:
     /// - connectors: the connectors for tables and sinks. Queries need none.
-    /// - clock: the value of now() in an INSERT, in microseconds since 1970.
     package static func bind(
-        _ statement: ParsedStatement, catalog: Catalog, connectors: [ConnectorDescription] = [], clock: Int64 = 0
+        _ statement: ParsedStatement, catalog: Catalog, connectors: [ConnectorDescription] = []
     ) throws(SQLError) -> BoundStatement {
-        let binder = StatementBinder(catalog: catalog, connectors: connectors, text: statement.text, clock: clock)
+        let binder = StatementBinder(catalog: catalog, connectors: connectors, text: statement.text)
         do throws(Failure) {
             func bind() throws(Failure) -> BoundStatement {
                 try statement.binding { () throws(Failure) in try binder.bind(statement.syntax) }

@@ -43,12 +43,6 @@ struct Platform: Sendable {
         return try await Action.run(action, context, await catalog().0, isInTransaction: isInTransaction)
     }
 
-    func append(_ records: RecordSet, to topic: String) async throws(SessionError) -> AppendReceipt {
-        do throws(CoordinationError) {
-            return try await coordinator.append(topic: topic, records: records)
-        } catch { throw SessionError(error) }
-    }
-
     /// How often a read checks whether its query was cancelled.
     private static let watchInterval = Duration.milliseconds(250)
 

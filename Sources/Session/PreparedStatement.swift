@@ -39,6 +39,7 @@ extension BoundStatement {
         case .query(let plan, _): plan.columns
         case .explain, .analyze: SQLSession.explanation([]).rows?.columns
         case .show(let shown): shown.columns
+        case .write(let plan): plan.columns
         case .action(let action): (action as? Action)?.columns
         default: nil
         }

@@ -9,7 +9,8 @@ extension SQLSession {
     func executeAtOnce(
         _ statements: ArraySlice<ParsedStatement>, _ first: ParsedStatement
     ) async throws(SessionError) -> [StatementResult] {
-        if first.isQuery || first.isInsert { return [try await answer(first)] }
+        if first.isQuery { return [try await answer(first)] }
+        if first.isWrite { return [try await writeAtOnce(first)] }
         for _ in 0..<Self.conflictsMax {
             let (catalog, version) = await platform.catalog()
             let bound = try await bind(first, catalog)
@@ -46,16 +47,10 @@ extension SQLSession {
             // Changing the catalog copies it, and only later statements need that.
             if !others.isEmpty { catalog.apply(deployment) }
             deployments.append(deployment)
-            let notice = catalog.since(deployment.relation).map {
-                "\"\(deployment.relation.name)\" begins with the records after \(TextFormat.string(.timestamp($0))) UTC; older ones were deleted"
-            }
-            results.append(
-                StatementResult(
-                    .created(deployment.relation.kind),
-                    notice: notice ?? deployment.notice ?? deployment.relation.sinkNotice))
+            results.append(StatementResult(.created(deployment.relation.kind), notice: catalog.notice(of: deployment)))
         }
         add(first)
-        others: for statement in others.prefix(while: { $0.command == nil }) {
+        others: for statement in others.prefix(while: { $0.command == nil && !$0.isWrite }) {
             switch try await bind(statement, catalog) {
             // The statements wait together, or return at once together.
             case .create(let deployment, _) where deployment.isBackground == first.isBackground: add(deployment)

@@ -21,7 +21,7 @@ extension SQLSession {
             bound = try await plan(statement, catalog.limited(to: rights))
         } catch {
             guard error.code == .insufficientPrivilege else { throw error }
-            let action: String = statement.isQuery ? "query" : statement.isInsert ? "insert" : "statement"
+            let action: String = statement.isQuery ? "query" : statement.isWrite ? statement.words(1).first ?? "copy" : "statement"
             throw await platform.caller.refused(error, rights, action)
         }
         let (permitted, demands): (BoundStatement, [Demand]) = try await platform.caller.permit(bound, rights, catalog)
@@ -39,8 +39,7 @@ extension SQLSession {
         let catalog: Catalog = settings.applied(to: catalog).with(SystemTable.objects)
         return try await compile(bytes: statement.isPlain ? nil : statement.text.utf8.count) { () throws(SQLError) in
             try SQLCompiler.bind(
-                statement, catalog: catalog, connectors: connectors,
-                clock: WallClock.microseconds)
+                statement, catalog: catalog, connectors: connectors)
         }
     }
 

@@ -146,7 +146,7 @@ extension SQLSession {
     private static let anyText: ColumnSchema = ColumnSchema(name: "", type: .text)
 
     private func catalogForDescribing() async -> Catalog {
-        if let own: Catalog = transaction?.work.catalog { return own }
+        if let own: Catalog = transaction?.work.catalogForRows { return own }
         return await platform.catalogForQueries()
     }
 

@@ -6,7 +6,7 @@ internal import SQL
 
 /// Statements that read rows.
 extension SQLSession {
-    /// Runs a query or an INSERT, with the names that have taken effect. If a relation goes between binding and reading, its name may stand for another one by then.
+    /// Runs a query with the names that have taken effect. If a relation goes between binding and reading, its name may stand for another one by then.
     func answer(_ query: ParsedStatement) async throws(SessionError) -> StatementResult {
         let end: ContinuousClock.Instant = min(deadline, .now + Self.switchLimit)
         while true {

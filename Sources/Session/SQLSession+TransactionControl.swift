@@ -1,3 +1,4 @@
+internal import Coordination
 internal import Dataflow
 internal import SQL
 
@@ -33,6 +34,8 @@ extension SQLSession {
         guard let transaction else { return }
         if transaction.isImplicit { return close(transaction, isCommitted: false) }
         transaction.isFailed = true
+        // It can never commit, so nobody need wait for it.
+        if transaction.savepoints.isEmpty { (transaction.turn, transaction.ownTables) = (nil, [:]) }
     }
 
     /// Rolls back what is open. Call it when the client has gone.
@@ -88,6 +91,7 @@ extension SQLSession {
             let savepoint: Transaction.Savepoint = open.savepoints[place]
             open.savepoints.removeSubrange((place + 1)...)
             (open.work, open.isReadOnly, open.isFailed) = (savepoint.work, savepoint.isReadOnly, false)
+            open.ownTables = [:]
             while open.endings.count > savepoint.endingCount { open.endings.removeLast()(self, false) }
             return StatementResult(.session("ROLLBACK"))
         case .set(let modes):
@@ -145,14 +149,15 @@ extension SQLSession {
     func end(_ ended: Transaction, commits: Bool) async throws(SessionError) -> StatementResult {
         var isCommitted: Bool = false
         defer { close(ended, isCommitted: isCommitted) }
-        guard commits, !ended.isFailed else { return StatementResult(.session("ROLLBACK")) }
-        let result: StatementResult = try await commit(ended)
-        isCommitted = true
+        let keeps: Bool = commits && !ended.isFailed
+        let result: StatementResult = keeps ? try await commit(ended) : StatementResult(.session("ROLLBACK"))
+        isCommitted = keeps
+        await ended.turn?.release()
         return result
     }
 
     private func close(_ ended: Transaction, isCommitted: Bool) {
-        transaction = nil
+        (transaction, ended.turn) = (nil, nil)
         while let ending: Transaction.Ending = ended.endings.popLast() { ending(self, isCommitted) }
     }
 }

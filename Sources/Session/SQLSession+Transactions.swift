@@ -11,61 +11,73 @@ extension SQLSession {
         _ statement: ParsedStatement, in open: Transaction
     ) async throws(SessionError) -> StatementResult {
         open.hasBegunWork = true
-        var transaction: TransactionWork = open.work
-        defer { open.work = transaction }
-        if statement.isQuery, transaction.isEmpty { return try await answer(statement) }
-        let (newest, version) = await platform.catalog()
-        let catalog = transaction.catalog ?? newest
-        let bound = try await bind(statement, catalog)
+        if statement.isQuery, open.work.catalog == nil { return try await answer(statement) }
+        let (newest, version): (Catalog, Int64) = await platform.catalog()
+        let catalog: Catalog =
+            statement.isQuery || statement.isWrite ? await catalogForRows() : open.work.catalog ?? newest
+        let bound: BoundStatement = try await bind(statement, catalog)
+        if let operations: [CatalogOperation] = bound.operations {
+            try refuseIfReadOnly(statement.words(2).joined(separator: " ").uppercased(), in: open)
+            // CREATE TABLE AS has seen the materialized views of this transaction as inlined ones.
+            open.work.add(operations, of: statement, settings, open.work.catalog ?? newest, version)
+        }
         switch bound {
         case .create(let deployment, _):
-            try transaction.add([.create(deployment)], catalog, version)
-            return StatementResult(.created(deployment.relation.kind))
-        case .drop(let ids):
-            try transaction.add([.drop(ids)], catalog, version)
-            return StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))
-        case .change(let operations, let tag):
-            try transaction.add(operations, catalog, version)
-            return StatementResult(.session(tag), notice: operations.resyncNotice)
-        case .insert(let plan):
-            let (records, schema) = try Self.records(plan, catalog)
-            try transaction.append(records, to: schema.topic)
-            return Self.inserted(Verdict(records, tables: [schema], appendTime: WallClock.microseconds))
+            return StatementResult(.created(deployment.relation.kind), notice: catalog.notice(of: deployment))
+        case .drop(let ids): return StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))
+        case .change(let operations, let tag): return StatementResult(.session(tag), notice: operations.notice)
+        case .write(let plan): return try await write(plan, in: open)
         case .action(let action):
-            return try await platform.run(action, version, isInTransaction: !open.isImplicit || !transaction.isEmpty)
-        case .query, .analyze:
-            // Such a query would have to see the transaction's own changes, which do not exist before the COMMIT.
-            guard transaction.isEmpty else {
-                throw SessionError(
-                    .statement, .featureNotSupported, "a query after a change in the same transaction is not supported",
-                    hint: "COMMIT first. The query then sees the change.")
-            }
-            return try await execute(bound, catalog)
-        case .nothing, .explain, .show: return try await execute(bound, catalog)
+            return try await platform.run(action, version, isInTransaction: !open.isImplicit || !open.work.isEmpty)
+        default: return try await execute(bound, catalog)
         }
     }
 
-    func commit(_ ended: Transaction) async throws(SessionError) -> StatementResult {
-        let transaction: TransactionWork = ended.work
-        guard !transaction.isEmpty else { return StatementResult(.session("COMMIT")) }
-        let rights: Rights? = try await platform.caller.rights()
-        for (demands, catalog) in ended.needed {
-            try await platform.caller.require(demands, rights, in: catalog, for: "commit")
-        }
-        var result = StatementResult(.session("COMMIT"))
-        switch transaction.change {
-        case .none: break
-        case .catalog(let operations): try await platform.change(operations, after: transaction.version)
-        case .append(let records, let topic):
-            let receipt = try await platform.append(records, to: topic)
-            seen = seen.merging(receipt.frontier)
-            result.frontier = receipt.frontier
-            // Each INSERT has told what else is wrong with its rows.
-            let tables: [TableSchema] = await platform.coordinator.tables(of: topic)
-            if tables.contains(where: { $0.lateTime != nil }) {
-                result.notice = verdict(on: records, receipt, tables: tables).lateWarning
-            }
-        }
+    /// The relations that queries and writes can name.
+    func catalogForRows() async -> Catalog {
+        if let own: Catalog = transaction?.work.catalogForRows { return own }
+        return await platform.catalogForQueries()
+    }
+
+    func refuseIfReadOnly(_ statement: String, in open: Transaction) throws(SessionError) {
+        guard open.isReadOnly else { return }
+        throw SessionError(
+            .statement, .readOnlySQLTransaction, "cannot execute \(statement) in a read-only transaction")
+    }
+
+    /// Runs a write outside of a transaction, as one of its own.
+    func writeAtOnce(_ statement: ParsedStatement) async throws(SessionError) -> StatementResult {
+        let own: Transaction = Transaction(settings.transactionModes, isImplicit: true)
+        transaction = own
+        var result: StatementResult = try await execute(statement, in: own)
+        let committed: StatementResult = try await end(own, commits: true)
+        if case .inserted(let count) = result.effect { result.effect = .inserted(count - own.lateCount) }
+        let notices: [String] = [result.notice, committed.notice].compactMap { $0 }
+        result.notice = notices.isEmpty ? nil : notices.joined(separator: " ")
+        result.frontier = committed.frontier ?? Frontier()
         return result
+    }
+}
+
+extension BoundStatement {
+    /// What it does to the catalog. nil for nothing.
+    var operations: [CatalogOperation]? {
+        switch self {
+        case .create(let deployment, _): [.create(deployment)]
+        case .drop(let ids): [.drop(ids)]
+        case .change(let operations, _): operations
+        case .write(let plan): plan.creation.map { [.create($0)] }
+        default: nil
+        }
+    }
+}
+
+extension Catalog {
+    /// What to tell the client who creates a relation.
+    func notice(of deployment: Deployment) -> String? {
+        let cut: String? = since(deployment.relation).map {
+            "\"\(deployment.relation.name)\" begins with the records after \(TextFormat.string(.timestamp($0))) UTC; older ones were deleted"
+        }
+        return cut ?? deployment.notice ?? deployment.relation.sinkNotice
     }
 }

@@ -58,6 +58,8 @@ package actor SQLSession {
     /// The statement that is running.
     var text = ""
     var transaction: Transaction?
+    /// The `COPY … FROM` that is under way.
+    var copying: (write: RunningWrite, rules: RowRules)?
     /// What `set_config` is asked to do in the running query.
     var configured: SettingChanges?
     /// Whether a statement outside of a transaction begins an implicit one.
@@ -159,17 +161,18 @@ package actor SQLSession {
 
     func execute(_ bound: BoundStatement, _ catalog: Catalog) async throws(SessionError) -> StatementResult {
         switch bound {
-        case .create, .drop, .change, .action: preconditionFailure("changes and actions were taken before")
+        case .create, .drop, .change, .write, .action: preconditionFailure("changes and actions were taken before")
         case .nothing(let notice): return StatementResult(.skipped, notice: notice)
-        case .insert(let plan): return try await insert(plan, catalog)
         case .query(let plan, let relations):
             let isLookUp =
                 relations.count == 1 && catalog[relations[0]]?.hasShards == true
                 && plan.findsRow(in: relations[0], key: catalog[relations[0]]?.key ?? [])
-            return try await query(plan, relations, isExplained: false, isLookUp: isLookUp).result
+            let own: [RelationID: OwnRows] = try await prepare(toRead: relations, for: plan)
+            return try await query(plan, relations, isExplained: false, isLookUp: isLookUp, own: own).result
         case .explain(let lines): return Self.explanation(lines)
         case .analyze(let plan, let relations, let lines):
-            let (answered, statistics) = try await query(plan, relations, isExplained: true)
+            let own: [RelationID: OwnRows] = try await prepare(toRead: relations, for: plan)
+            let (answered, statistics) = try await query(plan, relations, isExplained: true, own: own)
             var result = Self.explanation(
                 lines.options.rows(
                     PlanText.lines(lines.lines, statistics)

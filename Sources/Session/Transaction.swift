@@ -1,5 +1,6 @@
 internal import Coordination
 internal import Dataflow
+internal import Log
 internal import SQL
 
 /// A transaction of one session, from its beginning to its end.
@@ -23,6 +24,18 @@ final class Transaction {
     /// Whether a statement has read or written. From then on, the isolation level stays.
     var hasBegunWork: Bool = false
     var work: TransactionWork = TransactionWork()
+    /// Its right to change tables. nil until it asks for one.
+    var turn: Turn?
+    /// What it has found out from ``work``, by table.
+    var ownTables: [RelationID: OwnTable] = [:]
+    var room: MemoryBudget.Share?
+    /// The value of now() in its writes, in microseconds since 1970.
+    let clock: Int64 = WallClock.microseconds
+    var writeCount: Int32 = 0
+    /// What it has read, if it is SERIALIZABLE.
+    var read: Set<RelationID> = []
+    /// After the commit: how many of its rows are late.
+    var lateCount: Int = 0
     var savepoints: [Savepoint] = []
     /// The epoch that all its queries read, once the first has pinned it.
     var pin: PinnedEpoch?

@@ -1,61 +1,66 @@
+internal import Coordination
 internal import Dataflow
 internal import Log
+internal import SQL
 
-/// The changes of a transaction. They take effect together when it is committed.
-///
-/// The log can make only one kind of change at once: a change of the catalog, or an append to one topic. So a transaction
-/// has changes of one kind only.
+/// The changes of a transaction. They take effect when it is committed. A savepoint is a copy of this value.
 struct TransactionWork {
-    enum Change {
-        case none
-        case catalog([CatalogOperation])
-        case append(RecordSet, topic: String)
+    /// The rows that wait for one topic.
+    struct Rows {
+        var records: TopicRecords = TopicRecords()
+        /// The tables that statements have named.
+        var tables: Set<RelationID> = []
+        /// Whether the commit must have the topic's turn.
+        var needsTurn: Bool = false
     }
 
-    private(set) var change = Change.none
+    private(set) var operations: [CatalogOperation] = []
+    /// The statements that gave the operations. They are bound again if another change of the catalog comes first.
+    private(set) var definitions: [(statement: ParsedStatement, settings: SessionSettings)] = []
     /// The relations that its statements can name: those at its first change, as it has changed them.
     private(set) var catalog: Catalog?
     private(set) var version: Int64 = 0
+    private(set) var created: [RelationID: Deployment] = [:]
+    var topics: [String: Rows] = [:]
+    /// For tables that it has created or restarted, the next numbers of those columns that have given some.
+    var numbers: [RelationID: [String: Int64]] = [:]
+    /// Whether COMMIT waits until all sessions see the changes.
+    var awaitsReaders: Bool = false
 
-    var isEmpty: Bool {
-        if case .none = change { return true }
-        return false
-    }
+    var isEmpty: Bool { operations.isEmpty && topics.isEmpty }
 
-    mutating func add(_ operations: [CatalogOperation], _ catalog: Catalog, _ version: Int64) throws(SessionError) {
-        switch change {
-        case .none: (change, self.version) = (.catalog(operations), version)
-        case .catalog(let others): change = .catalog(others + operations)
-        case .append: throw Self.mixed
+    mutating func add(
+        _ added: [CatalogOperation], of statement: ParsedStatement, _ settings: SessionSettings, _ before: Catalog,
+        _ version: Int64
+    ) {
+        if catalog == nil { self.version = version }
+        var after: Catalog = before
+        for operation in added { after.apply(operation) }
+        catalog = after
+        operations += added
+        definitions.append((statement, settings))
+        for deployment in added.deployments {
+            created[deployment.relation.id] = deployment
+            if deployment.relation.schema != nil { numbers[deployment.relation.id] = [:] }
         }
-        var catalog = catalog
-        for operation in operations { catalog.apply(operation) }
-        self.catalog = catalog
-    }
-
-    mutating func append(_ records: RecordSet, to topic: String) throws(SessionError) {
-        switch change {
-        case .none: change = .append(records, topic: topic)
-        case .append(var others, topic):
-            // This drops the other reference, so that the collected rows are not copied for each statement.
-            change = .none
-            others.append(contentsOf: records)
-            guard others.bytes.count <= Self.bytesMax else {
-                throw SessionError(
-                    .statement, .programLimitExceeded,
-                    "the transaction's rows take more than \(Self.bytesMax >> 20) MiB")
-            }
-            change = .append(others, topic: topic)
-        case .catalog, .append: throw Self.mixed
+        for id in added.dropped {
+            (created[id], numbers[id]) = (nil, nil)
+            // The rows stay if another table shows them.
+            guard let topic: String = before[id]?.schema?.topic else { continue }
+            topics[topic]?.tables.remove(id)
+            if !after.ordered.contains(where: { before[$0.id]?.schema?.topic == topic }) { topics[topic] = nil }
         }
     }
 
-    /// The most bytes of records that may wait for the COMMIT.
-    private static let bytesMax = 64 << 20
-
-    private static let mixed = SessionError(
-        .statement, .featureNotSupported, "a transaction with changes of several kinds is not supported",
-        hint:
-            "COMMIT between them. One transaction can create, drop and rename relations, or insert rows into one topic."
-    )
+    /// The catalog for queries and writes. A materialized view has no rows before the commit, so it is inlined.
+    var catalogForRows: Catalog? {
+        guard var catalog: Catalog = catalog else { return nil }
+        for id in created.keys {
+            guard var view: Relation = catalog[id], view.kind == .materializedView else { continue }
+            view.kind = .view
+            view.bindings = view.bindings ?? Dictionary(view.dependencies.map { ($0.label, $0) }) { first, _ in first }
+            catalog.show(former: view)
+        }
+        return catalog
+    }
 }

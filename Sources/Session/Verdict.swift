@@ -56,8 +56,6 @@ package struct Verdict: Sendable {
 
     /// How many problems are listed. All of them are counted.
     package static let problemsMax = 100_000
-    /// How many records are decoded at once.
-    private static let batchMax = 4096
 
     package init(_ records: RecordSet, tables: [TableSchema], appendTime: Int64) {
         recordCount = records.count
@@ -83,31 +81,14 @@ package struct Verdict: Sendable {
         decoder.needs = schema.sourceColumns.map { _ in .nothing }
         var found: [Int64?] = Array(repeating: nil, count: table.lateTime == nil ? 0 : records.count)
         defer { if table.lateTime != nil { times.append((table, isFirst, found)) } }
-        records.lengths.withUnsafeBytes { lengths in
-            records.bytes.withUnsafeBytes { bytes in
-                guard let lengthBase = lengths.baseAddress else { return }
-                let base = bytes.baseAddress ?? lengthBase
-                var (first, position) = (0, 0)
-                while first < records.count {
-                    let next = min(first + Self.batchMax, records.count)
-                    let batch: SourceBatch = decoder.decode(
-                        RawRecords(
-                            bytes: base + position, lengths: lengthBase + first * 8, count: next - first,
-                            firstOffset: Int64(first), appendTime: appendTime)
-                    )
-                    add(batch.dead, isFirst: isFirst)
-                    if let column: Int = table.lateTime?.column {
-                        // The offset, which is the record's number, follows the partition.
-                        batch.rows.columns[table.columns.count + 1].withValues(as: Int64.self) { numbers in
-                            batch.rows.columns[column].withValues(as: Int64.self) { times in
-                                for row in 0..<batch.rows.count { found[Int(numbers[row])] = times[row] }
-                            }
-                        }
-                    }
-                    for length in records.lengths[first..<next] {
-                        position += Int(max(length.key, 0)) + Int(max(length.value, 0))
-                    }
-                    first = next
+        records.forEachBatch(from: 0, appendTime: appendTime) { raw in
+            let batch: SourceBatch = decoder.decode(raw)
+            add(batch.dead, isFirst: isFirst)
+            guard let column: Int = table.lateTime?.column else { return }
+            // The offset, which is the record's number, follows the partition.
+            batch.rows.columns[table.columns.count + 1].withValues(as: Int64.self) { numbers in
+                batch.rows.columns[column].withValues(as: Int64.self) { times in
+                    for row in 0..<batch.rows.count { found[Int(numbers[row])] = times[row] }
                 }
             }
         }
@@ -204,25 +185,30 @@ package enum Remedy {
 
 /// What a statement says of its rows.
 extension Verdict {
-    /// nil if all are sure to be accepted.
-    var warning: String? {
-        let others: [Problem] = firsts.filter { $0.code != "late" }
-        let counts: Counts = counts
-        let parts: [String] = [Self.refusal(others.first, counts.refused - counts.late), lateWarning].compactMap { $0 }
-        return parts.isEmpty ? nil : parts.joined(separator: " ")
+    /// The records of an append that are late, or may be.
+    struct Lateness: Sendable {
+        private(set) var count: Int = 0
+        private var doubtful: Int = 0
+        private var first: Problem?
+
+        mutating func add(_ verdict: Verdict) {
+            let counts: Counts = verdict.counts
+            (count, doubtful) = (count + counts.late, doubtful + counts.mayBeLate)
+            first = first ?? verdict.firsts.first { $0.code == "late" }
+        }
+
+        /// nil if all are sure to be in time.
+        var warning: String? {
+            let doubt: String? =
+                doubtful == 0
+                ? nil
+                : "\(doubtful) row\(doubtful == 1 ? "" : "s") may be late. Late rows are in the table's dead letters."
+            let parts: [String] = [Verdict.refusal(first, count), doubt].compactMap { $0 }
+            return parts.isEmpty ? nil : parts.joined(separator: " ")
+        }
     }
 
-    var lateWarning: String? {
-        let counts: Counts = counts
-        let doubt: String? =
-            counts.mayBeLate == 0
-            ? nil
-            : "\(counts.mayBeLate) row\(counts.mayBeLate == 1 ? "" : "s") may be late. Late rows are in the table's dead letters."
-        let parts: [String] = [Self.refusal(firsts.first { $0.code == "late" }, counts.late), doubt].compactMap { $0 }
-        return parts.isEmpty ? nil : parts.joined(separator: " ")
-    }
-
-    private static func refusal(_ first: Problem?, _ count: Int) -> String? {
+    static func refusal(_ first: Problem?, _ count: Int) -> String? {
         guard let first, count > 0 else { return nil }
         return "\(count) row\(count == 1 ? " was" : "s were") refused: \(first.message). \(Remedy.text(first.code))"
     }

@@ -658,24 +658,28 @@ struct PlanTests {
         var pipeline = Pipeline()
         try pipeline.run("CREATE TABLE t (id bigint NOT NULL, x numeric(6,2), at timestamp, flag boolean)")
         guard
-            case .insert(let plan) = try pipeline.run(
+            case .write(let plan) = try pipeline.run(
                 "INSERT INTO t (x, id) VALUES (1.005, '7'), (NULL, 2 * 3), (1e2, 1::smallint)"
             ).last
         else {
             Issue.record("no insert")
             return
         }
-        #expect(plan.columns == [1, 0])
+        #expect(plan.rewrite?.written == [1, 0])
         #expect(
-            plan.rows == [
+            Self.data(plan) == [
                 [.numeric(Decimal(mantissa: 101, scale: 2)), .bigint(7)], [.null, .bigint(6)],
                 [.numeric(Decimal(mantissa: 10_000, scale: 2)), .bigint(1)],
             ])
-        guard case .insert(let short) = try pipeline.run("INSERT INTO t VALUES (1, DEFAULT)").last else {
+        guard case .write(let short) = try pipeline.run("INSERT INTO t VALUES (1, DEFAULT)").last else {
             Issue.record("no insert")
             return
         }
-        #expect(short.columns == [0, 1, 2, 3] && short.rows == [[.bigint(1), .null, .null, .null]])
+        #expect(short.rewrite?.written == [0, 1, 2, 3] && Self.data(short) == [[.bigint(1), .null]])
+    }
+
+    private static func data(_ plan: WritePlan) -> [[Datum]] {
+        (plan.rewrite?.values ?? []).map { row in row.compactMap { if case .literal(let datum, _) = $0 { datum } else { nil } } }
     }
 
     @Test("SHOW lists what there is")

@@ -1,5 +1,5 @@
 internal import Actors
-internal import Dataflow
+package import Dataflow
 package import Log
 
 /// The records that a transaction has for one topic, in order. All but the last few are compressed.
@@ -89,10 +89,10 @@ package struct TopicRecords: Sendable {
 extension Coordinator {
     /// Appends to several topics, all or nothing. With turns, the append counts only if they still hold, and ends them.
     ///
-    /// - Parameter judge: gets each part of the topics in which records can be late, and where it is.
+    /// - Parameter judge: gets the tables of each topic in which records can be late, each part of it, and where that is.
     /// - Throws: as ``append(topic:records:requests:idempotency:)`` does, and `conflict` if a turn was lost.
     @concurrent package nonisolated func append(
-        _ writes: [String: TopicRecords], in turn: Turn?, judge: (_ topic: String, RecordSet, AppendReceipt) -> Void
+        _ writes: [String: TopicRecords], in turn: Turn?, judge: ([TableSchema], RecordSet, AppendReceipt) -> Void
     ) async throws(CoordinationError) -> Frontier {
         let start: Int64 = MonotonicClock.nanoseconds
         var all: [PartitionAppend] = []
@@ -117,7 +117,8 @@ extension Coordinator {
         let frontier: Frontier = result.frontier(of: all)
         for (name, records, target, first) in topics {
             await appends.note(frontier, records.count, of: name, start: start)
-            guard await tables(of: name).contains(where: { $0.lateTime != nil }) else { continue }
+            let tables: [TableSchema] = await tables(of: name)
+            guard tables.contains(where: { $0.lateTime != nil }) else { continue }
             var next: Int = first
             try records.forEachPart { part in
                 let placed: PlacedRecords = target.place(part)
@@ -127,7 +128,7 @@ extension Coordinator {
                     firstOffsets: Array(result.firstOffsets[own]), appendTime: result.appendTime,
                     runs: result.runs.isEmpty ? [] : Array(result.runs[own]))
                 let locations: [AppendReceipt.Location] = RecordPlaces(placed, places).locations
-                judge(name, part, AppendReceipt(topic: name, locations: locations, appendTime: result.appendTime))
+                judge(tables, part, AppendReceipt(topic: name, locations: locations, appendTime: result.appendTime))
             }
         }
         return frontier

@@ -14,6 +14,7 @@ package final class Turn: Sendable {
 
     fileprivate struct State {
         var tickets: WriteRequest.Tickets = [:]
+        var frontiers: [String: Frontier] = [:]
         /// Whom it has asked last. nil for this node.
         var keeper: NodeID?
         var isOpen: Bool = false
@@ -30,7 +31,8 @@ package final class Turn: Sendable {
         if state.isOpen { Task { await turns.release(number, at: state.keeper) } }
     }
 
-    package func has(_ topic: String) -> Bool { state.withLock { $0.tickets[topic] != nil } }
+    /// What ``Outcome/taken(_:)`` has said. nil if it does not have the topic's turn.
+    package func frontier(of topic: String) -> Frontier? { state.withLock { $0.frontiers[topic] } }
 
     var isEmpty: Bool { state.withLock { $0.tickets.isEmpty } }
 
@@ -168,7 +170,10 @@ package final class Turn: Sendable {
                 {
                 case .granted(let ticket, let token):
                     guard let frontier: Frontier = Frontier(token: token) else { throw TurnKeeper.lost }
-                    turn.state.withLock { $0.tickets[topic] = ticket }
+                    turn.state.withLock {
+$0.tickets[topic] = ticket
+$0.frontiers[topic] = frontier
+}
                     return .taken(frontier)
                 case .deadlock: return .deadlock
                 default: if since == nil || .now >= deadline || Task.isCancelled { return .busy }

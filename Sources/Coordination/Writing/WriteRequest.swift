@@ -2,12 +2,12 @@ package import Dataflow
 package import Log
 
 /// What nodes ask each other for the transactions of their sessions. `holder` is the number of a ``Turn``.
-package enum WriteRequest: Sendable, Codable {
+package enum WriteRequest: Sendable, Equatable, Codable {
     /// The ticket of each topic whose turn a transaction has.
     package typealias Tickets = [String: UInt64]
 
     /// Records for one partition.
-    package struct Part: Sendable, Codable {
+    package struct Part: Sendable, Equatable, Codable {
         let partition: TopicPartition
         let records: PackedRecords
     }
@@ -31,7 +31,7 @@ package enum WriteRequest: Sendable, Codable {
     case reach(frontier: String, version: Int64, relations: [RelationID])
 }
 
-package enum WriteAnswer: Sendable, Codable {
+package enum WriteAnswer: Sendable, Equatable, Codable {
     /// `frontier` covers all that earlier holders have written.
     case granted(ticket: UInt64, frontier: String)
     case deadlock
@@ -42,7 +42,7 @@ package enum WriteAnswer: Sendable, Codable {
 }
 
 /// A request for the next numbers of a serial or identity column.
-package struct NumberDraw: Sendable, Codable {
+package struct NumberDraw: Sendable, Equatable, Codable {
     let table: RelationID
     let column: String
     /// How far the next number moves.

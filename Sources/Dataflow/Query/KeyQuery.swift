@@ -14,7 +14,7 @@ package struct KeyQuery: Sendable {
 
     /// nil for any other query. `parameter` gives the number of a parameter, if the expression is one.
     package init?(_ plan: QueryPlan, of relation: Relation, parameter: (Expression) -> Int?) {
-        guard plan.recursions == nil, plan.readsSystem != true, plan.offset == 0, plan.limit != 0,
+        guard plan.recursions == nil, plan.readsSystem != true, plan.locks == nil, plan.offset == 0, plan.limit != 0,
             !relation.key.isEmpty,
             let scan: GraphNode = plan.graph.nodes.first, case .scan(relation.id) = scan.kind,
             plan.graph.nodes.last?.id == plan.output

@@ -46,6 +46,7 @@ actor Connection {
         ) { [weak self] in self?.take($0) }
         var settings: SessionSettings = SessionSettings()
         (settings.emptiesNewTables, settings.statementLimit) = (true, SessionSettings.noLimit)
+        settings.replacesRows = false
         let session: SQLSession = server.sessions.open(settings, for: greeting.entry.client, as: open, on: executor)
         await session.useImplicitTransactions()
         try await session.start(with: greeting.settings)

@@ -10,13 +10,15 @@ extension TreeReader {
         return try descend(-1) { (reader) throws(Failure) in try reader.query(select: select) }
     }
 
-    private mutating func query(select pointer: UnsafeMutablePointer<PgQuery__SelectStmt>?) throws(Failure)
+    mutating func query(select pointer: UnsafeMutablePointer<PgQuery__SelectStmt>?) throws(Failure)
         -> QuerySyntax
     {
         guard let select = pointer?.pointee else { throw Failure(.syntaxError, "a query is missing") }
-        if select.n_locking_clause > 0 { throw .unsupported("FOR UPDATE or FOR SHARE", at: nil) }
+        let locks: [PgQuery__LockingClause] = Self.list(select.locking_clause, select.n_locking_clause).map {
+            $0.pointee.locking_clause.pointee
+        }
         if select.into_clause != nil {
-            throw .unsupported("SELECT INTO", at: nil, hint: "Use CREATE MATERIALIZED VIEW … AS.")
+            throw .unsupported("SELECT INTO in this place", at: nil, hint: "Use CREATE TABLE … AS.")
         }
         var with: [CommonTableSyntax] = []
         var recursive: Int?
@@ -42,7 +44,10 @@ extension TreeReader {
             with: with, recursive: recursive, body: try body(select),
             orderBy: try sort(Self.list(select.sort_clause, select.n_sort_clause)),
             limit: try optional(select.limit_count), offset: try optional(select.limit_offset),
-            hasTies: select.limit_option == PG_QUERY__LIMIT_OPTION__LIMIT_OPTION_WITH_TIES)
+            hasTies: select.limit_option == PG_QUERY__LIMIT_OPTION__LIMIT_OPTION_WITH_TIES,
+            locking: locks.isEmpty ? nil : (
+                locks.contains { $0.n_locked_rels == 0 },
+                !locks.contains { $0.wait_policy == PG_QUERY__LOCK_WAIT_POLICY__LockWaitError }))
     }
 
     private mutating func body(_ select: PgQuery__SelectStmt) throws(Failure) -> QuerySyntax.Body {

@@ -5,6 +5,7 @@ extension TreeReader {
     /// Reads one statement.
     mutating func statement(_ node: Node) throws(Failure) -> StatementSyntax {
         if let command = try sessionCommand(node) { return .session(command) }
+        if let write: WriteSyntax = try write(node) { return .write(write) }
         let value = node.pointee
         switch value.node_case {
         case PG_QUERY__NODE__NODE_SELECT_STMT: return .query(try query(node))
@@ -12,7 +13,6 @@ extension TreeReader {
         case PG_QUERY__NODE__NODE_CREATE_TABLE_AS_STMT: return try createTableAs(value.create_table_as_stmt.pointee)
         case PG_QUERY__NODE__NODE_VIEW_STMT: return try createView(value.view_stmt.pointee)
         case PG_QUERY__NODE__NODE_DROP_STMT: return try drop(value.drop_stmt.pointee)
-        case PG_QUERY__NODE__NODE_INSERT_STMT: return try insert(value.insert_stmt.pointee)
         case PG_QUERY__NODE__NODE_VARIABLE_SHOW_STMT:
             return .show(name: Self.string(value.variable_show_stmt.pointee.name), location: 0)
         default: throw .unsupported(Self.description(node), at: 0, hint: Alternative.hint(node))
@@ -70,6 +70,7 @@ extension TreeReader {
             switch constraint.contype {
             case PG_QUERY__CONSTR_TYPE__CONSTR_NOTNULL: column.isNotNull = true
             case PG_QUERY__CONSTR_TYPE__CONSTR_NULL: break
+            case PG_QUERY__CONSTR_TYPE__CONSTR_IDENTITY: column.identity = try Self.identity(constraint)
             case PG_QUERY__CONSTR_TYPE__CONSTR_DEFAULT: column.defaultValue = try optional(constraint.raw_expr)
             default: try add(constraint, of: column, to: &table)
             }
@@ -111,9 +112,6 @@ extension TreeReader {
     }
 
     private mutating func createTableAs(_ create: PgQuery__CreateTableAsStmt) throws(Failure) -> StatementSyntax {
-        guard create.objtype == PG_QUERY__OBJECT_TYPE__OBJECT_MATVIEW else {
-            throw .unsupported("CREATE TABLE AS", at: 0, hint: "Use CREATE MATERIALIZED VIEW … AS.")
-        }
         guard let into = create.into?.pointee, let relation = into.rel?.pointee, let query = create.query else {
             throw Failure(.syntaxError, "a view needs a name and a query")
         }
@@ -161,27 +159,5 @@ extension TreeReader {
             DropSyntax(
                 kind: kind, names: names, ifExists: drop.missing_ok != 0,
                 cascade: drop.behavior == PG_QUERY__DROP_BEHAVIOR__DROP_CASCADE))
-    }
-
-    private mutating func insert(_ insert: PgQuery__InsertStmt) throws(Failure) -> StatementSyntax {
-        guard let relation = insert.relation?.pointee else { throw Failure(.syntaxError, "a table name is missing") }
-        if insert.on_conflict_clause != nil {
-            throw .unsupported(
-                "ON CONFLICT", at: nil, hint: "In a table with a primary key a new row replaces the old one.")
-        }
-        if insert.n_returning_list > 0 { throw .unsupported("RETURNING", at: nil) }
-        if insert.with_clause != nil { throw .unsupported("WITH in INSERT", at: nil) }
-        guard let source = insert.select_stmt else { throw .unsupported("DEFAULT VALUES", at: nil) }
-        var columns: [(name: String, location: Int)] = []
-        for node in Self.list(insert.cols, insert.n_cols) {
-            let target = node.pointee.res_target.pointee
-            columns.append((Self.string(target.name), Int(target.location)))
-        }
-        guard case .values(let rows) = try query(source).body else {
-            throw .unsupported(
-                "INSERT … SELECT", at: Self.location(ofSelect: source.pointee.select_stmt),
-                hint: "Use CREATE MATERIALIZED VIEW … AS, or INSERT … VALUES.")
-        }
-        return .insert(InsertSyntax(table: try relationName(relation), columns: columns, rows: rows))
     }
 }

@@ -1,3 +1,5 @@
+internal import Dataflow
+
 /// A scalar expression as written. It can only hold supported forms. The tree reader refuses the others by name.
 package struct ExpressionSyntax: Sendable {
     var kind: Kind
@@ -61,6 +63,10 @@ package struct ExpressionSyntax: Sendable {
         case grouping([ExpressionSyntax])
         /// `DEFAULT` in a row of an INSERT.
         case defaultValue
+        /// A value that a write gives to this column. Only the binder makes it.
+        case assigned(ExpressionSyntax, ColumnSchema)
+        /// An item of a select list that the binder has made of this clause, which allows no aggregates.
+        case ofOneRow(ExpressionSyntax, clause: String)
     }
 }
 

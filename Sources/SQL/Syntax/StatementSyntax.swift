@@ -1,9 +1,11 @@
+internal import Dataflow
+
 /// A supported statement, as written.
 indirect enum StatementSyntax: Sendable {
     case createTable(CreateTableSyntax)
     case createView(CreateViewSyntax)
     case drop(DropSyntax)
-    case insert(InsertSyntax)
+    case write(WriteSyntax)
     case query(QuerySyntax)
     case explain(StatementSyntax, ExplainOptions)
     case show(name: String, location: Int)
@@ -44,6 +46,7 @@ struct ColumnSyntax: Sendable {
     var type: TypeSyntax
     var isNotNull: Bool
     var defaultValue: ExpressionSyntax?
+    var identity: ColumnSchema.Identity?
     var location: Int
 }
 
@@ -70,12 +73,6 @@ struct DropSyntax: Sendable {
     var cascade: Bool
 }
 
-struct InsertSyntax: Sendable {
-    var table: NameSyntax
-    var columns: [(name: String, location: Int)]
-    var rows: [[ExpressionSyntax]]
-}
-
 /// A query with the clauses that apply to all of it.
 package struct QuerySyntax: Sendable {
     var with: [CommonTableSyntax]
@@ -87,6 +84,8 @@ package struct QuerySyntax: Sendable {
     var offset: ExpressionSyntax?
     /// `FETCH FIRST … ROWS WITH TIES`.
     var hasTies = false
+    /// FOR UPDATE or FOR SHARE. It is of all tables unless OF names some, and waits unless NOWAIT follows.
+    var locking: (isOfAll: Bool, waits: Bool)?
 
     indirect enum Body: Sendable {
         case select(SelectSyntax)

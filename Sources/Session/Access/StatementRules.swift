@@ -12,7 +12,16 @@ extension Caller {
         var (bound, demands, action): (BoundStatement, [Demand], String) = (bound, [], "statement")
         switch bound {
         case .query, .analyze, .explain, .show, .nothing: break
-        case .insert(let plan): demands = [.write(topic: catalog[plan.table]?.schema?.topic ?? "", deletes: false)]
+        case .write(var plan):
+            action = plan.verb.rawValue.lowercased()
+            guard var deployment: Deployment = plan.creation else {
+                let deletes: Bool = plan.verb == .delete || plan.verb == .truncate
+                demands = plan.targets.map { .write(topic: $0.schema.topic, deletes: deletes) }
+                break
+            }
+            demands = try await create(&deployment, rights, catalog)
+            plan.creation = deployment
+            (bound, action) = (.write(plan), "create \(deployment.relation.name)")
         case .create(var deployment, let ifNotExists):
             demands = try await create(&deployment, rights, catalog)
             (bound, action) = (.create(deployment, ifNotExists: ifNotExists), "create \(deployment.relation.name)")

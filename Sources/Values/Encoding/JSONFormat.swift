@@ -87,7 +87,7 @@ package enum JSONFormat {
 
     /// Appends a JSON string of UTF-8 bytes, with its quotes.
     package static func appendString(_ bytes: UnsafeBufferPointer<UInt8>, to text: inout [UInt8]) {
-        let hexadecimal = Array("0123456789abcdef".utf8)
+        let hexadecimal: UnsafePointer<UInt8> = ("0123456789abcdef" as StaticString).utf8Start
         text.append(UInt8(ascii: "\""))
         var start = 0
         for (position, byte) in bytes.enumerated() where byte < 0x20 || byte == 0x22 || byte == 0x5C {

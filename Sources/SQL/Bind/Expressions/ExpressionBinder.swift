@@ -250,6 +250,8 @@ final class ExpressionBinder {
                 hint: "Rows can be compared with rows: (a, b) = (1, 2), (a, b) < (1, 2), (a, b) IN ((1, 2), (3, 4)).")
         case .grouping(let operands):
             return try grouping(operands, location)
+        case .assigned(let value, let column): return try assigned(value, to: column)
+        case .ofOneRow(let value, let clause): return try ofOneRow(value, in: clause)
         case .defaultValue: throw Failure(.syntaxError, "DEFAULT is not allowed in this context", at: location)
         case .star(let qualifier?): throw Self.refusal(ofWholeRow: qualifier, at: location)
         case .star: throw Failure(.syntaxError, "\"*\" is not allowed here", at: location)

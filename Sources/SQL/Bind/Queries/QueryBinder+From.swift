@@ -30,6 +30,7 @@ extension QueryBinder {
     private func source(_ syntax: FromSyntax) throws(Failure) -> Source {
         switch syntax {
         case .relation(let name, let alias):
+            if name.name.isEmpty, let given { return given }
             let (plan, columns) = try relation(name)
             var scope: Scope = try Self.scope(columns, alias, default: name.name, at: name.location)
             if alias == nil, name.qualifier != nil || commonTable(name.name) == nil {

@@ -114,7 +114,7 @@ extension QueryBinder {
     }
 
     /// A column of an operand. If it is a quoted literal there, its type is still open.
-    private static func open(_ column: Expression, in query: BoundQuery, _ index: Int) -> Bound {
+    static func open(_ column: Expression, in query: BoundQuery, _ index: Int) -> Bound {
         let location = query.columns[index].location
         if case .project(_, let expressions) = query.plan.unsorted, query.openColumns.contains(index),
             expressions[index].literalValue != nil || expressions[index].parameterIndex != nil

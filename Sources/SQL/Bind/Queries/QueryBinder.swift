@@ -50,6 +50,11 @@ final class QueryBinder {
     var recursions: [Recursion] = []
     /// Where each of them was used, by the name of its leaf.
     var recursionUses: [String: [Int]] = [:]
+    /// The rows that ``FromSyntax/given`` stands for.
+    var given: Source?
+    /// The FOR UPDATE of the query that is being bound, and the tables that were read under one.
+    var locking: (isOfAll: Bool, waits: Bool)?
+    var locks: [RelationID: Bool] = [:]
     var laterals: [Lateral] = []
     /// Whether a view may use ``SystemObjects``, and whether the query does.
     var allowsSystem: Bool = false
@@ -79,7 +84,11 @@ final class QueryBinder {
     /// With `keepsOrder`, the columns of ORDER BY stay after the others, for readers that need the order.
     func bind(_ query: QuerySyntax, isTop: Bool, keepsOrder: Bool = false) throws(Failure) -> BoundQuery {
         commonTables.append([:])
-        defer { commonTables.removeLast() }
+        let outerLocking: (isOfAll: Bool, waits: Bool)? = exchange(&locking, with: query.locking ?? locking)
+        defer {
+            commonTables.removeLast()
+            locking = outerLocking
+        }
         for table in query.with {
             guard commonTables[commonTables.count - 1][table.name] == nil else {
                 throw Failure(
@@ -344,7 +353,7 @@ final class QueryBinder {
         return .leaf(leaf)
     }
 
-    private func rows(of relation: Relation, at location: Int) throws(Failure) -> (plan: Plan, columns: [Scope.Column])
+    func rows(of relation: Relation, at location: Int) throws(Failure) -> (plan: Plan, columns: [Scope.Column])
     {
         switch relation.kind {
         case .sink:
@@ -356,6 +365,7 @@ final class QueryBinder {
         case .table(let schema):
             // A query replays the table's records up to its epoch.
             if mode == .adHoc { scans.insert(relation.id) }
+            try lock(relation, at: location)
             let columns = relation.columns + TableSchema.metadataColumns
             var scope = columns.map(Self.scopeColumn)
             for index in relation.columns.count..<columns.count { scope[index].isHidden = true }

@@ -31,8 +31,6 @@ package struct StatementBinder {
     package let connectors: [ConnectorDescription]
     /// The statement as typed.
     package let text: String
-    /// The value of now() in an INSERT, in microseconds since 1970.
-    let clock: Int64
     /// Whether the plan is wanted instead of the effect.
     var isExplained = false
     /// Whether the plan of a query has an estimate.
@@ -45,8 +43,7 @@ package struct StatementBinder {
         case .createTable(let table): return try create(table)
         case .createView(let view): return try create(view)
         case .drop(let drop): return try self.drop(drop)
-        case .insert(let insert):
-            return .insert(try InsertBinder.bind(insert, catalog: catalog, connectors, clock: clock))
+        case .write(let write): return try WriteBinder(statement: self).bind(write)
         case .show(let name, let location): return .show(try ShowBinder.bind(name, location, catalog: catalog))
         case .explain(let inner, let options) where !options.isAnalyze: return try explain(inner, options)
         case .explain(.query(let query), let options):
@@ -164,7 +161,7 @@ package struct StatementBinder {
             (explaining.isExplained, explaining.catalog) = (true, catalog.forPlans)
             explaining.showsCosts = options.showsCosts == true
             if case .explain(let lines) = try explaining.bind(syntax) { return .explain(options.rows(lines)) }
-        case .drop, .insert, .explain, .show, .session: break
+        case .drop, .write, .explain, .show, .session: break
         }
         throw .unsupported("EXPLAIN of this statement", at: 0)
     }

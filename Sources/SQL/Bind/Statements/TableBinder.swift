@@ -128,18 +128,43 @@ enum TableBinder {
                     .duplicateColumn, "column name \"\(column.name)\" conflicts with a column that every source has",
                     at: column.location)
             }
-            let type = try TypeNames.resolve(column.type)
+            let (type, identity): (SQLType, ColumnSchema.Identity?) = try numbering(column, of: create.name)
             columns.append(
                 ColumnSchema(
-                    name: column.name, type: type.type, modifier: type.modifier, isNullable: !column.isNotNull,
+                    name: column.name, type: type.type, modifier: type.modifier, isNullable: !column.isNotNull && identity == nil,
                     defaultValue: try column.defaultValue.flatMap { (syntax) throws(Failure) in
                         try defaultValue(syntax, of: column.name, type)
                     }))
+            columns[columns.count - 1].identity = identity
             if columns[columns.count - 1].defaultValue?.isVolatile == true {
                 columns[columns.count - 1].drawnDefault = columns[columns.count - 1].defaultValue.take()
             }
         }
         return columns
+    }
+
+    private static let serialTypes: [String: DataType] = [
+        "smallserial": .smallint, "serial2": .smallint, "serial": .integer, "serial4": .integer, "bigserial": .bigint,
+        "serial8": .bigint,
+    ]
+
+    /// A column's type, and how it is numbered.
+    private static func numbering(
+        _ column: ColumnSyntax, of table: NameSyntax
+    ) throws(Failure) -> (SQLType, ColumnSchema.Identity?) {
+        let serial: DataType? = column.type.isArray ? nil : serialTypes[column.type.name]
+        let type: SQLType = try serial.map { SQLType(type: $0) } ?? TypeNames.resolve(column.type)
+        guard serial != nil || column.identity != nil else { return (type, nil) }
+        guard [.smallint, .integer, .bigint].contains(type.type) else {
+            throw Failure(.invalidParameterValue, "identity column type must be smallint, integer, or bigint")
+        }
+        guard column.defaultValue == nil, serial == nil || column.identity == nil else {
+            let what: String = column.identity == nil ? "multiple default values" : "both default and identity"
+            throw Failure(
+                .syntaxError, "\(what) specified for column \"\(column.name)\" of table \"\(table.name)\"",
+                at: column.location)
+        }
+        return (type, column.identity ?? ColumnSchema.Identity(.serial))
     }
 
     /// The value of `DEFAULT`. It may read the clock. nil for NULL.

@@ -98,7 +98,14 @@ enum ViewBinder {
         plan: QueryPlan, relations: [RelationID], Lowering
     ) {
         let binder = QueryBinder(catalog: catalog, mode: .adHoc)
-        let query = try binder.printed(try binder.bind(syntax, isTop: true))
+        return try plan(try binder.printed(try binder.bind(syntax, isTop: true)), of: binder)
+    }
+
+    /// Plans a query that this binder has bound.
+    static func plan(_ query: BoundQuery, of binder: QueryBinder) throws(Failure) -> (
+        plan: QueryPlan, relations: [RelationID], Lowering
+    ) {
+        let catalog: Catalog = binder.catalog
         var (plan, lowering) = try self.plan(query, catalog)
         for (index, column) in query.columns.enumerated() {
             (plan.columns[index].alias, plan.columns[index].modifier) = (column.label.alias?.oid, column.label.modifier)
@@ -114,6 +121,7 @@ enum ViewBinder {
             plan.recursions = recursions
         }
         if binder.readsSystem { plan.readsSystem = true }
+        if !binder.locks.isEmpty { plan.locks = binder.locks }
         return (plan, binder.scans.sorted(), lowering)
     }
 

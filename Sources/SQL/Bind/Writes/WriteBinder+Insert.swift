@@ -1,0 +1,194 @@
+internal import Dataflow
+
+/// INSERT and COPY.
+extension WriteBinder {
+    func insert(_ syntax: InsertSyntax) throws(Failure) -> WritePlan {
+        let target: WriteTarget = try target(syntax.target.name, for: .insert)
+        let named: [Int] = try indices(of: syntax.columns, in: target)
+        var source: QuerySyntax = syntax.source ?? QuerySyntax(with: [], body: .values([[]]), orderBy: [])
+        source.with = syntax.target.with + source.with
+        source.recursive = source.recursive ?? syntax.target.recursive
+        var rewrite: WritePlan.Rewrite
+        var given: [Int]
+        if case .values(let rows) = source.body, source.orderBy.isEmpty, source.limit == nil, source.offset == nil {
+            (rewrite, given) = try values(rows, source, syntax, named, target)
+        } else {
+            (rewrite, given) = try select(source, syntax, named, target)
+        }
+        for index in given where target.schema.columns[index].identity?.kind ?? .serial != .serial {
+            let column: ColumnSchema = target.schema.columns[index]
+            if syntax.overriding == .userValue {
+                rewrite.row[index] = .literal(.null, type: column.type)
+                if !rewrite.numbered.contains(index) { rewrite.numbered.append(index) }
+            } else if syntax.overriding == .nothing, column.identity?.kind == .always {
+                throw Failure(
+                    .generatedAlways, "cannot insert a non-DEFAULT value into column \"\(column.name)\"",
+                    hint: "Use OVERRIDING SYSTEM VALUE to override.", detail: Self.alwaysDetail(column.name))
+            }
+        }
+        var plan: WritePlan = WritePlan(verb: .insert, targets: [target], rewrite: rewrite)
+        if let conflict: ConflictSyntax = syntax.conflict { plan.conflict = try self.conflict(conflict, syntax.target, target) }
+        plan.returning = try returning(syntax.target, target)
+        return plan
+    }
+
+    func copy(into name: NameSyntax, _ names: [String]) throws(Failure) -> WritePlan {
+        let target: WriteTarget = try target(name, for: .copy)
+        let named: [Int] = try indices(of: names.map { ($0, -1) }, in: target)
+        let input: [ColumnSchema] = named.map { target.schema.columns[$0] }
+        let values: [Expression] = input.enumerated().map {
+            Coercion.applying($1.modifier, to: .column($0, type: $1.type), isExplicit: false)
+        }
+        return WritePlan(verb: .copy, targets: [target], rewrite: Self.rewrite(named, values, target), input: input)
+    }
+
+    private func indices(of names: [(name: String, location: Int)], in target: WriteTarget) throws(Failure) -> [Int] {
+        if names.isEmpty { return Array(target.schema.columns.indices) }
+        var indices: [Int] = []
+        for (name, location) in names {
+            let index: Int = try index(of: name, in: target, at: location)
+            guard !indices.contains(index) else {
+                throw Failure(.duplicateColumn, "column \"\(name)\" specified more than once", at: location)
+            }
+            indices.append(index)
+        }
+        return indices
+    }
+
+    /// The first of the `named` columns get these values, and all others their defaults.
+    private static func rewrite(_ named: [Int], _ values: [Expression], _ target: WriteTarget) -> WritePlan.Rewrite {
+        let columns: [ColumnSchema] = target.schema.columns
+        var rewrite: WritePlan.Rewrite = WritePlan.Rewrite(
+            row: columns.map { $0.writtenDefault ?? .literal(.null, type: $0.type) })
+        for (index, value) in zip(named, values) { rewrite.row[index] = value }
+        let given: Set<Int> = Set(named.prefix(values.count))
+        rewrite.numbered = columns.indices.filter { !given.contains($0) && columns[$0].identity != nil }
+        let defaulted: [Int] = columns.indices.filter { columns[$0].writtenDefault != nil || columns[$0].identity != nil }
+        rewrite.written = named + defaulted.filter { !named.contains($0) }
+        return rewrite
+    }
+
+    /// Without a list of columns, a short row leaves out the last ones.
+    private static func check(_ locations: [Int], fit named: [Int], _ syntax: InsertSyntax) throws(Failure) {
+        guard locations.count <= named.count else {
+            throw Failure(.syntaxError, "INSERT has more expressions than target columns", at: locations[named.count])
+        }
+        guard syntax.columns.isEmpty || locations.count == named.count else {
+            throw Failure(
+                .syntaxError, "INSERT has more target columns than expressions",
+                at: syntax.columns[locations.count].location)
+        }
+    }
+
+    /// Also returns the columns that get another value than DEFAULT.
+    private func values(
+        _ rows: [[ExpressionSyntax]], _ source: QuerySyntax, _ syntax: InsertSyntax, _ named: [Int], _ target: WriteTarget
+    ) throws(Failure) -> (WritePlan.Rewrite, given: [Int]) {
+        try Self.check(rows[0].map(\.location), fit: named, syntax)
+        if let other: [ExpressionSyntax] = rows.first(where: { $0.count != rows[0].count }) {
+            throw Failure(.syntaxError, "VALUES lists must all be the same length", at: other.first?.location)
+        }
+        let columns: [ColumnSchema] = named.prefix(rows[0].count).map { target.schema.columns[$0] }
+        var rewrite: WritePlan.Rewrite = Self.rewrite(named, columns.enumerated().map { .column($0, type: $1.type) }, target)
+        var given: [Int] = []
+        for (place, column) in columns.enumerated() where column.identity != nil {
+            if rows.contains(where: { $0[place].isDefault }) { rewrite.numbered.append(named[place]) }
+            if rows.contains(where: { !$0[place].isDefault }) { given.append(named[place]) }
+        }
+        let queries: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
+        let binder: ExpressionBinder = ExpressionBinder(scope: Scope(), clause: "VALUES", queries: queries)
+        for row in source.with.isEmpty ? rows : [] where binder.subqueries.isEmpty {
+            var values: [Expression] = []
+            for (item, column) in zip(row, columns) {
+                values.append(try Self.checked(try binder.assigned(item, to: column), at: item.location))
+            }
+            rewrite.values.append(values)
+        }
+        guard !source.with.isEmpty || !binder.subqueries.isEmpty || queries.readsSystem else { return (rewrite, given) }
+        // They need a query. A last column keeps them in order.
+        var query: QuerySyntax = source
+        query.body = .values(
+            rows.enumerated().map { place, row in
+                zip(row, columns).map { ExpressionSyntax(.assigned($0, $1), at: $0.location) }
+                    + [ExpressionSyntax(.integer(Int32(place)))]
+            })
+        rewrite.values = []
+        rewrite.query = try QueryBinder(catalog: catalog, mode: .adHoc)
+            .query(query.ordered(by: ExpressionSyntax(.integer(Int32(columns.count + 1))))).query
+        return (rewrite, given)
+    }
+
+    /// A constant that cannot be computed is reported with its place.
+    private static func checked(_ value: Expression, at location: Int) throws(Failure) -> Expression {
+        func isFixed(_ part: Expression) -> Bool {
+            part.literalValue != nil || !part.children.isEmpty && part.children.allSatisfy(isFixed)
+        }
+        guard value.literalValue == nil, value.isConstant, isFixed(value), !value.callsSystem else { return value }
+        switch ConstantFolding.value(of: value) {
+        case .success(let datum): return .literal(datum, type: value.type)
+        case .failure(let error): throw Failure(error.code, error.message, at: location)
+        }
+    }
+
+    private func select(
+        _ source: QuerySyntax, _ syntax: InsertSyntax, _ named: [Int], _ target: WriteTarget
+    ) throws(Failure) -> (WritePlan.Rewrite, given: [Int]) {
+        var values: [Expression] = []
+        let query: WritePlan.Query = try QueryBinder(catalog: catalog, mode: .adHoc).query(source) { bound throws(Failure) in
+            try Self.check(bound.columns.map(\.location), fit: named, syntax)
+            var items: [Expression] = bound.plan.types.enumerated().map { .column($0, type: $1) }
+            for (place, index) in zip(bound.columns.indices, named) {
+                // A quoted literal or a parameter takes the column's type.
+                let (column, item): (ColumnSchema, Bound) = (
+                    target.schema.columns[index], QueryBinder.open(items[place], in: bound, place)
+                )
+                let value: Expression = try ExpressionBinder.assigned(item, to: column, at: item.location)
+                if item.isUnknown { (items[place], bound.columns[place].type) = (value, column.type) }
+                values.append(item.isUnknown ? .column(place, type: column.type) : value)
+            }
+            if !bound.openColumns.isEmpty { bound.plan = .project(bound.plan, items) }
+        }.query
+        var rewrite: WritePlan.Rewrite = Self.rewrite(named, values, target)
+        rewrite.query = query
+        return (rewrite, Array(named.prefix(values.count)))
+    }
+
+    /// nil if the table has no key, so that nothing can conflict.
+    private func conflict(
+        _ syntax: ConflictSyntax, _ table: TargetSyntax, _ target: WriteTarget
+    ) throws(Failure) -> WritePlan.Conflict? {
+        let relation: Relation = target.relation
+        var columns: Set<Int>?
+        if let name: String = syntax.constraint {
+            guard let constraint: Constraint = relation.allConstraints.first(where: { $0.name == name }) else {
+                throw Failure(
+                    .undefinedObject, "constraint \"\(name)\" for table \"\(relation.localName)\" does not exist")
+            }
+            columns = Set(constraint.columns)
+        }
+        for name in syntax.columns {
+            let index: Int? = relation.columns.firstIndex { $0.name == name }
+            // An expression has no name, and matches no key.
+            guard index != nil || name.isEmpty else {
+                throw Failure(.undefinedColumn, "column \"\(name)\" does not exist", at: syntax.location)
+            }
+            columns = (columns ?? []).union([index ?? -1])
+        }
+        if let columns, columns != Set(relation.key) {
+            throw Failure(
+                .invalidColumnReference,
+                "there is no unique or exclusion constraint matching the ON CONFLICT specification",
+                hint: "Only the primary key is enforced. Name its columns.")
+        }
+        guard !syntax.assignments.isEmpty else { return relation.key.isEmpty ? nil : .nothing }
+        try catalog.check(.read, relation.id, at: table.name.location)
+        try checkChangeable(target, by: .update, at: table.name.location)
+        let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
+        binder.give(relation.scopeColumns(as: table.tableName) + relation.scopeColumns(as: "excluded"))
+        let first: [ExpressionSyntax] = [ExpressionSyntax(.star(qualifier: table.tableName)), .place]
+        let (update, _): (WritePlan.Rewrite, Scope) = try rewrite(target, syntax.assignments, beside: first, binder) {
+            QuerySyntax(items: $0, from: [.given], where: syntax.condition, within: table)
+        }
+        return .update(update)
+    }
+}

@@ -1,0 +1,239 @@
+package import Dataflow
+
+/// UPDATE, DELETE, TRUNCATE and CREATE TABLE AS, and what they share with INSERT.
+struct WriteBinder {
+    let statement: StatementBinder
+
+    var catalog: Catalog { statement.catalog }
+
+    func bind(_ syntax: WriteSyntax) throws(Failure) -> BoundStatement {
+        switch syntax {
+        case .insert(let insert): return .write(try self.insert(insert))
+        case .copy(let name, let columns): return .write(try copy(into: name, columns))
+        case .update(let target, let assignments): return .write(try change(.update, target, assignments))
+        case .delete(let target): return .write(try change(.delete, target, []))
+        case .create(let table, let columns, let query, let hasData):
+            return try create(table, columns, as: query, hasData: hasData)
+        case .truncate(let names, let restartsNumbers):
+            var plan: WritePlan = WritePlan(verb: .truncate, targets: [], restartsNumbers: restartsNumbers)
+            for name in names {
+                let target: WriteTarget = try target(name, for: .truncate)
+                try checkChangeable(target, by: .truncate, at: name.location)
+                plan.targets.append(target)
+            }
+            return .write(plan)
+        }
+    }
+
+    // MARK: The table
+
+    func target(_ name: NameSyntax, for verb: WritePlan.Verb) throws(Failure) -> WriteTarget {
+        let relation: Relation = try statement.relation(name)
+        let action: String =
+            switch verb {
+            case .insert, .create: "insert into"
+            case .update: "update"
+            case .delete: "delete from"
+            case .truncate: "truncate"
+            case .copy: "copy to"
+            }
+        switch relation.kind {
+        case .table: try catalog.check(.write, relation.id, at: name.location)
+        case .materializedView:
+            throw Failure(.wrongObjectType, "cannot change materialized view \"\(name.text)\"", at: name.location)
+        case .view:
+            let code: SQLState = verb == .truncate || verb == .copy ? .wrongObjectType : .objectNotInPrerequisiteState
+            throw Failure(code, "cannot \(action) view \"\(name.text)\"", at: name.location)
+        case .sink: throw Failure(.wrongObjectType, "cannot \(action) sink \"\(name.text)\"", at: name.location)
+        }
+        return try target(relation, action, at: name.location)
+    }
+
+    private func target(_ relation: Relation, _ action: String, at location: Int) throws(Failure) -> WriteTarget {
+        guard var schema: TableSchema = relation.schema else { preconditionFailure("\(relation.name) is no table") }
+        (schema.name, schema.id) = (relation.name, relation.id)
+        let pushed: [String] = statement.connectors.filter { $0.source?.isPushed == true }.map(\.name)
+        guard pushed.contains(schema.connector) else {
+            let verb: String = action.prefix { $0 != " " }.uppercased()
+            throw .unsupported(
+                "\(verb)\(action.dropFirst(verb.count)) table \"\(relation.name)\", whose rows come from connector \"\(schema.connector)\",",
+                at: location, hint: "\(verb) goes to tables with connector '\(pushed.joined(separator: "' or '"))'.")
+        }
+        let checks: [(name: String, condition: Expression)] = (relation.constraints ?? []).compactMap { constraint in
+            constraint.check.flatMap(relation.condition(ofCheck:)).map { (constraint.name, $0) }
+        }
+        let others: [TableSchema] = catalog.ordered.compactMap { other in
+            guard case .table(let table) = other.kind, table.topic == schema.topic, other.id != relation.id else { return nil }
+            return table
+        }
+        var keepsNewest: Bool = false
+        if case .upsert(_, _?)? = catalog.nodes.first(where: { $0.id == relation.node })?.kind { keepsNewest = true }
+        return WriteTarget(
+            relation: relation, schema: schema, checks: checks.sorted { $0.name < $1.name }, tables: [schema] + others, keepsNewest: keepsNewest)
+    }
+
+    /// Checks that rows of the table can be replaced or removed.
+    func checkChangeable(_ target: WriteTarget, by verb: WritePlan.Verb, at location: Int) throws(Failure) {
+        func key(_ table: TableSchema) -> [String] { table.primaryKey.map { table.columns[$0].name } }
+        let (schema, word): (TableSchema, String) = (target.schema, verb == .truncate ? "TRUNCATE" : verb.rawValue)
+        guard !schema.primaryKey.isEmpty else {
+            throw .unsupported(
+                "\(word) of table \"\(schema.name)\", which has no primary key,", at: location,
+                hint: "Such a table only grows. Give it a PRIMARY KEY, or leave rows out with a view's WHERE.")
+        }
+        let names: Set<String> = Set(schema.columns.map(\.name))
+        for other in target.tables.dropFirst()
+        where key(other) != key(schema) || verb == .update && !other.columns.allSatisfy({ names.contains($0.name) }) {
+            throw .unsupported(
+                "\(word) of table \"\(schema.name)\", whose records \"\(catalog.name(of: other.id))\" reads with another key or more columns,",
+                at: location, hint: "Push whole records to topic \"\(schema.topic)\", or drop the other table.")
+        }
+    }
+
+    func index(of name: String, in target: WriteTarget, at location: Int?) throws(Failure) -> Int {
+        if let index: Int = target.schema.columns.firstIndex(where: { $0.name == name }) { return index }
+        throw Failure(
+            .undefinedColumn, "column \"\(name)\" of relation \"\(target.relation.localName)\" does not exist",
+            at: location, hint: Suggestion.hint(for: name, among: target.schema.columns.map(\.name)))
+    }
+
+    // MARK: UPDATE and DELETE
+
+    private func change(
+        _ verb: WritePlan.Verb, _ syntax: TargetSyntax, _ assignments: [AssignmentSyntax]
+    ) throws(Failure) -> WritePlan {
+        let target: WriteTarget = try target(syntax.name, for: verb)
+        try checkChangeable(target, by: verb, at: syntax.name.location)
+        // A table of WITH does not hide the one that is changed.
+        let name: NameSyntax = NameSyntax(
+            qualifier: target.relation.schemaName, name: target.relation.localName, location: syntax.name.location)
+        let carries: Bool = !syntax.clauses.items.isEmpty && !syntax.clauses.from.isEmpty
+        let all: ExpressionSyntax = ExpressionSyntax(.star(qualifier: carries ? nil : syntax.tableName))
+        let (rewrite, scope): (WritePlan.Rewrite, Scope) = try rewrite(
+            target, assignments, beside: [all], QueryBinder(catalog: catalog, mode: .adHoc)
+        ) { items in
+            QuerySyntax(
+                items: items, from: [.relation(name, AliasSyntax(name: syntax.tableName, columns: []))] + syntax.clauses.from,
+                where: syntax.clauses.condition, within: syntax)
+        }
+        let carried: [Scope.Column] = carries ? try scope.star(nil, at: -1)[rewrite.carried].map { scope.columns[$0] } : []
+        return WritePlan(
+            verb: verb, targets: [target], rewrite: rewrite, returning: try returning(syntax, target, carried))
+    }
+
+    /// How old rows become new ones. `query` selects the `first` items, which begin with the old row, and the new values.
+    func rewrite(
+        _ target: WriteTarget, _ assignments: [AssignmentSyntax], beside first: [ExpressionSyntax], _ binder: QueryBinder,
+        _ query: ([(expression: ExpressionSyntax, alias: String?)]) -> QuerySyntax
+    ) throws(Failure) -> (WritePlan.Rewrite, Scope) {
+        let columns: [ColumnSchema] = target.schema.columns
+        var rewrite: WritePlan.Rewrite = WritePlan.Rewrite(
+            row: columns.enumerated().map { .column($0, type: $1.type) }, written: Array(columns.indices))
+        var (assigned, items): ([Int], [ExpressionSyntax]) = ([], first)
+        for assignment in assignments {
+            let index: Int = try index(of: assignment.column, in: target, at: assignment.location)
+            guard !assigned.contains(index) else {
+                throw Failure(.syntaxError, "multiple assignments to same column \"\(assignment.column)\"")
+            }
+            if columns[index].identity?.kind == .always, !assignment.value.isDefault {
+                throw Failure(
+                    .generatedAlways, "column \"\(assignment.column)\" can only be updated to DEFAULT",
+                    detail: Self.alwaysDetail(assignment.column))
+            }
+            if columns[index].identity != nil, assignment.value.isDefault { rewrite.numbered.append(index) }
+            assigned.append(index)
+            let value: ExpressionSyntax = ExpressionSyntax(.assigned(assignment.value, columns[index]))
+            items.append(ExpressionSyntax(.ofOneRow(value, clause: "UPDATE"), at: assignment.value.location))
+        }
+        let (source, scope): (WritePlan.Query, Scope) = try binder.query(query(items.map { ($0, nil) }))
+        let start: Int = source.plan.columns.count - assigned.count
+        for (place, index) in assigned.enumerated() { rewrite.row[index] = .column(start + place, type: columns[index].type) }
+        (rewrite.query, rewrite.carried) = (source, columns.count..<start)
+        rewrite.movesKey = assigned.contains(where: target.schema.primaryKey.contains)
+        return (rewrite, scope)
+    }
+
+    static func alwaysDetail(_ column: String) -> String {
+        "Column \"\(column)\" is an identity column defined as GENERATED ALWAYS."
+    }
+
+    func returning(
+        _ syntax: TargetSyntax, _ target: WriteTarget, _ carried: [Scope.Column] = []
+    ) throws(Failure) -> WritePlan.Query? {
+        guard !syntax.clauses.items.isEmpty else { return nil }
+        let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
+        binder.give(target.relation.scopeColumns(as: syntax.tableName) + carried)
+        let query: QuerySyntax = QuerySyntax(items: syntax.clauses.items, from: [.given], within: syntax)
+        do throws(Failure) {
+            return try binder.query(query.ordered(by: .place)).query
+        } catch  where error.code == .groupingError {
+            throw Failure(.groupingError, "aggregate functions are not allowed in RETURNING")
+        }
+    }
+
+    // MARK: CREATE TABLE AS
+
+    private func create(
+        _ table: CreateTableSyntax, _ names: [String], as query: QuerySyntax, hasData: Bool
+    ) throws(Failure) -> BoundStatement {
+        let source: WritePlan.Query = try QueryBinder(catalog: catalog, mode: .adHoc).query(query).query
+        guard names.count <= source.plan.columns.count else {
+            throw Failure(.syntaxError, "too many column names were specified")
+        }
+        // The table is kept as if it had been created by itself, so that its statement shows its columns.
+        let columns: [String] = source.plan.columns.enumerated().map { place, column in
+            let isOpen: Bool = (column.type.element ?? column.type) == .character && column.modifier == nil
+            let type: String = isOpen ? "bpchar" + (column.type.element == nil ? "" : "[]") : column.typeName
+            return "\(SQLText.typed(place < names.count ? names[place] : column.name)) \(type)"
+        }
+        let options: [String] = table.options.map {
+            "\($0.name) = '\(String(decoding: $0.value.utf8.flatMap { $0 == 0x27 ? [$0, $0] : [$0] }, as: UTF8.self))'"
+        }
+        let name: String = SQLText.typed(table.name.name, in: try catalog.placed(table.name).qualifier ?? Namespace.standard)
+        let text: String =
+            "CREATE TABLE \(name) (\(columns.joined(separator: ", ")))"
+            + (options.isEmpty ? "" : " WITH (\(options.joined(separator: ", ")))")
+        let created: BoundStatement
+        do throws(Failure) {
+            guard case .createTable(var own) = try StatementParser.stored(text) else {
+                throw Failure(.internalError, "\(text) creates no table")
+            }
+            (own.name, own.ifNotExists) = (table.name, table.ifNotExists)
+            var emptying: Catalog = catalog
+            emptying.emptiesNewTables = true
+            created = try StatementBinder(catalog: emptying, connectors: statement.connectors, text: text).create(own)
+        } catch {
+            throw Failure(error.code, error.message, hint: error.hint, detail: error.detail)
+        }
+        guard case .create(let deployment, _) = created else { return created }
+        let target: WriteTarget = try target(deployment.relation, "insert into", at: table.name.location)
+        let all: [Int] = Array(target.schema.columns.indices)
+        let rewrite: WritePlan.Rewrite = WritePlan.Rewrite(
+            query: source, row: all.map { .column($0, type: target.schema.columns[$0].type) }, written: all)
+        return .write(WritePlan(verb: .create, targets: [target], rewrite: hasData ? rewrite : nil, creation: deployment))
+    }
+}
+
+extension TargetSyntax {
+    /// What expressions call the table.
+    var tableName: String { alias?.name ?? name.name }
+}
+
+extension Relation {
+    func scopeColumns(as table: String) -> [Scope.Column] {
+        columns.map { Scope.Column(table: table, name: $0.name, type: $0.type, isNullable: $0.isNullable) }
+    }
+
+    /// The condition of a CHECK constraint over its columns. nil if that cannot be computed here, and so is not enforced.
+    package func condition(ofCheck text: String) -> Expression? {
+        do throws(Failure) {
+            guard case .query(let query) = try StatementParser.stored("SELECT (\(text)\n)"),
+                case .select(let select) = query.body, let item = select.items.first
+            else { return nil }
+            let scope: Scope = Scope(columns: scopeColumns(as: localName))
+            return try ExpressionBinder(scope: scope, clause: "check constraints").condition(item.expression, "CHECK")
+        } catch {
+            return nil
+        }
+    }
+}

@@ -1,0 +1,128 @@
+package import Dataflow
+
+/// A statement that changes rows. It holds no value of the moment, so it can run many times.
+package struct WritePlan: Sendable {
+    package enum Verb: String, Sendable {
+        case insert = "INSERT", update = "UPDATE", delete = "DELETE", truncate = "TRUNCATE TABLE", copy = "COPY"
+        case create = "CREATE TABLE AS"
+    }
+
+    package struct Query: Sendable {
+        package var plan: QueryPlan
+        /// What it scans, but for ``WritePlan/given``.
+        package var relations: [RelationID]
+    }
+
+    /// Where rows come from, and how they become rows of the table.
+    package struct Rewrite: Sendable {
+        /// For an UPDATE or DELETE, its columns begin with those of the old row. nil for ``values``, and for COPY.
+        package var query: Query?
+        /// Rows without a query.
+        package var values: [[Expression]] = []
+        /// For each column of the table, its value for a row of the source.
+        package var row: [Expression] = []
+        /// The columns that the records have.
+        package var written: [Int] = []
+        /// The columns in which NULL stands for the next number.
+        package var numbered: [Int] = []
+        /// The source's columns that RETURNING gets after the new row.
+        package var carried: Range<Int> = 0..<0
+        /// Whether an old row may get another key.
+        package var movesKey: Bool = false
+    }
+
+    /// What an INSERT does with a row whose key is there already.
+    package enum Conflict: Sendable {
+        case nothing
+        /// Its query is given the old row, the new one, and the new one's place. It carries that place.
+        case update(Rewrite)
+    }
+
+    /// What its queries scan for the rows that the session gives them.
+    package static let given: RelationID = "_dataprism.given"
+
+    package let verb: Verb
+    /// Only TRUNCATE has several.
+    package var targets: [WriteTarget]
+    /// nil if no rows are written.
+    package var rewrite: Rewrite?
+    /// nil without ON CONFLICT.
+    package var conflict: Conflict?
+    /// It is given the written rows, what is carried, and the place of each.
+    package var returning: Query?
+    /// The table of CREATE TABLE AS.
+    package var creation: Deployment?
+    package var restartsNumbers: Bool = false
+    /// For COPY, the columns that its rows must have.
+    package var input: [ColumnSchema] = []
+
+    /// The columns of RETURNING.
+    package var columns: [ColumnSchema]? { returning?.plan.columns }
+
+    /// The plan with other expressions and queries, as when values are filled in.
+    package func mapping(expressions: (Expression) -> Expression, plans: (QueryPlan) -> QueryPlan) -> WritePlan {
+        func mapped(_ query: Query) -> Query { Query(plan: plans(query.plan), relations: query.relations) }
+        func mapped(_ given: Rewrite) -> Rewrite {
+            var rewrite: Rewrite = given
+            rewrite.query = given.query.map(mapped)
+            (rewrite.values, rewrite.row) = (given.values.map { $0.map(expressions) }, given.row.map(expressions))
+            return rewrite
+        }
+        var plan: WritePlan = self
+        (plan.rewrite, plan.returning) = (rewrite.map(mapped), returning.map(mapped))
+        if case .update(let update) = conflict { plan.conflict = .update(mapped(update)) }
+        return plan
+    }
+}
+
+/// A table that a statement changes.
+package struct WriteTarget: Sendable {
+    package let relation: Relation
+    package let schema: TableSchema
+    /// Its CHECK constraints, in the order of their names.
+    package let checks: [(name: String, condition: Expression)]
+    /// All tables of its topic, beginning with this one.
+    package let tables: [TableSchema]
+    /// Whether it has the option `newest_by`.
+    package let keepsNewest: Bool
+
+    /// Its rows, or the first ones.
+    package func rows(_ catalog: Catalog, limit: Int32? = nil) throws(SQLError) -> WritePlan.Query {
+        try select(schema.columns.indices.map(column), catalog, limit: limit)
+    }
+
+    /// The greatest value of a column, as a `bigint`.
+    package func greatest(_ index: Int, _ catalog: Catalog) throws(SQLError) -> WritePlan.Query {
+        let greatest: ExpressionSyntax = ExpressionSyntax(.call(CallSyntax(name: "max", arguments: [column(index)])))
+        return try select([ExpressionSyntax(.assigned(greatest, ColumnSchema(name: "", type: .bigint)))], catalog)
+    }
+
+    private func column(_ index: Int) -> ExpressionSyntax {
+        ExpressionSyntax(.column(qualifier: nil, name: schema.columns[index].name))
+    }
+
+    /// It needs no right, because the client sees none of its rows.
+    private func select(_ items: [ExpressionSyntax], _ catalog: Catalog, limit: Int32? = nil) throws(SQLError) -> WritePlan.Query {
+        do throws(Failure) {
+            let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
+            let (plan, columns): (Plan, [Scope.Column]) = try binder.rows(of: relation, at: -1)
+            binder.given = (plan, Scope(columns: columns))
+            var query: QuerySyntax = QuerySyntax(items: items.map { ($0, nil) }, from: [.given])
+            query.limit = limit.map { ExpressionSyntax(.integer($0)) }
+            return try binder.query(query).query
+        } catch {
+            throw SQLError(code: error.code, message: error.message)
+        }
+    }
+}
+
+extension ParsedStatement {
+    /// The statement that writes the rows of `COPY table (columns) FROM`.
+    package init(copyInto table: NameSyntax, columns: [String]) {
+        var table: NameSyntax = table
+        table.location = -1
+        self.init(
+            text: "COPY \(table.text)", position: 1, syntax: .write(.copy(table, columns: columns)),
+            map: SourceMap(original: [], charactersBefore: 0))
+    }
+}

@@ -1,0 +1,119 @@
+internal import Dataflow
+internal import SQL
+
+/// Makes rows of a table from the rows of a source, and checks them against the table's constraints.
+struct RowRules {
+    private let target: WriteTarget
+    let rewrite: WritePlan.Rewrite
+    private let values: [CompiledExpression]
+    private let checks: [(name: String, condition: CompiledExpression)]
+
+    init(_ rewrite: WritePlan.Rewrite, _ target: WriteTarget, clock: Int64) throws(SessionError) {
+        (self.target, self.rewrite) = (target, rewrite)
+        values = try rewrite.row.map(Self.compile)
+        checks = try target.checks.map { check throws(SessionError) in
+            (check.name, try Self.compile(check.condition.at(clock: .timestamptz(clock))))
+        }
+    }
+
+    private static func compile(_ expression: Expression) throws(SessionError) -> CompiledExpression {
+        do throws(GraphError) {
+            return try CompiledExpression(expression)
+        } catch { throw SessionError(.execution, .internalError, error.message) }
+    }
+
+    private static func evaluate(_ expression: CompiledExpression, _ rows: Delta) throws(SessionError) -> Column {
+        var errors: [RowError] = []
+        let column: Column = expression.evaluate(rows.columns, count: rows.count, errors: &errors)
+        if let error: RowError = errors.first { throw SessionError(.statement, error.code, error.message) }
+        return column
+    }
+
+    /// Rows of VALUES as a batch. There must be at least one.
+    static func batch(of rows: ArraySlice<[Expression]>) throws(SessionError) -> Delta {
+        let builders: [ColumnBuilder] = rows[rows.startIndex].map { ColumnBuilder(type: $0.type, capacity: rows.count) }
+        for row in rows {
+            for (builder, value) in zip(builders, row) {
+                if case .literal(let datum, _) = value {
+                    builder.append(datum)
+                } else {
+                    builder.append(try evaluate(try compile(value), Delta(columns: [], count: 1)).datum(at: 0))
+                }
+            }
+        }
+        return Delta(columns: builders.map { $0.finish() }, count: rows.count)
+    }
+
+    /// The table's columns for rows of the source. Those that are numbered may still have NULLs.
+    func rows(from source: Delta) throws(SessionError) -> Delta {
+        var columns: [Column] = []
+        for value in values { columns.append(Self.withoutJSONNulls(try Self.evaluate(value, source))) }
+        return Delta(columns: columns, count: source.count)
+    }
+
+    /// In a record, the JSON value null is SQL's NULL.
+    private static func withoutJSONNulls(_ column: Column) -> Column {
+        guard column.type == .jsonb || column.type == .json else { return column }
+        let null: [UInt8] =
+            column.type == .json ? Array("null".utf8) : ValueBytes.withRaw(of: .jsonb("null")) { Array($0) }
+        return column.masked(by: Validity(count: column.count) { row in column.withRaw(row) { !$0.elementsEqual(null) } })
+    }
+
+    func check(_ rows: Delta) throws(SessionError) {
+        let name: String = target.relation.localName
+        for (column, declared) in zip(rows.columns, target.schema.columns) {
+            if !declared.isNullable, column.validity != nil, let row: Int = (0..<rows.count).first(where: column.isNull) {
+                var error: SessionError = violation(
+                    .notNullViolation,
+                    "null value in column \"\(declared.name)\" of relation \"\(name)\" violates not-null constraint",
+                    "Failing row contains (\(Self.text(rows.columns, row))).")
+                error.column = declared.name
+                throw error
+            }
+            guard target.schema.rules < ReadingRules.lenient, column.type.element != nil,
+                (0..<rows.count).contains(where: { column.datum(at: $0).hasShape })
+            else { continue }
+            throw SessionError(
+                .statement, .featureNotSupported,
+                "an array with several dimensions or a first index other than 1 in table \"\(name)\" is not supported",
+                hint: "The table has the reading rules of an earlier version. Create it again.")
+        }
+        for (constraint, condition) in checks {
+            let holds: Column = try Self.evaluate(condition, rows)
+            let failed: Int? = holds.withValues(as: UInt8.self) { values in
+                (0..<rows.count).first { values[$0] == 0 && !holds.isNull($0) }
+            }
+            guard let failed else { continue }
+            var error: SessionError = violation(
+                .checkViolation, "new row for relation \"\(name)\" violates check constraint \"\(constraint)\"",
+                "Failing row contains (\(Self.text(rows.columns, failed))).")
+            error.constraint = constraint
+            throw error
+        }
+    }
+
+    /// The error for a row whose key is there already.
+    func duplicate(_ rows: Delta, _ row: Int) -> SessionError {
+        let (key, constraint): ([Int], String) = (target.schema.primaryKey, target.relation.primaryKeyName ?? "")
+        let names: String = key.map { target.schema.columns[$0].name }.joined(separator: ", ")
+        var error: SessionError = violation(
+            .uniqueViolation, "duplicate key value violates unique constraint \"\(constraint)\"",
+            "Key (\(names))=(\(Self.text(key.map { rows.columns[$0] }, row))) already exists.")
+        error.constraint = constraint
+        return error
+    }
+
+    private func violation(_ code: SQLState, _ message: String, _ detail: String) -> SessionError {
+        var error: SessionError = SessionError(.statement, code, message)
+        (error.detail, error.schema, error.table) = (detail, target.relation.schemaName, target.relation.localName)
+        return error
+    }
+
+    /// As in PostgreSQL, long values are cut.
+    private static func text(_ columns: [Column], _ row: Int) -> String {
+        columns.map { column in
+            let text: String = column.isNull(row) ? "null" : TextFormat.string(column.datum(at: row))
+            return text.count > 64 ? text.prefix(64) + "..." : text
+        }.joined(separator: ", ")
+    }
+}

@@ -1,0 +1,114 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import Reading
+internal import SQL
+
+/// A statement that is writing rows. It turns them into records, large amounts on other threads.
+final class RunningWrite {
+    /// Rows with all columns of the table, of which the records get some.
+    fileprivate struct Batch: Sendable {
+        let rows: Delta
+        let written: [Int]
+        let deletes: Bool
+    }
+
+    /// Records that the table has judged.
+    struct Encoded: Sendable {
+        var records: RecordSet = RecordSet()
+        /// If it is there, it takes the place of ``records``.
+        var packed: PackedRecords?
+        var refusedCount: Int = 0
+        var problem: Verdict.Problem?
+    }
+
+    let plan: WritePlan
+    let target: WriteTarget
+    let open: Transaction
+    /// Its place among the transaction's writes, from 1.
+    let number: Int32
+    /// Whether it is an INSERT as earlier releases had it: it replaces rows, and warns of those that are refused.
+    let isPush: Bool
+    /// nil if it need not know which keys are there.
+    var keys: OwnTable?
+    /// How many rows of its source it has seen, and how many it has written.
+    var seenCount: Int = 0
+    var count: Int = 0
+    /// What RETURNING is given.
+    var returned: [Delta] = []
+    var returnedBytes: Int = 0
+    private(set) var refused: (count: Int, first: Verdict.Problem?) = (0, nil)
+    private var waiting: [Batch] = []
+    private var waitingBytes: Int = 0
+    /// The oldest first.
+    private var encoding: [Task<Encoded, Never>] = []
+
+    /// So many bytes of rows are worth a task.
+    private static let taskBytes: Int = 512 << 10
+    private static let tasksMax: Int = 3
+
+    init(_ plan: WritePlan, _ target: WriteTarget, in open: Transaction, replaces: Bool) {
+        open.writeCount = open.writeCount % (OwnTable.Mark.written - 1) + 1
+        (self.plan, self.target, self.open, number) = (plan, target, open, open.writeCount)
+        isPush = replaces && plan.verb == .insert && plan.conflict == nil && plan.returning == nil
+    }
+
+    var table: TableSchema { target.schema }
+
+    func add(_ rows: Delta, written: [Int], deletes: Bool = false) {
+        guard rows.count > 0 else { return }
+        waiting.append(Batch(rows: rows, written: written, deletes: deletes))
+        waitingBytes += rows.byteCount
+        guard waitingBytes >= Self.taskBytes else { return }
+        let (batches, table): ([Batch], TableSchema) = (takeWaiting(), table)
+        encoding.append(Task { @concurrent in Self.encode(batches, table, isLarge: true) })
+    }
+
+    private func takeWaiting() -> [Batch] {
+        waitingBytes = 0
+        return exchange(&waiting, with: [])
+    }
+
+    /// The task whose records must be taken before it goes on.
+    func nextTask(isEnding: Bool) -> Task<Encoded, Never>? {
+        encoding.count > (isEnding ? 0 : Self.tasksMax) ? encoding.removeFirst() : nil
+    }
+
+    /// The records of the rows that no task has got.
+    func encodeRest() -> Encoded { Self.encode(takeWaiting(), table, isLarge: false) }
+
+    /// Adds records to the transaction.
+    func take(_ encoded: Encoded) throws(SessionError) {
+        if let problem: Verdict.Problem = encoded.problem, !isPush {
+            let code: SQLState =
+                problem.code == "too_large" ? .programLimitExceeded : problem.code == "skew" ? .checkViolation : .dataException
+            throw SessionError(
+                .statement, code, "table \"\(table.name)\" refuses a row: \(problem.message)", hint: Remedy.text(problem.code))
+        }
+        refused = (refused.count + encoded.refusedCount, refused.first ?? encoded.problem)
+        guard encoded.packed != nil || encoded.records.count > 0 else { return }
+        var rows: TransactionWork.Rows = open.work.topics.removeValue(forKey: table.topic) ?? TransactionWork.Rows()
+        if let packed: PackedRecords = encoded.packed { rows.records.append(packed) } else { rows.records.append(encoded.records) }
+        rows.tables.insert(table.id)
+        rows.needsTurn = rows.needsTurn || target.tables.contains { !$0.primaryKey.isEmpty }
+        open.work.topics[table.topic] = rows
+    }
+
+    private static func encode(_ batches: [Batch], _ table: TableSchema, isLarge: Bool) -> Encoded {
+        guard !batches.isEmpty else { return Encoded() }
+        let records: RecordSet = RecordSet(
+            joining: batches.map { RecordEncoder.records($0.rows, of: table, written: $0.written, deletes: $0.deletes) })
+        var encoded: Encoded = isLarge ? Encoded(packed: PackedRecords(records)) : Encoded(records: records)
+        guard !isLarge || mayRefuse(table, records) else { return encoded }
+        let verdict: Verdict = Verdict(records, tables: [table], appendTime: WallClock.microseconds)
+        (encoded.refusedCount, encoded.problem) = (verdict.counts.refused, verdict.firsts.first)
+        return encoded
+    }
+
+    /// Plain values that fit their columns are always read back, so large amounts of them are not tried.
+    private static func mayRefuse(_ table: TableSchema, _ records: RecordSet) -> Bool {
+        table.eventTime != nil || table.format != .json || table.rules < ReadingRules.lenient
+            || table.columns.contains { $0.type == .json || $0.type == .jsonb || $0.type.element != nil }
+            || records.lengths.contains { max($0.key, $0.value) > SourceDecoder.recordBytesMax }
+    }
+}

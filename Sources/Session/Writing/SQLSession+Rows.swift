@@ -1,0 +1,223 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// What becomes of each row of a write: its numbers, its constraints, and the row that has its key.
+extension SQLSession {
+    private typealias Mark = OwnTable.Mark
+
+    // MARK: INSERT
+
+    func insert(_ source: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
+        guard source.count > 0 else { return }
+        var rows: Delta = try await rows(from: source, rules, write)
+        // Each row's place in the statement orders RETURNING.
+        if write.plan.returning != nil || write.plan.conflict != nil { rows.columns.append(Self.places(source.count, write)) }
+        guard let keys: OwnTable = write.keys else { return try await add(rows, rules.rewrite.written, write) }
+        guard let conflict: WritePlan.Conflict = write.plan.conflict else {
+            try await claim(rows, rules, keys, write)
+            return try await add(rows, rules.rewrite.written, write)
+        }
+        let slots: [Int32] = try await slots(of: rows, keys, write)
+        var (new, old): ([Int32], [Int32]) = ([], [])
+        var met: Set<Int32> = []
+        for (row, slot) in slots.enumerated() {
+            if keys.marks[Int(slot)] == Mark.absent {
+                keys.marks[Int(slot)] = write.number
+                new.append(Int32(row))
+            } else if case .update = conflict {
+                guard keys.marks[Int(slot)] != write.number, met.insert(slot).inserted else {
+                    throw SessionError(
+                        .statement, .cardinalityViolation, "ON CONFLICT DO UPDATE command cannot affect row a second time",
+                        hint: "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
+                }
+                old.append(Int32(row))
+            }
+        }
+        try await add(rows.gather(new), rules.rewrite.written, write)
+        guard case .update(let update) = conflict, let query: WritePlan.Query = update.query, !old.isEmpty else { return }
+        let excluded: Delta = rows.gather(old)
+        let present: Delta = try await presentRows(of: excluded, keys, write)
+        let pairs: Delta = Delta(columns: present.columns + excluded.columns, count: old.count)
+        try await change(try await self.rows(of: query, given: [pairs]), try RowRules(update, write.target, clock: write.open.clock), write)
+    }
+
+    private static func places(_ count: Int, _ write: RunningWrite) -> Column {
+        defer { write.seenCount += count }
+        return Column.bigints(Array(Int64(write.seenCount)..<Int64(write.seenCount + count)))
+    }
+
+    /// Writes rows that count for the statement's answer. They have the columns that RETURNING is given.
+    private func add(_ rows: Delta, _ written: [Int], deletes: Bool = false, _ write: RunningWrite) async throws(SessionError) {
+        guard rows.count > 0 else { return }
+        write.add(rows, written: written, deletes: deletes)
+        write.count += rows.count
+        if write.plan.returning != nil {
+            write.returned.append(rows)
+            write.returnedBytes += rows.byteCount
+        }
+        try await settle(write)
+    }
+
+    /// Notes that the rows have their keys now, unless another row has one of them.
+    private func claim(_ rows: Delta, _ rules: RowRules, _ keys: OwnTable, _ write: RunningWrite) async throws(SessionError) {
+        for (row, slot) in try await slots(of: rows, keys, write).enumerated() {
+            guard keys.marks[Int(slot)] == Mark.absent else { throw rules.duplicate(rows, row) }
+            keys.marks[Int(slot)] = write.number
+        }
+    }
+
+    /// The slots of the rows' keys. None of their marks is unknown afterwards.
+    private func slots(of rows: Delta, _ keys: OwnTable, _ write: RunningWrite) async throws(SessionError) -> [Int32] {
+        let slots: [Int32] = keys.slots(of: rows)
+        // A load into an empty table need not look for any key. A pinned epoch would not tell whether it is empty now.
+        if keys.isEmptied == nil, rows.count == Delta.rowsMax, readsNewest {
+            keys.isEmptied = try await !hasCommittedRows(write.target)
+        }
+        var unknown: [Int32] = []
+        for (row, slot) in slots.enumerated() where keys.marks[Int(slot)] == Mark.unknown {
+            keys.marks[Int(slot)] = Mark.absent
+            unknown.append(Int32(row))
+        }
+        guard keys.isEmptied != true, !unknown.isEmpty else { return slots }
+        let wanted: Delta = Delta(columns: write.table.primaryKey.map { rows.columns[$0] }, count: rows.count)
+        for found in try await committedRows(of: write.table, keys: wanted.gather(unknown).columns) {
+            for slot in keys.slots(of: found) { keys.marks[Int(slot)] = Mark.committed }
+        }
+        return slots
+    }
+
+    private func hasCommittedRows(_ target: WriteTarget) async throws(SessionError) -> Bool {
+        let catalog: Catalog = await catalogForRows()
+        let first: WritePlan.Query
+        do throws(SQLError) { first = try target.rows(catalog, limit: 1) } catch { throw SessionError(error) }
+        return try await query(first.plan, first.relations, isExplained: false).result.rows?.pull() != nil
+    }
+
+    /// For each of the rows, the one that has its key now, with the table's columns.
+    private func presentRows(of rows: Delta, _ keys: OwnTable, _ write: RunningWrite) async throws(SessionError) -> Delta {
+        let (table, slots): (TableSchema, [Int32]) = (write.table, keys.slots(of: rows))
+        let committed: Delta = rows.kept { keys.marks[Int(slots[$0])] == Mark.committed }
+        var found: [Delta] =
+            committed.count == 0 ? [] : try await committedRows(of: table, keys: table.primaryKey.map { committed.columns[$0] })
+        if committed.count < rows.count {
+            let wanted: Set<Int32> = Set(slots)
+            for change in try keys.rows(write.open.work.topics[table.topic]?.records ?? TopicRecords()).changes {
+                let own: [Int32] = keys.slots(of: change)
+                found.append(change.kept { wanted.contains(own[$0]) })
+            }
+        }
+        found = found.filter { $0.count > 0 }.map { Delta(columns: Array($0.columns[..<table.columns.count]), count: $0.count) }
+        let all: Delta = found.isEmpty ? rows.gather([]) : Delta(joining: found)
+        // Of a key's own changes, the last one counts.
+        let places: [Int32: Int32] = Dictionary(zip(keys.slots(of: all), 0...)) { $1 }
+        let picked: [Int32] = slots.compactMap { places[$0] }
+        guard picked.count == rows.count else {
+            throw SessionError(
+                .node(.conflict), .serializationFailure, "could not serialize access due to concurrent delete",
+                hint: "A push has deleted the row. Run the transaction again.")
+        }
+        return all.gather(picked)
+    }
+
+    // MARK: UPDATE and DELETE
+
+    /// The source's rows begin with the old ones. If it has one several times, the first counts.
+    func change(_ source: Rows, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
+        guard let keys: OwnTable = write.keys else { preconditionFailure("\(write.table.name) has no key") }
+        let (table, deletes): (TableSchema, Bool) = (write.table, write.plan.verb == .delete)
+        // With `newest_by`, only a deletion makes room for a row that is older.
+        let removesFirst: Bool = !deletes && (rules.rewrite.movesKey || write.target.keepsNewest)
+        var moved: [Delta] = []
+        while let batch: Delta = try await source.pull() {
+            let slots: [Int32] = keys.slots(of: batch)
+            let old: Delta = batch.kept { row in
+                let mark: Int32 = keys.marks[Int(slots[row])]
+                keys.marks[Int(slots[row])] = deletes || removesFirst ? Mark.absent : write.number
+                return mark != Mark.absent && mark != write.number
+            }
+            var rows: Delta =
+                deletes ? Delta(columns: Array(old.columns[..<table.columns.count]), count: old.count) : try await rows(from: old, rules, write)
+            rows.columns += old.columns[rules.rewrite.carried]
+            if write.plan.conflict == nil { rows.columns.append(Self.places(rows.count, write)) }
+            guard removesFirst else {
+                try await add(rows, deletes ? table.primaryKey : rules.rewrite.written, deletes: deletes, write)
+                continue
+            }
+            write.add(old, written: table.primaryKey, deletes: true)
+            moved.append(rows)
+            write.returnedBytes += rows.byteCount
+            try await settle(write)
+        }
+        // All old keys are free by now, so rows can take each other's.
+        for rows in moved {
+            write.returnedBytes -= rows.byteCount
+            try await claim(rows, rules, keys, write)
+            try await add(rows, rules.rewrite.written, write)
+        }
+    }
+
+    // MARK: Numbers
+
+    private func rows(from source: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) -> Delta {
+        var rows: Delta = try rules.rows(from: source)
+        for index in rules.rewrite.numbered { rows.columns[index] = try await numbered(rows.columns[index], index, write) }
+        try rules.check(rows)
+        return rows
+    }
+
+    /// The column with the next numbers in place of its NULLs.
+    private func numbered(_ column: Column, _ index: Int, _ write: RunningWrite) async throws(SessionError) -> Column {
+        let (declared, missing): (ColumnSchema, Int) = (write.table.columns[index], (0..<column.count).count(where: column.isNull))
+        guard let identity: ColumnSchema.Identity = declared.identity, missing > 0 else { return column }
+        let span: Int128 = Int128(missing) * Int128(identity.step)
+        let first: Int64 = try await draw(Int64(clamping: span), index, identity, write)
+        let (least, most): (Int64, Int64) =
+            column.type == .smallint ? (-1 << 15, 1 << 15 - 1) : column.type == .integer ? (-1 << 31, 1 << 31 - 1) : (.min, .max - 1)
+        guard first >= least, Int128(first) + span - Int128(identity.step) <= Int128(most) else {
+            throw SessionError(
+                .statement, .sequenceGeneratorLimitExceeded,
+                "nextval: reached maximum value of sequence \"\(write.target.relation.localName)_\(declared.name)_seq\" (\(most))")
+        }
+        func filled<Value: FixedWidthInteger & FixedWidthValue>(_: Value.Type) -> Column {
+            Column(type: column.type, count: column.count) { (out: UnsafeMutableBufferPointer<Value>) in
+                column.withValues(as: Value.self) { given in
+                    var next: Int64 = first
+                    for row in 0..<column.count {
+                        out[row] = column.isNull(row) ? Value(truncatingIfNeeded: next) : given[row]
+                        if column.isNull(row) { next &+= identity.step }
+                    }
+                }
+            }
+        }
+        return column.type == .smallint ? filled(Int16.self) : column.type == .integer ? filled(Int32.self) : filled(Int64.self)
+    }
+
+    private func draw(
+        _ span: Int64, _ index: Int, _ identity: ColumnSchema.Identity, _ write: RunningWrite
+    ) async throws(SessionError) -> Int64 {
+        let (table, name, open): (TableSchema, String, Transaction) = (write.table, write.table.columns[index].name, write.open)
+        if let own: [String: Int64] = open.work.numbers[table.id] {
+            // This refuses a new table whose former records come back, since they have numbers.
+            _ = try await ownTable(table, in: open)
+            let first: Int64 = own[name] ?? identity.start
+            open.work.numbers[table.id]?[name] = Int64(clamping: Int128(first) + Int128(span))
+            return first
+        }
+        var draw: NumberDraw = NumberDraw(table: table.id, column: name, span: span)
+        while true {
+            do throws(CoordinationError) {
+                let end: ContinuousClock.Instant = min(deadline, .now + settings.waitLimit)
+                if let first: Int64 = try await platform.coordinator.draw(draw, until: end) { return first }
+            } catch { throw SessionError(error) }
+            // The very first number is above those that the table has got in other ways.
+            draw.start = identity.start
+            let target: WriteTarget = write.target
+            let found: Rows = try await rows { catalog throws(SQLError) in try target.greatest(index, catalog) }
+            if case .bigint(let greatest)? = try await found.pull()?.columns[0].datum(at: 0), greatest >= identity.start {
+                draw.start = Int64(clamping: Int128(greatest) + Int128(identity.step))
+            }
+        }
+    }
+}

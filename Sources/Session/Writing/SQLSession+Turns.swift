@@ -1,0 +1,104 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// How a transaction reads: in its turn, and with its own rows.
+extension SQLSession {
+    /// Takes the turns that a query asks for. Returns the transaction's changes of the tables that it reads.
+    func prepare(toRead relations: [RelationID], for plan: QueryPlan) async throws(SessionError) -> [RelationID: OwnRows] {
+        guard let open: Transaction = transaction else { return [:] }
+        if open.isolation == .serializable { open.read.formUnion(relations) }
+        guard plan.locks != nil || !open.work.isEmpty else { return [:] }
+        let catalog: Catalog = await catalogForRows()
+        for (id, waits) in (plan.locks ?? [:]).sorted(by: { $0.key < $1.key }) {
+            try refuseIfReadOnly("SELECT FOR UPDATE", in: open)
+            if let table: TableSchema = catalog[id]?.schema { try await takeTurn(on: table, in: open, waits: waits) }
+        }
+        var own: [RelationID: OwnRows] = [:]
+        for id in relations {
+            guard let table: TableSchema = catalog[id]?.schema,
+                open.work.topics[table.topic] != nil || open.work.created[id] != nil
+            else { continue }
+            let known: OwnTable = try await ownTable(table, in: open)
+            own[id] = try known.rows(open.work.topics[table.topic]?.records ?? TopicRecords())
+        }
+        if !own.isEmpty { try holdMemory(of: open) }
+        return own
+    }
+
+    func ownTable(_ table: TableSchema, in open: Transaction) async throws(SessionError) -> OwnTable {
+        if let known: OwnTable = open.ownTables[table.id] { return known }
+        let created: Deployment? = open.work.created[table.id]
+        if let created, created.beginsEmpty != true { try await requireNoRecords(of: table) }
+        let made: OwnTable = OwnTable(table, isNew: created != nil)
+        open.ownTables[table.id] = made
+        return made
+    }
+
+    /// The node reads a table only once it is created.
+    private func requireNoRecords(of table: TableSchema) async throws(SessionError) {
+        let coordinator: Coordinator = platform.coordinator
+        let isPushed: Bool = coordinator.connectors.descriptions.contains {
+            $0.name == table.connector && $0.source?.isPushed == true
+        }
+        do throws(CoordinationError) {
+            if isPushed, try await !coordinator.hasTopic(table.topic) { return }
+        } catch { throw SessionError(error) }
+        throw SessionError(
+            .statement, .featureNotSupported,
+            "table \"\(table.name)\" has records from before this transaction, and cannot be read in it",
+            hint: "COMMIT first.")
+    }
+
+    /// From now on, no other statement changes the table, and this session reads all that was committed to it.
+    /// `readsRows` is false if a pinned epoch does not matter.
+    func takeTurn(
+        on table: TableSchema, in open: Transaction, waits: Bool = true, readsRows: Bool = true
+    ) async throws(SessionError) {
+        // Nobody else knows it yet.
+        guard open.work.created[table.id] == nil else { return }
+        let frontier: Frontier = try await takeTurn(ofTopic: table.topic, named: table.name, in: open, waits: waits)
+        seen = seen.merging(frontier)
+        if readsRows { try await requireUnchanged(table: table.id, upTo: frontier) }
+    }
+
+    func takeTurn(
+        ofTopic topic: String, named name: String, in open: Transaction, waits: Bool = true
+    ) async throws(SessionError) -> Frontier {
+        let turn: Turn = open.turn ?? Turn(platform.coordinator)
+        if let frontier: Frontier = turn.frontier(of: topic) { return frontier }
+        if open.turn == nil {
+            open.turn = turn
+            open.endings.append { session, _ in session.transaction?.turn = nil }
+        }
+        let (end, lockEnd): (ContinuousClock.Instant, ContinuousClock.Instant) = (deadline, .now + settings.lockLimit)
+        let outcome: Turn.Outcome
+        do throws(CoordinationError) {
+            outcome = try await turn.take(topic, waits: waits, until: min(end, lockEnd))
+        } catch { throw Task.isCancelled ? .cancelled : SessionError(error) }
+        var error: SessionError
+        switch outcome {
+        case .taken(let frontier): return frontier
+        case .deadlock: error = SessionError(.node(.conflict), .deadlockDetected, "deadlock detected")
+        case .busy where Task.isCancelled: throw .cancelled
+        case .busy where !waits:
+            error = SessionError(.execution, .lockNotAvailable, "could not obtain lock on row in relation \"\(name)\"")
+        case .busy:
+            error = end < lockEnd ? .late : SessionError(.execution, .lockNotAvailable, "canceling statement due to lock timeout")
+        }
+        error.detail = "Another transaction has the turn of \"\(name)\", and keeps it until it ends."
+        throw error
+    }
+
+    /// Counts what the transaction keeps against the node's budget.
+    func holdMemory(of open: Transaction, besides more: Int = 0) throws(SessionError) {
+        let room: MemoryBudget.Share = open.room ?? platform.coordinator.memory.share(.buffers)
+        open.room = room
+        let records: Int = open.work.topics.values.reduce(0) { $0 + $1.records.byteCount }
+        guard !room.set(open.ownTables.values.reduce(records + more) { $0 + $1.byteCount }) else { return }
+        throw SessionError(
+            .overload, .outOfMemory, room.refusal("the transaction"), hint: "Write the rows in several transactions.")
+    }
+}

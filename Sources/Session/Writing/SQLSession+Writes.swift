@@ -1,0 +1,160 @@
+internal import Actors
+internal import Coordination
+package import Dataflow
+internal import Log
+internal import Reading
+package import SQL
+
+/// A `COPY … FROM` that is under way.
+package struct CopyTarget: Sendable {
+    /// The columns that each batch must have.
+    package let columns: [ColumnSchema]
+}
+
+/// Statements that add records to their transaction.
+extension SQLSession {
+    func write(_ given: WritePlan, in open: Transaction) async throws(SessionError) -> StatementResult {
+        guard given.verb != .truncate else { return try await truncate(given, in: open) }
+        let write: RunningWrite = try await begin(given, given.targets[0], in: open)
+        guard let rewrite: WritePlan.Rewrite = write.plan.rewrite else { return StatementResult(.session("CREATE TABLE AS")) }
+        let rules: RowRules = try RowRules(rewrite, write.target, clock: open.clock)
+        guard let query: WritePlan.Query = rewrite.query else {
+            for first in stride(from: 0, to: rewrite.values.count, by: Delta.rowsMax) {
+                try await insert(try RowRules.batch(of: rewrite.values[first...].prefix(Delta.rowsMax)), rules, write)
+            }
+            return try await end(write)
+        }
+        let source: Rows = try await rows(of: query)
+        if given.verb == .update || given.verb == .delete {
+            try await change(source, rules, write)
+        } else {
+            while let batch: Delta = try await source.pull() { try await insert(batch, rules, write) }
+        }
+        return try await end(write)
+    }
+
+    private func begin(_ given: WritePlan, _ target: WriteTarget, in open: Transaction) async throws(SessionError) -> RunningWrite {
+        try refuseIfReadOnly(given.verb == .copy ? "COPY FROM" : given.verb.rawValue, in: open)
+        try refuseInThePast(given.verb.rawValue)
+        let clock: Int64 = open.clock
+        let plan: WritePlan = given.mapping { $0.at(clock: .timestamptz(clock)) } plans: { $0.at(clock: clock) }
+        let write: RunningWrite = RunningWrite(plan, target, in: open, replaces: settings.replacesRows)
+        if !write.isPush { open.work.awaitsReaders = true }
+        guard !target.schema.primaryKey.isEmpty else { return write }
+        let onlyAdds: Bool = [.insert, .copy, .create].contains(plan.verb) && plan.conflict == nil
+        // What it writes may depend on the rows that are there.
+        let readsTable: Bool = plan.rewrite?.query?.relations.contains(target.schema.id) == true
+        guard !onlyAdds || !settings.replacesRows || readsTable else { return write }
+        try await takeTurn(on: target.schema, in: open, readsRows: readsTable || !onlyAdds && plan.verb != .truncate)
+        guard !onlyAdds || !settings.replacesRows else { return write }
+        write.keys = try await ownTable(target.schema, in: open)
+        try write.keys?.index(open.work.topics[target.schema.topic]?.records ?? TopicRecords())
+        return write
+    }
+
+    /// Takes the records that are ready. At the end, it waits for all.
+    func settle(_ write: RunningWrite, isEnding: Bool = false) async throws(SessionError) {
+        while let task: Task<RunningWrite.Encoded, Never> = write.nextTask(isEnding: isEnding) {
+            try write.take(await task.value)
+        }
+        if isEnding { try write.take(write.encodeRest()) }
+        if Task.isCancelled { throw .cancelled }
+        try holdMemory(of: write.open, besides: write.returnedBytes)
+    }
+
+    private func end(_ write: RunningWrite) async throws(SessionError) -> StatementResult {
+        // Sub-queries of RETURNING see the table as it was.
+        var returned: Rows?
+        if let query: WritePlan.Query = write.plan.returning { returned = try await rows(of: query, given: write.returned) }
+        try await settle(write, isEnding: true)
+        write.keys?.indexedCount = write.open.work.topics[write.table.topic]?.records.count ?? 0
+        let (verb, count): (WritePlan.Verb, Int) = (write.plan.verb, write.count - write.refused.count)
+        var result: StatementResult = StatementResult(
+            verb == .insert ? .inserted(count) : .wrote(verb == .create ? "SELECT" : verb.rawValue, count),
+            notice: Verdict.refusal(write.refused.first, write.refused.count))
+        result.returned = returned
+        return result
+    }
+
+    /// Runs one of a write's queries.
+    func rows(of source: WritePlan.Query, given: [Delta]? = nil) async throws(SessionError) -> Rows {
+        var own: [RelationID: OwnRows] = try await prepare(toRead: source.relations, for: source.plan)
+        var relations: [RelationID] = source.relations
+        if let given {
+            let keyless: TableSchema = TableSchema(name: "", topic: "", columns: [], format: .json, connector: "")
+            own[WritePlan.given] = OwnRows(keyless, changes: given, replacesAll: true)
+            relations.append(WritePlan.given)
+        }
+        let answer: StatementResult = try await query(source.plan, relations, isExplained: false, own: own).result
+        guard let rows: Rows = answer.rows else { preconditionFailure("a query without rows") }
+        return rows
+    }
+
+    /// Runs a query that a write needs for itself.
+    func rows(of make: (Catalog) throws(SQLError) -> WritePlan.Query) async throws(SessionError) -> Rows {
+        let catalog: Catalog = await catalogForRows()
+        let query: WritePlan.Query
+        do throws(SQLError) { query = try make(catalog) } catch { throw SessionError(error) }
+        return try await rows(of: query)
+    }
+
+    // MARK: TRUNCATE
+
+    private func truncate(_ plan: WritePlan, in open: Transaction) async throws(SessionError) -> StatementResult {
+        for target in plan.targets {
+            let write: RunningWrite = try await begin(plan, target, in: open)
+            if target.tables.allSatisfy({ $0.rules >= ReadingRules.origins }) {
+                var records: RecordSet = RecordSet()
+                records.append(key: RecordMark.key([.truncate]), value: nil)
+                try write.take(RunningWrite.Encoded(records: records))
+            } else {
+                // Its reading rules know no mark for that, so each row is deleted.
+                let keys: Rows = try await rows { catalog throws(SQLError) in try target.rows(catalog) }
+                while let batch: Delta = try await keys.pull() {
+                    write.add(batch, written: target.schema.primaryKey, deletes: true)
+                    try await settle(write)
+                }
+            }
+            try await settle(write, isEnding: true)
+            if plan.restartsNumbers { open.work.numbers[target.schema.id] = [:] }
+        }
+        return StatementResult(.session(plan.verb.rawValue))
+    }
+
+    // MARK: COPY
+
+    /// Checks that the client may write into the table. No `columns` stand for all. It needs a transaction, which may
+    /// be an implicit one. After an error here or later in the COPY, call ``failTransaction()``.
+    package func beginCopy(into table: NameSyntax, columns: [String]) async throws(SessionError) -> CopyTarget {
+        try admit()
+        guard let open: Transaction = transaction,
+            case .write(let plan) = try await bind(ParsedStatement(copyInto: table, columns: columns), await catalogForRows())
+, let rewrite: WritePlan.Rewrite = plan.rewrite
+        else { throw Self.noCopy }
+        open.hasBegunWork = true
+        let write: RunningWrite = try await begin(plan, plan.targets[0], in: open)
+        copying = (write, try RowRules(write.plan.rewrite ?? rewrite, write.target, clock: open.clock))
+        open.endings.append { session, _ in session.copying = nil }
+        return CopyTarget(columns: plan.input)
+    }
+
+    /// Adds rows to the transaction. Their values have the columns' types. Modifiers, defaults and constraints are
+    /// applied here.
+    package func copy(_ batch: Delta, into target: CopyTarget) async throws(SessionError) {
+        guard let (write, rules) = copying else { throw Self.noCopy }
+        do throws(SessionError) {
+            try await insert(batch, rules, write)
+        } catch var error {
+            error.context = "COPY \(write.target.relation.localName)"
+            throw error
+        }
+    }
+
+    /// The result has the number of rows. They take effect when the transaction ends.
+    package func endCopy(_ target: CopyTarget) async throws(SessionError) -> StatementResult {
+        guard let (write, _) = exchange(&copying, with: nil) else { throw Self.noCopy }
+        return try await end(write)
+    }
+
+    private static let noCopy: SessionError = SessionError(.statement, .invalidTransactionState, "no COPY is under way")
+}
