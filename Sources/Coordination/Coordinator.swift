@@ -355,7 +355,8 @@ package import Logging
     /// Makes the actor that answers the calls of other nodes.
     package nonisolated func memberPort(in system: ClusterActorSystem) -> MemberPort {
         MemberPort(
-            current: generation, generations: generations, changes: changes, reports: reports, turns: turns, actorSystem: system)
+            current: generation, generations: generations, changes: changes, reports: reports, turns: turns,
+            actorSystem: system)
     }
 
     /// The cluster's id. The first node creates it together with the log. Call this before ``run()``.

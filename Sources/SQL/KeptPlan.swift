@@ -45,7 +45,14 @@ extension BoundStatement {
         switch self {
         case .query(let plan, let relations): return .query(plan.given(values), relations: relations)
         case .write(let plan):
-            return values.isEmpty ? self : .write(plan.mapping { $0.given(values) } plans: { $0.given(values) })
+            return values.isEmpty
+                ? self
+                : .write(
+                    plan.mapping {
+                        $0.given(values)
+                    } plans: {
+                        $0.given(values)
+                    })
         default: return nil
         }
     }

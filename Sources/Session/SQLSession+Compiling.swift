@@ -21,7 +21,8 @@ extension SQLSession {
             bound = try await plan(statement, catalog.limited(to: rights))
         } catch {
             guard error.code == .insufficientPrivilege else { throw error }
-            let action: String = statement.isQuery ? "query" : statement.isWrite ? statement.words(1).first ?? "copy" : "statement"
+            let action: String =
+                statement.isQuery ? "query" : statement.isWrite ? statement.words(1).first ?? "copy" : "statement"
             throw await platform.caller.refused(error, rights, action)
         }
         let (permitted, demands): (BoundStatement, [Demand]) = try await platform.caller.permit(bound, rights, catalog)

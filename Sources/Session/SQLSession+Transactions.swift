@@ -40,6 +40,7 @@ extension SQLSession {
     }
 
     func refuseIfReadOnly(_ statement: String, in open: Transaction) throws(SessionError) {
+        try refuseInThePast(statement)
         guard open.isReadOnly else { return }
         throw SessionError(
             .statement, .readOnlySQLTransaction, "cannot execute \(statement) in a read-only transaction")

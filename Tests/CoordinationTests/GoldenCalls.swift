@@ -192,7 +192,9 @@ enum GoldenCalls {
             try asking("status", [], status) { try await $0.status() },
             try asking("report", [], report) { try await $0.report() },
             try asking("understands", [argument("{}")], true, isStruct: false) { try await $0.understands("{}") },
-            try asking("write", [argument(WriteRequest.isOpen(holder: 7))], WriteAnswer.drawn(first: 8), isStruct: false) {
+            try asking(
+                "write", [argument(WriteRequest.isOpen(holder: 7))], WriteAnswer.drawn(first: 8), isStruct: false
+            ) {
                 try await $0.write(.isOpen(holder: 7))
             },
         ]

@@ -182,9 +182,6 @@ enum DefinitionCases {
             hint: "You will need to rewrite or cast the expression."),
         Case("INSERT INTO person (id) VALUES (1 «/ 0)", "22012", "division by zero"),
         Case("INSERT INTO person (id) VALUES («'x')", "22P02", "invalid input syntax for type bigint: \"x\""),
-        Case(
-            "INSERT INTO person (name) VALUES ('a')", "23502",
-            "null value in column \"id\" of relation \"person\" violates not-null constraint"),
         Case("INSERT INTO bid (price, amount) VALUES (1, «123456789.5)", "22003", "numeric field overflow"),
         Case("INSERT INTO bid (price) VALUES («9223372036854775808)", "22003", "bigint out of range"),
     ]

@@ -220,12 +220,10 @@ struct ErrorTests {
         Case("SELECT «xmlagg(n) FROM totals", "0A000", "aggregate function xmlagg is not supported"),
         Case("SELECT «ARRAY[]", "42P18", "cannot determine type of empty array"),
         Case("SELECT 1 «= ANY (2)", "42809", "op ANY/ALL (array) requires array on right side"),
-        Case("«DELETE FROM person", "0A000", "DELETE is not supported"),
+        Case("DELETE FROM «totals", "42809", "cannot change materialized view \"totals\""),
         Case(
-            "«UPDATE person SET name = ''", "0A000", "UPDATE is not supported",
-            hint:
-                "In a table with a primary key a new row replaces the old one: INSERT INTO person VALUES (…) with the same key."
-        ),
+            "UPDATE person SET «name[1] = ''", "0A000", "an assignment to a part of a column is not supported",
+            hint: "Assign the whole value, and name the column without its table."),
         Case(
             "COPY totals TO «'file'", "0A000", "COPY with a file of the server is not supported",
             hint: "Use STDIN or STDOUT. psql's \\copy reads and writes the client's files."),
@@ -237,8 +235,6 @@ struct ErrorTests {
         Case(
             "SELECT * FROM «cumulate(totals, ts, INTERVAL '1 s', INTERVAL '2 s')", "0A000",
             "window table function cumulate is not supported"),
-        Case("INSERT INTO person SELECT «1", "0A000", "INSERT … SELECT is not supported"),
-        Case("«CREATE TABLE t AS SELECT 1", "0A000", "CREATE TABLE AS is not supported"),
         Case("«CREATE OR REPLACE VIEW v AS SELECT 1", "0A000", "CREATE OR REPLACE VIEW is not supported"),
         Case("EXPLAIN («LOUD) SELECT 1", "42601", "unrecognized EXPLAIN option \"loud\""),
         Case("EXPLAIN ANALYZE SELECT «nosuch FROM totals", "42703", "column \"nosuch\" does not exist"),

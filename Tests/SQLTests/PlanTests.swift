@@ -679,7 +679,9 @@ struct PlanTests {
     }
 
     private static func data(_ plan: WritePlan) -> [[Datum]] {
-        (plan.rewrite?.values ?? []).map { row in row.compactMap { if case .literal(let datum, _) = $0 { datum } else { nil } } }
+        (plan.rewrite?.values ?? []).map { row in
+            row.compactMap { if case .literal(let datum, _) = $0 { datum } else { nil } }
+        }
     }
 
     @Test("SHOW lists what there is")

@@ -218,8 +218,8 @@ import Testing
             #expect(texts(try await session.execute(inserts)) == ["BEGIN", "INSERT 1", "INSERT 1"])
             #expect(await session.isInTransaction)
             #expect(rows(try await other.execute("SELECT count(*) FROM v").first) == ["0"])
-            // Its own rows would have to show.
-            #expect(await refusal(session, "SELECT count(*) FROM v")?.code == "0A000")
+            #expect(rows(try await session.execute("SELECT count(*) FROM t").first) == ["2"])
+            #expect(await refusal(session, "SELECT nothing FROM t")?.code == "42703")
             #expect(await refusal(session, "SELECT 1")?.code == "25P02")
             #expect(texts(try await session.execute("COMMIT")) == ["ROLLBACK"])
             #expect(rows(try await session.execute("SELECT count(*) FROM v").first) == ["0"])
@@ -239,14 +239,10 @@ import Testing
             try await session.execute("ROLLBACK")
             #expect(await refusal(session, "SELECT * FROM b")?.code == "42P01")
             #expect(texts(try await session.execute(views + "; COMMIT; SELECT count(*) FROM b")).last == "0")
-            // Each kind of change is one record of the log, or one append.
-            #expect(
-                await refusal(session, "BEGIN; DROP VIEW a CASCADE; INSERT INTO t VALUES (1, 'a')")?.code == "0A000")
-            try await session.execute("ROLLBACK")
-            // Somebody else's change in between: what was bound may not fit any more.
+            // Somebody else's change in between: the statements are bound again, and may not fit any more.
             try await session.execute("BEGIN; CREATE VIEW c AS SELECT id FROM b")
             try await sessions.open().execute("DROP VIEW a CASCADE")
-            #expect(await refusal(session, "COMMIT")?.code == "40001")
+            #expect(await refusal(session, "COMMIT")?.code == "42P01")
             #expect(await !session.isInTransaction)
         }
     }

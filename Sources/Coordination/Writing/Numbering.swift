@@ -58,7 +58,8 @@ internal import Log
             try await context.log.last(1, of: Self.partition).last
         }
         do {
-            reserved = try last?.records.records.last?.value.map { try CBORDecoder().decode(Numbers.self, from: $0) } ?? [:]
+            reserved =
+                try last?.records.records.last?.value.map { try CBORDecoder().decode(Numbers.self, from: $0) } ?? [:]
         } catch {
             throw CoordinationError(.log, "the last record of \(Self.partition) cannot be read: \(error)")
         }

@@ -70,7 +70,10 @@ package struct TopicRecords: Sendable {
                             target.place(try Self.unpack(part), from: first).appends(to: topic)
                         return (
                             number,
-                            .success(appends.map { PartitionAppend(partition: $0.partition, packed: PackedRecords($0.records)) })
+                            .success(
+                                appends.map {
+                                    PartitionAppend(partition: $0.partition, packed: PackedRecords($0.records))
+                                })
                         )
                     } catch { return (number, .failure(error)) }
                 }

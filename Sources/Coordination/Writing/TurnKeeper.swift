@@ -105,7 +105,9 @@ internal import Log
         waiters.removeAll { $0.bell === waiter.bell }
         guard case .yes = outcome else {
             wake(topic)
-            if let other: Holder = reign.turns[topic]?.holder, case .no = outcome, await isGone(other) { release(other) }
+            if let other: Holder = reign.turns[topic]?.holder, case .no = outcome, await isGone(other) {
+                release(other)
+            }
             return outcome
         }
         let ticket: UInt64 = .random(in: .min ... .max)

@@ -101,7 +101,8 @@ package final class Turn: Sendable {
             return try await keeper.take(topic, for: holder(number), held: held, since: since)
         case .stage(let number, let held, let parts): try keeper.stage(appends(parts), for: holder(number), held: held)
         case .commit(let number, let held, let parts, let count):
-            return .appended(result: try await keeper.commit(appends(parts), count: count, for: holder(number), held: held))
+            return .appended(
+                result: try await keeper.commit(appends(parts), count: count, for: holder(number), held: held))
         case .release(let number): keeper.release(holder(number))
         case .draw(let draw): return try await numbering.draw(draw).map { .drawn(first: $0) } ?? .no
         case .isOpen(let number): return open.contains(number) ? .yes : .no
@@ -140,7 +141,7 @@ package final class Turn: Sendable {
         return try await cluster.actors.callPort(of: node, within: limit ?? Self.askLimit, unanswered: unanswered) {
             do {
                 return try await $0.write(request)
-            } catch let error as CallError where error.code == .unknownMethod {
+            } catch let error as CallError where error.status == .unknownMethod {
                 throw CoordinationError(
                     .refused, "\(node) runs a build that cannot do this statement: upgrade that node first")
             }
@@ -148,7 +149,9 @@ package final class Turn: Sendable {
     }
 
     /// Waits a little if another driver may soon be there. Otherwise it throws the error.
-    private func retry(after error: CoordinationError, until end: ContinuousClock.Instant) async throws(CoordinationError) {
+    private func retry(after error: CoordinationError, until end: ContinuousClock.Instant)
+        async throws(CoordinationError)
+    {
         guard error.code == .superseded || error.code == .notReady else { throw error }
         guard .now < end else { throw CoordinationError(.notReady, "the cluster is recovering: \(error.message)") }
         try await context.pause(Self.retryTime)
@@ -171,9 +174,9 @@ package final class Turn: Sendable {
                 case .granted(let ticket, let token):
                     guard let frontier: Frontier = Frontier(token: token) else { throw TurnKeeper.lost }
                     turn.state.withLock {
-$0.tickets[topic] = ticket
-$0.frontiers[topic] = frontier
-}
+                        $0.tickets[topic] = ticket
+                        $0.frontiers[topic] = frontier
+                    }
                     return .taken(frontier)
                 case .deadlock: return .deadlock
                 default: if since == nil || .now >= deadline || Task.isCancelled { return .busy }
@@ -229,7 +232,9 @@ $0.frontiers[topic] = frontier
         }
     }
 
-    fileprivate func draw(_ draw: NumberDraw, until end: ContinuousClock.Instant) async throws(CoordinationError) -> Int64? {
+    fileprivate func draw(_ draw: NumberDraw, until end: ContinuousClock.Instant) async throws(CoordinationError)
+        -> Int64?
+    {
         try served.check()
         while true {
             do throws(CoordinationError) {
@@ -239,7 +244,9 @@ $0.frontiers[topic] = frontier
         }
     }
 
-    fileprivate func spread(_ frontier: Frontier, _ created: [RelationID], until end: ContinuousClock.Instant) async -> Bool {
+    fileprivate func spread(_ frontier: Frontier, _ created: [RelationID], until end: ContinuousClock.Instant) async
+        -> Bool
+    {
         let request: WriteRequest = .reach(
             frontier: frontier.token, version: control.state.version,
             relations: created.filter { served.serving?.isActive($0) == true })
@@ -254,7 +261,8 @@ $0.frontiers[topic] = frontier
         }
     }
 
-    private func hasReached(_ node: NodeID?, _ request: WriteRequest, until end: ContinuousClock.Instant) async -> Bool {
+    private func hasReached(_ node: NodeID?, _ request: WriteRequest, until end: ContinuousClock.Instant) async -> Bool
+    {
         // A node that was removed has lost its lease, and answers no queries.
         while node.map({ control.state.cluster.isCurrent($0) }) ?? true {
             var pause: Duration = .milliseconds(2)
@@ -273,7 +281,8 @@ $0.frontiers[topic] = frontier
 
 extension Coordinator {
     /// The first of a column's next numbers. nil if none was drawn before, and the request has no start.
-    package func draw(_ draw: NumberDraw, until end: ContinuousClock.Instant) async throws(CoordinationError) -> Int64? {
+    package func draw(_ draw: NumberDraw, until end: ContinuousClock.Instant) async throws(CoordinationError) -> Int64?
+    {
         try await turns.draw(draw, until: end)
     }
 

@@ -45,9 +45,12 @@ extension TreeReader {
             orderBy: try sort(Self.list(select.sort_clause, select.n_sort_clause)),
             limit: try optional(select.limit_count), offset: try optional(select.limit_offset),
             hasTies: select.limit_option == PG_QUERY__LIMIT_OPTION__LIMIT_OPTION_WITH_TIES,
-            locking: locks.isEmpty ? nil : (
-                locks.contains { $0.n_locked_rels == 0 },
-                !locks.contains { $0.wait_policy == PG_QUERY__LOCK_WAIT_POLICY__LockWaitError }))
+            locking: locks.isEmpty
+                ? nil
+                : (
+                    locks.contains { $0.n_locked_rels == 0 },
+                    !locks.contains { $0.wait_policy == PG_QUERY__LOCK_WAIT_POLICY__LockWaitError }
+                ))
     }
 
     private mutating func body(_ select: PgQuery__SelectStmt) throws(Failure) -> QuerySyntax.Body {

@@ -52,7 +52,8 @@ extension TreeReader {
         let table: CreateTableSyntax = CreateTableSyntax(
             name: try relationName(relation), ifNotExists: ifNotExists,
             options: try options(Self.list(into.options, into.n_options)))
-        return .create(table, columns: Self.names(into.col_names, into.n_col_names), query, hasData: into.skip_data == 0)
+        return .create(
+            table, columns: Self.names(into.col_names, into.n_col_names), query, hasData: into.skip_data == 0)
     }
 
     private mutating func target(
@@ -68,7 +69,8 @@ extension TreeReader {
             throw Failure(.syntaxError, "a table name is missing")
         }
         return TargetSyntax(
-            name: try relationName(relation), alias: alias(relation.alias), with: query.with, recursive: query.recursive,
+            name: try relationName(relation), alias: alias(relation.alias), with: query.with,
+            recursive: query.recursive,
             clauses: clauses)
     }
 
@@ -80,7 +82,9 @@ extension TreeReader {
         if let source: Node = insert.select_stmt { made.source = try query(source) }
         if insert.override == PG_QUERY__OVERRIDING_KIND__OVERRIDING_SYSTEM_VALUE { made.overriding = .systemValue }
         if insert.override == PG_QUERY__OVERRIDING_KIND__OVERRIDING_USER_VALUE { made.overriding = .userValue }
-        if let clause: PgQuery__OnConflictClause = insert.on_conflict_clause?.pointee { made.conflict = try conflict(clause) }
+        if let clause: PgQuery__OnConflictClause = insert.on_conflict_clause?.pointee {
+            made.conflict = try conflict(clause)
+        }
         return made
     }
 
@@ -120,7 +124,8 @@ extension TreeReader {
             let (name, location): (String, Int) = try Self.column(node)
             guard let value: Node = node.pointee.res_target.pointee.val else { continue }
             let isPart: Bool = value.pointee.node_case == PG_QUERY__NODE__NODE_MULTI_ASSIGN_REF
-            let syntax: ExpressionSyntax = isPart ? try part(value.pointee.multi_assign_ref.pointee) : try expression(value)
+            let syntax: ExpressionSyntax =
+                isPart ? try part(value.pointee.multi_assign_ref.pointee) : try expression(value)
             assignments.append(AssignmentSyntax(column: name, value: syntax, location: location))
         }
         return assignments
@@ -138,7 +143,8 @@ extension TreeReader {
             return ExpressionSyntax(kind: .subqueryColumn(query, place, count: count), location: source.location)
         default:
             throw Failure(
-                .featureNotSupported, "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression",
+                .featureNotSupported,
+                "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression",
                 at: source.location)
         }
     }

@@ -40,13 +40,17 @@ extension Setting {
             (settings.searchPath, settings.texts["search_path"]) = (names, text)
             return true
         },
-        Setting(name: "duplicate_keys", summary: "What an INSERT does if a row has its key already.", kind: .enum, choices: ["replace", "error"]) {
+        Setting(
+            name: "duplicate_keys", summary: "What an INSERT does if a row has its key already.", kind: .enum,
+            choices: ["replace", "error"]
+        ) {
             $0.replacesRows ? "replace" : "error"
         } change: { settings, text in
             settings.replacesRows = text.lowercased() == "replace"
             return settings.replacesRows || text.lowercased() == "error"
         },
-        Setting(name: "recreated_tables", summary: "What a table has that is dropped and created again.", kind: .enum,
+        Setting(
+            name: "recreated_tables", summary: "What a table has that is dropped and created again.", kind: .enum,
             choices: ["restored", "empty"]
         ) {
             $0.emptiesNewTables ? "empty" : "restored"

@@ -42,7 +42,9 @@ final class OwnTable {
             ownBytes += change.byteCount
             var last: Delta = change
             // Many small statements must not leave as many batches.
-            while let before: Delta = own.changes.last, before.count <= last.count, before.count + last.count <= Delta.rowsMax {
+            while let before: Delta = own.changes.last, before.count <= last.count,
+                before.count + last.count <= Delta.rowsMax
+            {
                 last = Delta(joining: [own.changes.removeLast(), last])
             }
             own.changes.append(last)
@@ -65,7 +67,8 @@ final class OwnTable {
     /// The slots of the keys of rows that begin with the table's columns.
     func slots(of rows: Delta) -> [Int32] {
         let table: KeyTable =
-            keys ?? KeyTable(encoder: KeyEncoder(types: schema.primaryKey.map { schema.columns[$0].type }, equality: .sql))
+            keys
+            ?? KeyTable(encoder: KeyEncoder(types: schema.primaryKey.map { schema.columns[$0].type }, equality: .sql))
         keys = table
         var slots: [Int32] = Array(repeating: 0, count: rows.count)
         table.findOrInsert(table.encoder.encode(schema.primaryKey.map { rows.columns[$0] }, count: rows.count), &slots)
@@ -78,7 +81,9 @@ final class OwnTable {
         guard first < records.count else { return }
         var timeless: TableSchema = schema
         timeless.eventTime?.lateness = .max
-        let (decoder, now): (SourceDecoder, Int64) = (SourceDecoder(schema: timeless, partition: 0), WallClock.microseconds)
+        let (decoder, now): (SourceDecoder, Int64) = (
+            SourceDecoder(schema: timeless, partition: 0), WallClock.microseconds
+        )
         var offset: Int64 = Self.firstOffset + Int64(first)
         do throws(CoordinationError) {
             try records.forEachPart(from: first) { part in
@@ -107,7 +112,9 @@ extension RecordSet {
                         RawRecords(
                             bytes: (content.baseAddress ?? sizeBase) + position, lengths: sizeBase + first * 8,
                             count: next - first, firstOffset: offset + Int64(first), appendTime: appendTime))
-                    for length in lengths[first..<next] { position += Int(max(length.key, 0)) + Int(max(length.value, 0)) }
+                    for length in lengths[first..<next] {
+                        position += Int(max(length.key, 0)) + Int(max(length.value, 0))
+                    }
                 }
             }
         }

@@ -56,13 +56,15 @@ struct RowRules {
         guard column.type == .jsonb || column.type == .json else { return column }
         let null: [UInt8] =
             column.type == .json ? Array("null".utf8) : ValueBytes.withRaw(of: .jsonb("null")) { Array($0) }
-        return column.masked(by: Validity(count: column.count) { row in column.withRaw(row) { !$0.elementsEqual(null) } })
+        return column.masked(
+            by: Validity(count: column.count) { row in column.withRaw(row) { !$0.elementsEqual(null) } })
     }
 
     func check(_ rows: Delta) throws(SessionError) {
         let name: String = target.relation.localName
         for (column, declared) in zip(rows.columns, target.schema.columns) {
-            if !declared.isNullable, column.validity != nil, let row: Int = (0..<rows.count).first(where: column.isNull) {
+            if !declared.isNullable, column.validity != nil, let row: Int = (0..<rows.count).first(where: column.isNull)
+            {
                 var error: SessionError = violation(
                     .notNullViolation,
                     "null value in column \"\(declared.name)\" of relation \"\(name)\" violates not-null constraint",

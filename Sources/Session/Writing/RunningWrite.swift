@@ -81,14 +81,20 @@ final class RunningWrite {
     func take(_ encoded: Encoded) throws(SessionError) {
         if let problem: Verdict.Problem = encoded.problem, !isPush {
             let code: SQLState =
-                problem.code == "too_large" ? .programLimitExceeded : problem.code == "skew" ? .checkViolation : .dataException
+                problem.code == "too_large"
+                ? .programLimitExceeded : problem.code == "skew" ? .checkViolation : .dataException
             throw SessionError(
-                .statement, code, "table \"\(table.name)\" refuses a row: \(problem.message)", hint: Remedy.text(problem.code))
+                .statement, code, "table \"\(table.name)\" refuses a row: \(problem.message)",
+                hint: Remedy.text(problem.code))
         }
         refused = (refused.count + encoded.refusedCount, refused.first ?? encoded.problem)
         guard encoded.packed != nil || encoded.records.count > 0 else { return }
         var rows: TransactionWork.Rows = open.work.topics.removeValue(forKey: table.topic) ?? TransactionWork.Rows()
-        if let packed: PackedRecords = encoded.packed { rows.records.append(packed) } else { rows.records.append(encoded.records) }
+        if let packed: PackedRecords = encoded.packed {
+            rows.records.append(packed)
+        } else {
+            rows.records.append(encoded.records)
+        }
         rows.tables.insert(table.id)
         rows.needsTurn = rows.needsTurn || target.tables.contains { !$0.primaryKey.isEmpty }
         open.work.topics[table.topic] = rows
@@ -97,7 +103,8 @@ final class RunningWrite {
     private static func encode(_ batches: [Batch], _ table: TableSchema, isLarge: Bool) -> Encoded {
         guard !batches.isEmpty else { return Encoded() }
         let records: RecordSet = RecordSet(
-            joining: batches.map { RecordEncoder.records($0.rows, of: table, written: $0.written, deletes: $0.deletes) })
+            joining: batches.map { RecordEncoder.records($0.rows, of: table, written: $0.written, deletes: $0.deletes) }
+        )
         var encoded: Encoded = isLarge ? Encoded(packed: PackedRecords(records)) : Encoded(records: records)
         guard !isLarge || mayRefuse(table, records) else { return encoded }
         let verdict: Verdict = Verdict(records, tables: [table], appendTime: WallClock.microseconds)

@@ -32,7 +32,8 @@ extension SQLSession {
         await ended.turn?.release()
         notices.append(await handOverNumbers(of: work))
         if work.awaitsReaders || !settings.replacesRows,
-            await !platform.coordinator.spread(result.frontier ?? Frontier(), created: Array(work.created.keys), until: deadline)
+            await !platform.coordinator.spread(
+                result.frontier ?? Frontier(), created: Array(work.created.keys), until: deadline)
         {
             notices.append("The transaction is committed, but other sessions may not see it yet.")
         }
@@ -93,13 +94,18 @@ extension SQLSession {
         for (statement, then) in former.definitions {
             settings = then
             let catalog: Catalog = work.catalog ?? newest
-            let bound: BoundStatement = try await bind(statement, statement.isWrite ? work.catalogForRows ?? newest : catalog)
-            if let operations: [CatalogOperation] = bound.operations { work.add(operations, of: statement, then, catalog, version) }
+            let bound: BoundStatement = try await bind(
+                statement, statement.isWrite ? work.catalogForRows ?? newest : catalog)
+            if let operations: [CatalogOperation] = bound.operations {
+                work.add(operations, of: statement, then, catalog, version)
+            }
         }
         (work.topics, work.awaitsReaders) = (former.topics, former.awaitsReaders)
         for (id, numbers) in former.numbers where former.created[id] == nil { work.numbers[id] = numbers }
         for (id, deployment) in former.created {
-            guard let table: TableSchema = deployment.relation.schema, former.topics[table.topic] != nil else { continue }
+            guard let table: TableSchema = deployment.relation.schema, former.topics[table.topic] != nil else {
+                continue
+            }
             guard let name: String = former.catalog?[id]?.name, let new: Relation = work.catalog?[named: name],
                 work.created[new.id] != nil, new.schema?.topic == table.topic, new.columns == table.columns
             else { throw Self.concurrent("the catalog has changed") }
@@ -109,15 +115,20 @@ extension SQLSession {
     }
 
     /// A cancel does not end the append, because nobody would know its outcome then.
-    private func append(_ work: TransactionWork, in turn: Turn?) async throws(SessionError) -> (Frontier, Verdict.Lateness) {
-        let (coordinator, writes): (Coordinator, [String: TopicRecords]) = (platform.coordinator, work.topics.mapValues(\.records))
+    private func append(_ work: TransactionWork, in turn: Turn?) async throws(SessionError) -> (
+        Frontier, Verdict.Lateness
+    ) {
+        let (coordinator, writes): (Coordinator, [String: TopicRecords]) = (
+            platform.coordinator, work.topics.mapValues(\.records)
+        )
         let appending: Task<Result<(Frontier, Verdict.Lateness), CoordinationError>, Never> = Task { @concurrent in
             var late: Verdict.Lateness = Verdict.Lateness()
             do throws(CoordinationError) {
                 let frontier: Frontier = try await coordinator.append(writes, in: turn) { tables, records, receipt in
                     // Each statement has told what else is wrong with its rows.
                     var verdict: Verdict = Verdict(records, tables: tables, appendTime: receipt.appendTime ?? 0)
-                    verdict.add(verdict.outlook(coordinator.lateForecast, receipt, [AppendRequest(count: records.count)]))
+                    verdict.add(
+                        verdict.outlook(coordinator.lateForecast, receipt, [AppendRequest(count: records.count)]))
                     late.add(verdict)
                 }
                 return .success((frontier, late))

@@ -13,7 +13,9 @@ extension SQLSession {
         guard source.count > 0 else { return }
         var rows: Delta = try await rows(from: source, rules, write)
         // Each row's place in the statement orders RETURNING.
-        if write.plan.returning != nil || write.plan.conflict != nil { rows.columns.append(Self.places(source.count, write)) }
+        if write.plan.returning != nil || write.plan.conflict != nil {
+            rows.columns.append(Self.places(source.count, write))
+        }
         guard let keys: OwnTable = write.keys else { return try await add(rows, rules.rewrite.written, write) }
         guard let conflict: WritePlan.Conflict = write.plan.conflict else {
             try await claim(rows, rules, keys, write)
@@ -29,18 +31,25 @@ extension SQLSession {
             } else if case .update = conflict {
                 guard keys.marks[Int(slot)] != write.number, met.insert(slot).inserted else {
                     throw SessionError(
-                        .statement, .cardinalityViolation, "ON CONFLICT DO UPDATE command cannot affect row a second time",
-                        hint: "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
+                        .statement, .cardinalityViolation,
+                        "ON CONFLICT DO UPDATE command cannot affect row a second time",
+                        hint:
+                            "Ensure that no rows proposed for insertion within the same command have duplicate constrained values."
+                    )
                 }
                 old.append(Int32(row))
             }
         }
         try await add(rows.gather(new), rules.rewrite.written, write)
-        guard case .update(let update) = conflict, let query: WritePlan.Query = update.query, !old.isEmpty else { return }
+        guard case .update(let update) = conflict, let query: WritePlan.Query = update.query, !old.isEmpty else {
+            return
+        }
         let excluded: Delta = rows.gather(old)
         let present: Delta = try await presentRows(of: excluded, keys, write)
         let pairs: Delta = Delta(columns: present.columns + excluded.columns, count: old.count)
-        try await change(try await self.rows(of: query, given: [pairs]), try RowRules(update, write.target, clock: write.open.clock), write)
+        try await change(
+            try await self.rows(of: query, given: [pairs]), try RowRules(update, write.target, clock: write.open.clock),
+            write)
     }
 
     private static func places(_ count: Int, _ write: RunningWrite) -> Column {
@@ -49,7 +58,9 @@ extension SQLSession {
     }
 
     /// Writes rows that count for the statement's answer. They have the columns that RETURNING is given.
-    private func add(_ rows: Delta, _ written: [Int], deletes: Bool = false, _ write: RunningWrite) async throws(SessionError) {
+    private func add(_ rows: Delta, _ written: [Int], deletes: Bool = false, _ write: RunningWrite)
+        async throws(SessionError)
+    {
         guard rows.count > 0 else { return }
         write.add(rows, written: written, deletes: deletes)
         write.count += rows.count
@@ -61,7 +72,9 @@ extension SQLSession {
     }
 
     /// Notes that the rows have their keys now, unless another row has one of them.
-    private func claim(_ rows: Delta, _ rules: RowRules, _ keys: OwnTable, _ write: RunningWrite) async throws(SessionError) {
+    private func claim(_ rows: Delta, _ rules: RowRules, _ keys: OwnTable, _ write: RunningWrite)
+        async throws(SessionError)
+    {
         for (row, slot) in try await slots(of: rows, keys, write).enumerated() {
             guard keys.marks[Int(slot)] == Mark.absent else { throw rules.duplicate(rows, row) }
             keys.marks[Int(slot)] = write.number
@@ -96,11 +109,14 @@ extension SQLSession {
     }
 
     /// For each of the rows, the one that has its key now, with the table's columns.
-    private func presentRows(of rows: Delta, _ keys: OwnTable, _ write: RunningWrite) async throws(SessionError) -> Delta {
+    private func presentRows(of rows: Delta, _ keys: OwnTable, _ write: RunningWrite) async throws(SessionError)
+        -> Delta
+    {
         let (table, slots): (TableSchema, [Int32]) = (write.table, keys.slots(of: rows))
         let committed: Delta = rows.kept { keys.marks[Int(slots[$0])] == Mark.committed }
         var found: [Delta] =
-            committed.count == 0 ? [] : try await committedRows(of: table, keys: table.primaryKey.map { committed.columns[$0] })
+            committed.count == 0
+            ? [] : try await committedRows(of: table, keys: table.primaryKey.map { committed.columns[$0] })
         if committed.count < rows.count {
             let wanted: Set<Int32> = Set(slots)
             for change in try keys.rows(write.open.work.topics[table.topic]?.records ?? TopicRecords()).changes {
@@ -108,7 +124,9 @@ extension SQLSession {
                 found.append(change.kept { wanted.contains(own[$0]) })
             }
         }
-        found = found.filter { $0.count > 0 }.map { Delta(columns: Array($0.columns[..<table.columns.count]), count: $0.count) }
+        found = found.filter { $0.count > 0 }.map {
+            Delta(columns: Array($0.columns[..<table.columns.count]), count: $0.count)
+        }
         let all: Delta = found.isEmpty ? rows.gather([]) : Delta(joining: found)
         // Of a key's own changes, the last one counts.
         let places: [Int32: Int32] = Dictionary(zip(keys.slots(of: all), 0...)) { $1 }
@@ -138,7 +156,9 @@ extension SQLSession {
                 return mark != Mark.absent && mark != write.number
             }
             var rows: Delta =
-                deletes ? Delta(columns: Array(old.columns[..<table.columns.count]), count: old.count) : try await rows(from: old, rules, write)
+                deletes
+                ? Delta(columns: Array(old.columns[..<table.columns.count]), count: old.count)
+                : try await rows(from: old, rules, write)
             rows.columns += old.columns[rules.rewrite.carried]
             if write.plan.conflict == nil { rows.columns.append(Self.places(rows.count, write)) }
             guard removesFirst else {
@@ -160,25 +180,36 @@ extension SQLSession {
 
     // MARK: Numbers
 
-    private func rows(from source: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) -> Delta {
+    private func rows(from source: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) -> Delta
+    {
         var rows: Delta = try rules.rows(from: source)
-        for index in rules.rewrite.numbered { rows.columns[index] = try await numbered(rows.columns[index], index, write) }
+        for index in rules.rewrite.numbered {
+            rows.columns[index] = try await numbered(rows.columns[index], index, write)
+        }
         try rules.check(rows)
         return rows
     }
 
     /// The column with the next numbers in place of its NULLs.
     private func numbered(_ column: Column, _ index: Int, _ write: RunningWrite) async throws(SessionError) -> Column {
-        let (declared, missing): (ColumnSchema, Int) = (write.table.columns[index], (0..<column.count).count(where: column.isNull))
+        let (declared, missing): (ColumnSchema, Int) = (
+            write.table.columns[index], (0..<column.count).count(where: column.isNull)
+        )
         guard let identity: ColumnSchema.Identity = declared.identity, missing > 0 else { return column }
         let span: Int128 = Int128(missing) * Int128(identity.step)
         let first: Int64 = try await draw(Int64(clamping: span), index, identity, write)
-        let (least, most): (Int64, Int64) =
-            column.type == .smallint ? (-1 << 15, 1 << 15 - 1) : column.type == .integer ? (-1 << 31, 1 << 31 - 1) : (.min, .max - 1)
-        guard first >= least, Int128(first) + span - Int128(identity.step) <= Int128(most) else {
+        let most: Int64 =
+            switch column.type {
+            case .smallint: Int64(Int16.max)
+            case .integer: Int64(Int32.max)
+            default: Int64.max - 1
+            }
+        let last: Int128 = Int128(first) + span - Int128(identity.step)
+        guard first >= ~most, last <= Int128(most) else {
             throw SessionError(
                 .statement, .sequenceGeneratorLimitExceeded,
-                "nextval: reached maximum value of sequence \"\(write.target.relation.localName)_\(declared.name)_seq\" (\(most))")
+                "nextval: reached maximum value of sequence \"\(write.target.relation.localName)_\(declared.name)_seq\" (\(most))"
+            )
         }
         func filled<Value: FixedWidthInteger & FixedWidthValue>(_: Value.Type) -> Column {
             Column(type: column.type, count: column.count) { (out: UnsafeMutableBufferPointer<Value>) in
@@ -191,13 +222,16 @@ extension SQLSession {
                 }
             }
         }
-        return column.type == .smallint ? filled(Int16.self) : column.type == .integer ? filled(Int32.self) : filled(Int64.self)
+        return column.type == .smallint
+            ? filled(Int16.self) : column.type == .integer ? filled(Int32.self) : filled(Int64.self)
     }
 
     private func draw(
         _ span: Int64, _ index: Int, _ identity: ColumnSchema.Identity, _ write: RunningWrite
     ) async throws(SessionError) -> Int64 {
-        let (table, name, open): (TableSchema, String, Transaction) = (write.table, write.table.columns[index].name, write.open)
+        let (table, name, open): (TableSchema, String, Transaction) = (
+            write.table, write.table.columns[index].name, write.open
+        )
         if let own: [String: Int64] = open.work.numbers[table.id] {
             // This refuses a new table whose former records come back, since they have numbers.
             _ = try await ownTable(table, in: open)
@@ -215,7 +249,8 @@ extension SQLSession {
             draw.start = identity.start
             let target: WriteTarget = write.target
             let found: Rows = try await rows { catalog throws(SQLError) in try target.greatest(index, catalog) }
-            if case .bigint(let greatest)? = try await found.pull()?.columns[0].datum(at: 0), greatest >= identity.start {
+            if case .bigint(let greatest)? = try await found.pull()?.columns[0].datum(at: 0), greatest >= identity.start
+            {
                 draw.start = Int64(clamping: Int128(greatest) + Int128(identity.step))
             }
         }

@@ -7,7 +7,9 @@ internal import SQL
 /// How a transaction reads: in its turn, and with its own rows.
 extension SQLSession {
     /// Takes the turns that a query asks for. Returns the transaction's changes of the tables that it reads.
-    func prepare(toRead relations: [RelationID], for plan: QueryPlan) async throws(SessionError) -> [RelationID: OwnRows] {
+    func prepare(toRead relations: [RelationID], for plan: QueryPlan) async throws(SessionError) -> [RelationID:
+        OwnRows]
+    {
         guard let open: Transaction = transaction else { return [:] }
         if open.isolation == .serializable { open.read.formUnion(relations) }
         guard plan.locks != nil || !open.work.isEmpty else { return [:] }
@@ -86,7 +88,9 @@ extension SQLSession {
         case .busy where !waits:
             error = SessionError(.execution, .lockNotAvailable, "could not obtain lock on row in relation \"\(name)\"")
         case .busy:
-            error = end < lockEnd ? .late : SessionError(.execution, .lockNotAvailable, "canceling statement due to lock timeout")
+            error =
+                end < lockEnd
+                ? .late : SessionError(.execution, .lockNotAvailable, "canceling statement due to lock timeout")
         }
         error.detail = "Another transaction has the turn of \"\(name)\", and keeps it until it ends."
         throw error

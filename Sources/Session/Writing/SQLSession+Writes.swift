@@ -16,7 +16,9 @@ extension SQLSession {
     func write(_ given: WritePlan, in open: Transaction) async throws(SessionError) -> StatementResult {
         guard given.verb != .truncate else { return try await truncate(given, in: open) }
         let write: RunningWrite = try await begin(given, given.targets[0], in: open)
-        guard let rewrite: WritePlan.Rewrite = write.plan.rewrite else { return StatementResult(.session("CREATE TABLE AS")) }
+        guard let rewrite: WritePlan.Rewrite = write.plan.rewrite else {
+            return StatementResult(.session("CREATE TABLE AS"))
+        }
         let rules: RowRules = try RowRules(rewrite, write.target, clock: open.clock)
         guard let query: WritePlan.Query = rewrite.query else {
             for first in stride(from: 0, to: rewrite.values.count, by: Delta.rowsMax) {
@@ -33,11 +35,16 @@ extension SQLSession {
         return try await end(write)
     }
 
-    private func begin(_ given: WritePlan, _ target: WriteTarget, in open: Transaction) async throws(SessionError) -> RunningWrite {
+    private func begin(_ given: WritePlan, _ target: WriteTarget, in open: Transaction) async throws(SessionError)
+        -> RunningWrite
+    {
         try refuseIfReadOnly(given.verb == .copy ? "COPY FROM" : given.verb.rawValue, in: open)
-        try refuseInThePast(given.verb.rawValue)
         let clock: Int64 = open.clock
-        let plan: WritePlan = given.mapping { $0.at(clock: .timestamptz(clock)) } plans: { $0.at(clock: clock) }
+        let plan: WritePlan = given.mapping {
+            $0.at(clock: .timestamptz(clock))
+        } plans: {
+            $0.at(clock: clock)
+        }
         let write: RunningWrite = RunningWrite(plan, target, in: open, replaces: settings.replacesRows)
         if !write.isPush { open.work.awaitsReaders = true }
         guard !target.schema.primaryKey.isEmpty else { return write }
@@ -65,7 +72,9 @@ extension SQLSession {
     private func end(_ write: RunningWrite) async throws(SessionError) -> StatementResult {
         // Sub-queries of RETURNING see the table as it was.
         var returned: Rows?
-        if let query: WritePlan.Query = write.plan.returning { returned = try await rows(of: query, given: write.returned) }
+        if let query: WritePlan.Query = write.plan.returning {
+            returned = try await rows(of: query, given: write.returned)
+        }
         try await settle(write, isEnding: true)
         write.keys?.indexedCount = write.open.work.topics[write.table.topic]?.records.count ?? 0
         let (verb, count): (WritePlan.Verb, Int) = (write.plan.verb, write.count - write.refused.count)
@@ -128,8 +137,9 @@ extension SQLSession {
     package func beginCopy(into table: NameSyntax, columns: [String]) async throws(SessionError) -> CopyTarget {
         try admit()
         guard let open: Transaction = transaction,
-            case .write(let plan) = try await bind(ParsedStatement(copyInto: table, columns: columns), await catalogForRows())
-, let rewrite: WritePlan.Rewrite = plan.rewrite
+            case .write(let plan) = try await bind(
+                ParsedStatement(copyInto: table, columns: columns), await catalogForRows()),
+            let rewrite: WritePlan.Rewrite = plan.rewrite
         else { throw Self.noCopy }
         open.hasBegunWork = true
         let write: RunningWrite = try await begin(plan, plan.targets[0], in: open)

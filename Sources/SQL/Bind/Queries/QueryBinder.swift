@@ -353,8 +353,7 @@ final class QueryBinder {
         return .leaf(leaf)
     }
 
-    func rows(of relation: Relation, at location: Int) throws(Failure) -> (plan: Plan, columns: [Scope.Column])
-    {
+    func rows(of relation: Relation, at location: Int) throws(Failure) -> (plan: Plan, columns: [Scope.Column]) {
         switch relation.kind {
         case .sink:
             throw Failure(.wrongObjectType, "\"\(relation.name)\" is a sink: it has no rows to read", at: location)

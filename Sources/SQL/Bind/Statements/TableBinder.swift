@@ -131,7 +131,8 @@ enum TableBinder {
             let (type, identity): (SQLType, ColumnSchema.Identity?) = try numbering(column, of: create.name)
             columns.append(
                 ColumnSchema(
-                    name: column.name, type: type.type, modifier: type.modifier, isNullable: !column.isNotNull && identity == nil,
+                    name: column.name, type: type.type, modifier: type.modifier,
+                    isNullable: !column.isNotNull && identity == nil,
                     defaultValue: try column.defaultValue.flatMap { (syntax) throws(Failure) in
                         try defaultValue(syntax, of: column.name, type)
                     }))
@@ -153,7 +154,7 @@ enum TableBinder {
         _ column: ColumnSyntax, of table: NameSyntax
     ) throws(Failure) -> (SQLType, ColumnSchema.Identity?) {
         let serial: DataType? = column.type.isArray ? nil : serialTypes[column.type.name]
-        let type: SQLType = try serial.map { SQLType(type: $0) } ?? TypeNames.resolve(column.type)
+        let type: SQLType = if let serial { SQLType(type: serial) } else { try TypeNames.resolve(column.type) }
         guard serial != nil || column.identity != nil else { return (type, nil) }
         guard [.smallint, .integer, .bigint].contains(type.type) else {
             throw Failure(.invalidParameterValue, "identity column type must be smallint, integer, or bigint")

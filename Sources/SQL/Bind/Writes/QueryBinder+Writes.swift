@@ -40,7 +40,8 @@ extension ExpressionBinder {
     }
 
     static func assigned(_ bound: Bound, to column: ColumnSchema, at location: Int?) throws(Failure) -> Expression {
-        guard let value: Expression = try Coercion.coerce(bound, to: column.type, .assignment, modifier: column.modifier)
+        guard
+            let value: Expression = try Coercion.coerce(bound, to: column.type, .assignment, modifier: column.modifier)
         else {
             throw Failure(
                 .datatypeMismatch,
@@ -88,10 +89,12 @@ extension FromSyntax {
 
 extension QuerySyntax {
     init(
-        items: [(expression: ExpressionSyntax, alias: String?)], from: [FromSyntax], where condition: ExpressionSyntax? = nil,
+        items: [(expression: ExpressionSyntax, alias: String?)], from: [FromSyntax],
+        where condition: ExpressionSyntax? = nil,
         within target: TargetSyntax? = nil
     ) {
-        let select: SelectSyntax = SelectSyntax(isDistinct: false, items: items, from: from, condition: condition, groupBy: [])
+        let select: SelectSyntax = SelectSyntax(
+            isDistinct: false, items: items, from: from, condition: condition, groupBy: [])
         self.init(with: target?.with ?? [], recursive: target?.recursive, body: .select(select), orderBy: [])
     }
 

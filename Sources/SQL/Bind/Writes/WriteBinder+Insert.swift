@@ -27,7 +27,9 @@ extension WriteBinder {
             }
         }
         var plan: WritePlan = WritePlan(verb: .insert, targets: [target], rewrite: rewrite)
-        if let conflict: ConflictSyntax = syntax.conflict { plan.conflict = try self.conflict(conflict, syntax.target, target) }
+        if let conflict: ConflictSyntax = syntax.conflict {
+            plan.conflict = try self.conflict(conflict, syntax.target, target)
+        }
         plan.returning = try returning(syntax.target, target)
         return plan
     }
@@ -63,7 +65,9 @@ extension WriteBinder {
         for (index, value) in zip(named, values) { rewrite.row[index] = value }
         let given: Set<Int> = Set(named.prefix(values.count))
         rewrite.numbered = columns.indices.filter { !given.contains($0) && columns[$0].identity != nil }
-        let defaulted: [Int] = columns.indices.filter { columns[$0].writtenDefault != nil || columns[$0].identity != nil }
+        let defaulted: [Int] = columns.indices.filter {
+            columns[$0].writtenDefault != nil || columns[$0].identity != nil
+        }
         rewrite.written = named + defaulted.filter { !named.contains($0) }
         return rewrite
     }
@@ -82,14 +86,16 @@ extension WriteBinder {
 
     /// Also returns the columns that get another value than DEFAULT.
     private func values(
-        _ rows: [[ExpressionSyntax]], _ source: QuerySyntax, _ syntax: InsertSyntax, _ named: [Int], _ target: WriteTarget
+        _ rows: [[ExpressionSyntax]], _ source: QuerySyntax, _ syntax: InsertSyntax, _ named: [Int],
+        _ target: WriteTarget
     ) throws(Failure) -> (WritePlan.Rewrite, given: [Int]) {
         try Self.check(rows[0].map(\.location), fit: named, syntax)
         if let other: [ExpressionSyntax] = rows.first(where: { $0.count != rows[0].count }) {
             throw Failure(.syntaxError, "VALUES lists must all be the same length", at: other.first?.location)
         }
         let columns: [ColumnSchema] = named.prefix(rows[0].count).map { target.schema.columns[$0] }
-        var rewrite: WritePlan.Rewrite = Self.rewrite(named, columns.enumerated().map { .column($0, type: $1.type) }, target)
+        var rewrite: WritePlan.Rewrite = Self.rewrite(
+            named, columns.enumerated().map { .column($0, type: $1.type) }, target)
         var given: [Int] = []
         for (place, column) in columns.enumerated() where column.identity != nil {
             if rows.contains(where: { $0[place].isDefault }) { rewrite.numbered.append(named[place]) }
@@ -134,7 +140,8 @@ extension WriteBinder {
         _ source: QuerySyntax, _ syntax: InsertSyntax, _ named: [Int], _ target: WriteTarget
     ) throws(Failure) -> (WritePlan.Rewrite, given: [Int]) {
         var values: [Expression] = []
-        let query: WritePlan.Query = try QueryBinder(catalog: catalog, mode: .adHoc).query(source) { bound throws(Failure) in
+        let query: WritePlan.Query = try QueryBinder(catalog: catalog, mode: .adHoc).query(source) {
+            bound throws(Failure) in
             try Self.check(bound.columns.map(\.location), fit: named, syntax)
             var items: [Expression] = bound.plan.types.enumerated().map { .column($0, type: $1) }
             for (place, index) in zip(bound.columns.indices, named) {

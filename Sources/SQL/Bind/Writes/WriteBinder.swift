@@ -63,13 +63,16 @@ struct WriteBinder {
             constraint.check.flatMap(relation.condition(ofCheck:)).map { (constraint.name, $0) }
         }
         let others: [TableSchema] = catalog.ordered.compactMap { other in
-            guard case .table(let table) = other.kind, table.topic == schema.topic, other.id != relation.id else { return nil }
+            guard case .table(let table) = other.kind, table.topic == schema.topic, other.id != relation.id else {
+                return nil
+            }
             return table
         }
         var keepsNewest: Bool = false
         if case .upsert(_, _?)? = catalog.nodes.first(where: { $0.id == relation.node })?.kind { keepsNewest = true }
         return WriteTarget(
-            relation: relation, schema: schema, checks: checks.sorted { $0.name < $1.name }, tables: [schema] + others, keepsNewest: keepsNewest)
+            relation: relation, schema: schema, checks: checks.sorted { $0.name < $1.name }, tables: [schema] + others,
+            keepsNewest: keepsNewest)
     }
 
     /// Checks that rows of the table can be replaced or removed.
@@ -113,17 +116,20 @@ struct WriteBinder {
             target, assignments, beside: [all], QueryBinder(catalog: catalog, mode: .adHoc)
         ) { items in
             QuerySyntax(
-                items: items, from: [.relation(name, AliasSyntax(name: syntax.tableName, columns: []))] + syntax.clauses.from,
+                items: items,
+                from: [.relation(name, AliasSyntax(name: syntax.tableName, columns: []))] + syntax.clauses.from,
                 where: syntax.clauses.condition, within: syntax)
         }
-        let carried: [Scope.Column] = carries ? try scope.star(nil, at: -1)[rewrite.carried].map { scope.columns[$0] } : []
+        let carried: [Scope.Column] =
+            carries ? try scope.star(nil, at: -1)[rewrite.carried].map { scope.columns[$0] } : []
         return WritePlan(
             verb: verb, targets: [target], rewrite: rewrite, returning: try returning(syntax, target, carried))
     }
 
     /// How old rows become new ones. `query` selects the `first` items, which begin with the old row, and the new values.
     func rewrite(
-        _ target: WriteTarget, _ assignments: [AssignmentSyntax], beside first: [ExpressionSyntax], _ binder: QueryBinder,
+        _ target: WriteTarget, _ assignments: [AssignmentSyntax], beside first: [ExpressionSyntax],
+        _ binder: QueryBinder,
         _ query: ([(expression: ExpressionSyntax, alias: String?)]) -> QuerySyntax
     ) throws(Failure) -> (WritePlan.Rewrite, Scope) {
         let columns: [ColumnSchema] = target.schema.columns
@@ -147,7 +153,9 @@ struct WriteBinder {
         }
         let (source, scope): (WritePlan.Query, Scope) = try binder.query(query(items.map { ($0, nil) }))
         let start: Int = source.plan.columns.count - assigned.count
-        for (place, index) in assigned.enumerated() { rewrite.row[index] = .column(start + place, type: columns[index].type) }
+        for (place, index) in assigned.enumerated() {
+            rewrite.row[index] = .column(start + place, type: columns[index].type)
+        }
         (rewrite.query, rewrite.carried) = (source, columns.count..<start)
         rewrite.movesKey = assigned.contains(where: target.schema.primaryKey.contains)
         return (rewrite, scope)
@@ -189,7 +197,8 @@ struct WriteBinder {
         let options: [String] = table.options.map {
             "\($0.name) = '\(String(decoding: $0.value.utf8.flatMap { $0 == 0x27 ? [$0, $0] : [$0] }, as: UTF8.self))'"
         }
-        let name: String = SQLText.typed(table.name.name, in: try catalog.placed(table.name).qualifier ?? Namespace.standard)
+        let name: String = SQLText.typed(
+            table.name.name, in: try catalog.placed(table.name).qualifier ?? Namespace.standard)
         let text: String =
             "CREATE TABLE \(name) (\(columns.joined(separator: ", ")))"
             + (options.isEmpty ? "" : " WITH (\(options.joined(separator: ", ")))")
@@ -210,7 +219,8 @@ struct WriteBinder {
         let all: [Int] = Array(target.schema.columns.indices)
         let rewrite: WritePlan.Rewrite = WritePlan.Rewrite(
             query: source, row: all.map { .column($0, type: target.schema.columns[$0].type) }, written: all)
-        return .write(WritePlan(verb: .create, targets: [target], rewrite: hasData ? rewrite : nil, creation: deployment))
+        return .write(
+            WritePlan(verb: .create, targets: [target], rewrite: hasData ? rewrite : nil, creation: deployment))
     }
 }
 

@@ -102,7 +102,9 @@ package struct WriteTarget: Sendable {
     }
 
     /// It needs no right, because the client sees none of its rows.
-    private func select(_ items: [ExpressionSyntax], _ catalog: Catalog, limit: Int32? = nil) throws(SQLError) -> WritePlan.Query {
+    private func select(_ items: [ExpressionSyntax], _ catalog: Catalog, limit: Int32? = nil) throws(SQLError)
+        -> WritePlan.Query
+    {
         do throws(Failure) {
             let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
             let (plan, columns): (Plan, [Scope.Column]) = try binder.rows(of: relation, at: -1)
