@@ -61,7 +61,7 @@ final class RunningWrite {
         waitingBytes += rows.byteCount
         guard waitingBytes >= Self.taskBytes else { return }
         let (batches, table): ([Batch], TableSchema) = (takeWaiting(), table)
-        encoding.append(Task { @concurrent in Self.encode(batches, table, isLarge: true) })
+        encoding.append(Task { @concurrent in RunningWrite.encode(batches, table, isLarge: true) })
     }
 
     private func takeWaiting() -> [Batch] {
