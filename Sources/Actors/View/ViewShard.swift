@@ -305,10 +305,10 @@ package actor ViewShard {
     }
 
     func rows(asOf epoch: Epoch, key: [Column]) -> [Delta]? {
-        guard keeps(epoch), table.findsByKey, key.elementsEqual(table.key, by: { $0.type == table.types[$1] }) else {
+        guard keeps(epoch), source.findsByKey, key.elementsEqual(source.key, by: { $0.type == source.types[$1] }) else {
             return nil
         }
-        return table.rows(asOf: epoch.rawValue, key: key)
+        return source.rows(asOf: epoch.rawValue, key: key)
     }
 
     /// The rows with a key, and maybe some others. nil if the epoch was forgotten, or if this is not the view's key.

@@ -87,7 +87,7 @@ package final class FragmentRunner {
         for delta in collector.take() {
             passed += delta.count
             let rows: Delta = firstRows.narrow(delta)
-            guard rows.count > 0, fragment.isAnalyzed != true else { continue }
+            guard rows.count > 0, fragment.isAnalyzed != true || fragment.top != nil else { continue }
             kept.append(rows)
             keptCount += rows.count
             keptBytes += rows.byteCount
@@ -124,6 +124,6 @@ package final class FragmentRunner {
         worker?.finishSources()
         try collect()
         if let top: OperatorKind.TopN = fragment.top, keptCount > top.limit { cut(to: top) }
-        return take() + takeKept()
+        return fragment.isAnalyzed == true ? take() : takeKept()
     }
 }
