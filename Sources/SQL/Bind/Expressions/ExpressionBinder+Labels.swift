@@ -26,8 +26,8 @@ struct TypeLabel: Hashable {
 
     /// The label of a column of two queries together. A quoted literal or NULL has no say.
     static func common(_ first: BoundQuery.Column, _ second: BoundQuery.Column) -> TypeLabel {
-        if first.isOpen { return second.label }
-        if second.isOpen || first.label == second.label { return first.label }
+        if first.label == second.label { return first.label }
+        if first.isOpen || second.isOpen { return TypeLabel(alias: first.label.alias ?? second.label.alias) }
         // Any other text makes it a text, but whole numbers become OIDs.
         return first.label.alias?.type == .bigint ? first.label : TypeLabel()
     }
@@ -77,7 +77,7 @@ extension ExpressionBinder {
     func label(ofColumn name: String, in qualifier: String?) -> TypeLabel {
         let found: Scope.Column? = scope.columns.first { column in
             guard let qualifier else { return column.name == name && !column.isMerged }
-            return column.name == name && column.table == qualifier
+            return column.name == name && column.belongs(to: qualifier)
         }
         return found?.label ?? outer?.label(ofColumn: name, in: qualifier) ?? TypeLabel()
     }

@@ -55,7 +55,9 @@ extension QueryBinder {
         var shown = base.columns
         try Self.rename(&shown, table.columns, of: table.name, at: table.location)
         let name = "\(table.name) (recursive\(recursions.isEmpty ? "" : " \(recursions.count + 1)"))"
-        for index in shown.indices { (shown[index].isNullable, shown[index].isOpen) = (true, false) }
+        for index in shown.indices { 
+            (shown[index].isNullable, shown[index].isOpen, shown[index].label.modifier) = (true, false, nil)
+        }
         let outers: [Int] = base.plan.outerColumns.sorted()
         let own = rows(name, shown, for: outers)
         commonTables[commonTables.count - 1][table.name] = own
