@@ -55,7 +55,7 @@ extension QueryBinder {
         var shown = base.columns
         try Self.rename(&shown, table.columns, of: table.name, at: table.location)
         let name = "\(table.name) (recursive\(recursions.isEmpty ? "" : " \(recursions.count + 1)"))"
-        for index in shown.indices { 
+        for index in shown.indices {
             (shown[index].isNullable, shown[index].isOpen, shown[index].label.modifier) = (true, false, nil)
         }
         let outers: [Int] = base.plan.outerColumns.sorted()

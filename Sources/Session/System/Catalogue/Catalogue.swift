@@ -76,7 +76,7 @@ struct Catalogue: Sendable {
     /// The query of a view, as `pg_get_viewdef` gives it.
     func query(of view: Class) -> LateCell {
         LateCell { [objects] in
-            view.isView ? view.relation.map { " \($0.statement + objects.catalog.searchPath[0]);" } : nil
+            view.isView ? view.relation.map { " \(SQLText.query(of: $0, in: objects.catalog));" } : nil
         }
     }
 

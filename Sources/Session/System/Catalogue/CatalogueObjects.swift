@@ -193,6 +193,12 @@ extension CatalogueObjects {
             append(table)
             byID[relation.id] = table
             for constraint in relation.allConstraints { add(constraint, of: table, relation) }
+            for index in relation.indexes ?? [] {
+                let keys: [SortKey] =
+                    index.keys.isEmpty ? [SortKey(column: -1, descending: false, nullsFirst: false)] : index.keys
+                let described: Index = Index(keys: keys, isUnique: index.isUnique, definition: index.definition)
+                add(described, oid("\(id) index \(index.name)"), index.name, of: table)
+            }
         }
 
         private mutating func add(_ constraint: Constraint, of table: Class, _ relation: Relation) {

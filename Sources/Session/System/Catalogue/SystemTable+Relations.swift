@@ -312,7 +312,7 @@ extension Catalogue {
 extension CatalogueObjects.Class {
     fileprivate var hasIndex: Bool {
         guard hasRows, let relation else { return false }
-        return kind == .table && !relation.key.isEmpty
+        return relation.indexes != nil || kind == .table && !relation.key.isEmpty
             || relation.constraints?.contains { $0.kind == .unique } == true
     }
 }
