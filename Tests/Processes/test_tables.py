@@ -36,6 +36,13 @@ QUERIES = [
     "SELECT id FROM {t} WHERE customer > 100 ORDER BY customer DESC, id LIMIT 4", "SELECT id FROM {t} ORDER BY id DESC LIMIT 3",
     "SELECT id FROM {t} LIMIT 0", "SELECT sum(amount) FROM (SELECT amount FROM {t} ORDER BY id LIMIT 50) AS first",
     "SELECT count(*), sum(b.amount) FROM {t} AS a JOIN {t} AS b ON a.customer = b.id",
+    "SELECT a.id, b.id FROM {t} AS a JOIN other AS b ON a.customer = b.customer WHERE b.id < 4 ORDER BY 1, 2",
+    "SELECT b.id, a.amount FROM other AS b LEFT JOIN {t} AS a ON a.id = b.customer + 0 AND a.paid ORDER BY 1",
+    "SELECT b.id, (SELECT sum(amount) FROM {t} WHERE customer = b.customer) FROM other AS b ORDER BY 1",
+    "SELECT count(*), count(b.id) FROM {t} AS a LEFT JOIN other AS b ON a.id = b.id",
+    "SELECT count(*) FROM {t} AS a WHERE NOT EXISTS (SELECT FROM other WHERE customer = a.customer)",
+    "SELECT count(*) FROM {t} WHERE id IN (SELECT id FROM other WHERE id > 99)",
+    "SELECT count(*) FROM {t} AS a JOIN other AS b ON a.customer IS NOT DISTINCT FROM b.customer",
     "WITH RECURSIVE r(n) AS (SELECT 5::bigint UNION SELECT customer FROM r JOIN {t} ON id = n) SELECT n FROM r ORDER BY n",
 ]
 
@@ -67,7 +74,7 @@ def differences(db, oracle, relation):
 
 def scan(db, query):
     """How the query finds its rows, and at how many it looks."""
-    line = next(line for line, in db.execute(f"EXPLAIN ANALYZE {query}") if "Scan " in line)
+    line = next(line for line, in db.execute(f"EXPLAIN ANALYZE {query}") if re.search(r"Scan [tv]\b", line))
     return line.split(" (")[0].strip(), int(re.findall(r"rows in (\d+)", line)[0])
 
 
@@ -93,6 +100,8 @@ def oracle(postgres):
 def test_tables_and_views_answer_as_postgresql_does_with_and_without_indexes(bare, db, oracle):
     db.execute(f"CREATE TABLE t ({COLUMNS.format(key='PRIMARY KEY')}); CREATE TABLE log ({COLUMNS.format(key='')});"
                "CREATE MATERIALIZED VIEW v AS TABLE t")
+    for engine in (db, oracle):
+        engine.execute("CREATE TABLE other (id bigint PRIMARY KEY, customer int); INSERT INTO other VALUES (1, 7), (2, 7), (3, NULL), (4, 150)")
     first = sales(range(9000), 1)
     write(bare, "t", first)
     write(bare, "log", first)
@@ -109,7 +118,8 @@ def test_tables_and_views_answer_as_postgresql_does_with_and_without_indexes(bar
 
 
 def test_keys_and_indexes_cost_what_they_return(bare, db):
-    db.execute("CREATE TABLE t (id int PRIMARY KEY, a int, b text); CREATE MATERIALIZED VIEW v AS TABLE t")
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, a int, b text); CREATE MATERIALIZED VIEW v AS TABLE t;"
+               "CREATE TABLE few (n int PRIMARY KEY); INSERT INTO few VALUES (3), (5)")
     write(bare, "t", [{"id": number, "a": number // 4, "b": f"b{number % 1000:03}"} for number in range(8000)])
     for name in "tv":
         assert scan(db, f"SELECT * FROM {name} WHERE id IN (7, 8)") == (f"Scan {name} by its key", 2)
@@ -119,6 +129,7 @@ def test_keys_and_indexes_cost_what_they_return(bare, db):
         assert scan(db, f"SELECT * FROM {name} WHERE a = 7") == (by_a, 4)
         assert scan(db, f"SELECT count(*) FROM {name} WHERE a > 10 AND a <= 20") == (by_a, 40)
         assert scan(db, f"SELECT * FROM {name} WHERE b IN ('b001', 'b002')") == (by_b, 16)
+        assert [scan(db, f"SELECT * FROM few JOIN {name} ON n = {column}")[1] for column in ("id", "a")] == [2, 8]
         # Each of the two workers gives its first rows, and those that tie with them.
         for query, path in (("ORDER BY a DESC LIMIT 10", by_a), ("WHERE b = 'b007' ORDER BY id LIMIT 2", by_b)):
             how, rows = scan(db, f"SELECT * FROM {name} {query}")
@@ -170,6 +181,8 @@ def test_a_table_without_a_key_is_read_only_as_far_as_needed(bare, db):
                                  ("WHERE _partition = 1", [], 0), ("ORDER BY _offset DESC LIMIT 3", kept[:-4:-1], 40000)):
         assert [number for number, in db.execute(f"SELECT n FROM t {rest}")] == expected
         assert scan(db, f"SELECT n FROM t {rest}")[1] <= most, rest
+    db.execute("SET TIME ZONE 'Asia/Tokyo'")
+    assert scan(db, "SELECT n FROM t WHERE _append_time > now() + interval '2 days'")[1] == 0
     # The second scan keeps its columns, and the third uses them.
     for _ in range(3):
         assert db.execute("SELECT count(*), sum(n) FROM t WHERE n > 6").fetchall() == db.execute("SELECT count(*), sum(n) FROM v WHERE n > 6").fetchall()
@@ -193,6 +206,20 @@ def test_an_answer_larger_than_the_memory_of_queries_is_streamed_in_order(bare):
         db.execute("INSERT INTO t VALUES (-1)")
         assert [number for number, in db.execute("TABLE t")] == [*order, -1]
     db.close()
+
+
+def test_indexes_give_way_when_memory_is_short(bare):
+    bare.extra = ["--memory", "64MB"]
+    with connect(bare.start()) as db:
+        db.execute("CREATE TABLE t (id int PRIMARY KEY, a int, wide text); CREATE INDEX ON t (a)")
+        write(bare, "t", [{"id": number, "a": number, "wide": f"{number:02000}"} for number in range(3000)])
+        assert scan(db, "SELECT id FROM t WHERE a = 5")[1] == 1
+        db.execute(";".join(f"CREATE INDEX i{number} ON t (wide{', id' * number})" for number in range(10)))
+        until("the warning", lambda: "indexes have no room in memory" in bare.tail())
+        assert scan(db, "SELECT id FROM t WHERE a = 5")[1] > 1000
+        assert db.execute("SELECT id FROM t WHERE a = 5").fetchall() == [(5,)]
+        db.execute("DROP INDEX " + ", ".join(f"i{number}" for number in range(10)))
+        until("the index that fits", lambda: scan(db, "SELECT id FROM t WHERE a = 5")[1] == 1)
 
 
 def test_a_reader_sees_whole_epochs_while_rows_change(bare, db):

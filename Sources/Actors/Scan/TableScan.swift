@@ -134,6 +134,8 @@ private actor Scanner {
     }
 
     private static let niceness: Int32 = 5
+    /// What the thread itself counts as. So the budget also limits how many there are.
+    private static let threadBytes: Int = 1 << 20
     /// A call returns after so many nanoseconds, or with so many bytes.
     private static let (turnLength, turnBytes): (Int64, Int) = (50_000_000, 2 << 20)
 
@@ -154,7 +156,7 @@ private actor Scanner {
     }
 
     private func hold(_ bytes: Int) throws(QueryError) {
-        let held: Int = inputs.reduce(bytes) { $0 + $1.cursor.byteCount + ($1.rows?.byteCount ?? 0) }
+        let held: Int = inputs.reduce(bytes + Self.threadBytes) { $0 + $1.cursor.byteCount + ($1.rows?.byteCount ?? 0) }
         if let room, !room.set(held) { throw room.queryError }
     }
 

@@ -11,7 +11,9 @@ internal import Logging
     private let served: Served
     /// What the shards were told last, and their generation.
     private var told: (orders: [RelationID: [[SortKey]]], generation: Generation?) = ([:], nil)
-    private var isDue: Bool = true
+    /// When to tell them again. That is how the node learns of indexes that have lost their room.
+    private var dueAt: ContinuousClock.Instant = .now
+    private var withoutRoom: Set<RelationID> = []
     private var work: Task<Void, Never>?
 
     nonisolated init(_ context: NodeContext, control: ControlLog, served: Served) {
@@ -19,9 +21,9 @@ internal import Logging
         control.accepted.listen(self) { indexes, accepted in
             if case .change = accepted.record { indexes.tell() }
         }
-        served.relationsChanged.listen(self) { indexes, _ in indexes.isDue = true }
+        served.relationsChanged.listen(self) { indexes, _ in indexes.dueAt = .now }
         served.committed.listen(self) { indexes, _ in
-            if indexes.isDue || indexes.served.serving?.group.placement.generation != indexes.told.generation {
+            if indexes.dueAt <= .now || indexes.served.serving?.group.placement.generation != indexes.told.generation {
                 indexes.tell()
             }
         }
@@ -33,18 +35,21 @@ internal import Logging
         for relation in control.state.catalog.ordered where relation.indexes != nil {
             orders[relation.id] = relation.keptIndexes.map(\.keys)
         }
-        (told, isDue) = ((orders.filter { !$0.value.isEmpty }, group.placement.generation), false)
+        (told, dueAt) = ((orders.filter { !$0.value.isEmpty }, group.placement.generation), .now + .seconds(10))
         guard !orders.isEmpty, let member: LocalMember = group.members.compactMap({ $0 as? LocalMember }).first else {
             return
         }
         let former: Task<Void, Never>? = work
         former?.cancel()
-        work = Task { [orders, logger = context.logger] in
+        work = Task { [orders] in
             await former?.value
-            for id in await member.keep(indexes: orders) {
-                logger.warning(
-                    "indexes have no room in memory, so queries read all rows", metadata: ["relation": "\(id.label)"])
+            let refused: Set<RelationID> = await member.keep(indexes: orders)
+            for id in refused.subtracting(withoutRoom) {
+                context.logger.warning(
+                    "indexes have no room in memory, so queries read all rows; drop some, or raise --memory",
+                    metadata: ["relation": "\(control.state.catalog.name(of: id))"])
             }
+            withoutRoom = refused
         }
     }
 }

@@ -171,12 +171,17 @@ package struct ViewRead: Sendable {
             fragments[id]?.indexes = state.catalog[id]?.keptIndexes.map(\.keys)
         }
         var failure: QueryError?
-        var rows = try await rows(of: relations, fragments, &failure, at: serving)
+        let links: JoinLinks = split.map { JoinLinks($0.rest) } ?? JoinLinks()
+        var rows = try await rows(of: relations, fragments, links, &failure, at: serving)
+        // Sinks add to their dead letters later.
+        let known: [RelationID: [Delta]] = failure == nil ? rows.filter { fragments[$0.key] != nil } : [:]
         rows.merge(try await tableReads.replayed(replayed, to: serving.frontier)) { $1 }
         var scans: [RelationID: TableScan] = [:]
         for table in tables where !replayed.contains(table) {
             rows[table] = []
-            if let fragment = fragments[table] { scans[table] = try await scan(of: table, fragment, at: serving) }
+            guard let fragment: QueryFragment = fragments[table] else { continue }
+            scans[table] = try await scan(
+                of: table, links.narrowed(fragment, of: table, by: known) ?? fragment, at: serving)
         }
         for relation in relations { rows[relation]? += try await skippedRows(in: relation) }
         let stopped = Set((relations + tables).flatMap { connectors.staleTables(under: $0) }).sorted()
@@ -191,7 +196,8 @@ package struct ViewRead: Sendable {
     }
 
     private func rows(
-        of relations: [RelationID], _ fragments: [RelationID: QueryFragment], _ failure: inout QueryError?,
+        of relations: [RelationID], _ fragments: [RelationID: QueryFragment], _ links: JoinLinks,
+        _ failure: inout QueryError?,
         at serving: Serving
     ) async throws(CoordinationError) -> [RelationID: [Delta]] {
         // From here to the pin, nothing is awaited. So the epoch stays readable until it is released.
@@ -200,21 +206,25 @@ package struct ViewRead: Sendable {
         for relation in relations { found.append((relation, try parts(of: relation))) }
         served.pin(epoch)
         defer { served.release(epoch) }
-        return try await rows(found, fragments, &failure, of: serving.group, asOf: epoch)
+        return try await rows(found, fragments, &failure, of: serving.group, asOf: epoch, links)
     }
 
     private func rows(
         _ found: [(relation: RelationID, parts: [ShardPart])], _ fragments: [RelationID: QueryFragment],
-        _ failure: inout QueryError?, of group: WorkerGroup, asOf epoch: Epoch
+        _ failure: inout QueryError?, of group: WorkerGroup, asOf epoch: Epoch, _ links: JoinLinks = JoinLinks()
     ) async throws(CoordinationError) -> [RelationID: [Delta]] {
         var rows: [RelationID: [Delta]] = [:]
         let room = context.configuration.memory.share(.queries)
         defer { room.set(0) }
-        for (relation, parts) in found {
+        var waiting: [(relation: RelationID, parts: [ShardPart])] = found
+        while !waiting.isEmpty {
+            let known: [RelationID: [Delta]] = rows.filter { fragments[$0.key] != nil }
+            let (relation, parts) = waiting.remove(
+                at: links.next(among: waiting.map(\.relation), fragments, read: known))
             rows[relation] = []
             for part in parts {
                 let made: [Delta]
-                if let fragment = fragments[relation] {
+                if let fragment = fragments[relation].map({ links.narrowed($0, of: relation, by: known) ?? $0 }) {
                     switch try await group.rows(part.kind, of: part.name, asOf: epoch, through: fragment) {
                     case .success(let found): made = found
                     case .failure(let error):

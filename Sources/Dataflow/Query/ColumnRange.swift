@@ -82,9 +82,39 @@ struct RangeFinder {
         default:
             if let found: Comparison = comparison(condition) {
                 ranges[found.column, default: ColumnRange()].add(found.symbol, found.value)
+            } else {
+                filter(inZone: condition)
             }
         }
         if ranges.values.contains(where: { $0.values?.count == 0 }) { isEmpty = true }
+    }
+
+    /// A column of the relation must have one of these values.
+    mutating func limit(_ column: Int, to values: Column) {
+        ranges[column, default: ColumnRange()].add(values: values)
+        if ranges[column]?.values?.count == 0 { isEmpty = true }
+    }
+
+    /// Reads a comparison of a timestamp with a point in time, in a session whose zone is not UTC. No zone is a day away.
+    private mutating func filter(inZone condition: Expression) {
+        guard case .call(let key, let operands, _) = condition, operands.count == 2 else { return }
+        for side in 0...1 {
+            guard case .call(let cast, let inner, .timestamptz) = operands[side], inner.count == 1,
+                case .column(let index, .timestamp) = inner[0], let column: Int = origins[index],
+                ZonedFunctions.split(cast)?.key == "\(Cast.functionName(to: .timestamptz))(\(DataType.timestamp.name))",
+                let mirrored: Substring = Self.mirrored[key.prefix { $0 != "(" }],
+                case .timestamptz(let time)? = Self.constant(operands[1 - side])?.datum(at: 0)
+            else { continue }
+            let symbol: Substring = side == 1 ? mirrored : key.prefix { $0 != "(" }
+            for (bound, days): (Substring, Int64) in [(">=", -1), ("<=", 1)]
+            where symbol == "=" || symbol.first == bound.first {
+                let (value, overflows): (Int64, Bool) = time.addingReportingOverflow(
+                    days * Timestamp.microsecondsPerDay)
+                guard !overflows else { continue }
+                ranges[column, default: ColumnRange()].add(
+                    bound, Column.repeating(.timestamp(value), type: .timestamp, count: 1))
+            }
+        }
     }
 
     private typealias Comparison = (column: Int, symbol: Substring, value: Column)

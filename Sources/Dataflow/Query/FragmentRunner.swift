@@ -9,6 +9,7 @@ package final class FragmentRunner {
     private let room: MemoryBudget.Share?
     private let isCancelled: () -> Bool
     private let visible: ((Delta) -> Delta)?
+    private let wanted: ((Delta) -> Delta)?
     /// Results that wait to be taken. Of a top-n, the rows that may be among the first.
     private var kept: [Delta] = []
     private var (keptCount, keptBytes): (Int, Int) = (0, 0)
@@ -31,6 +32,7 @@ package final class FragmentRunner {
         nodes = fragment.nodes.dropLast(fragment.top == nil ? 0 : 1)
         collector = RowCollector(nodes[nodes.count - 1].types)
         visible = try fragment.hidden?.filter()
+        wanted = try fragment.wanted?.filter(keeps: true)
         try begin()
     }
 
@@ -65,12 +67,13 @@ package final class FragmentRunner {
 
     package func push(_ rows: [Delta]) throws(QueryError) {
         for delta in rows {
-            let delta: Delta = visible?(delta) ?? delta
-            guard delta.count > 0 else { continue }
+            var delta: Delta = visible?(delta) ?? delta
             if fragment.isAnalyzed == true {
                 given.append(delta)
                 givenBytes += delta.byteCount
             }
+            delta = wanted?(delta) ?? delta
+            guard delta.count > 0 else { continue }
             large.counting {
                 if let worker { worker.push(delta, source: nodes[0].id) } else { collector.consume(delta) }
             }

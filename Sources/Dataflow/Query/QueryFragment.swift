@@ -6,7 +6,7 @@ package struct QueryFragment: Hashable, Sendable, Codable {
     package var nodes: [GraphNode]
     /// Rows that the query does not see. nil for none.
     package var hidden: HiddenKeys?
-    /// If the query is for the rows of some keys. A place may give others too.
+    /// If only the rows with these values in some columns count. They are a key, or one column.
     package var wanted: HiddenKeys?
     /// The orders of the relation's indexes. nil for none.
     package var indexes: [[SortKey]]?

@@ -27,11 +27,18 @@ package struct RowAccess: Sendable {
             if case .filter(let condition) = node.kind { finder.filter(condition) }
             if case .project(let expressions) = node.kind { finder.project(expressions) }
         }
+        let wanted: [Column]? = fragment.wanted?.decoded
+        if let wanted, wanted.count == 1, fragment.wanted?.columns != key,
+            let column: Int = fragment.wanted?.columns.first
+        {
+            finder.limit(column, to: wanted[0])
+        }
         (ranges, limit) = (finder.ranges, fragment.top?.limit)
         order = finder.sources(of: fragment.top?.orderBy ?? [])
         if finder.isEmpty || limit == 0 {
             path = .nothing
-        } else if !key.isEmpty, let keys: [Column] = fragment.wanted?.decoded ?? self.keys(key) {
+        } else if !key.isEmpty, let keys: [Column] = self.keys(key) ?? (fragment.wanted?.columns == key ? wanted : nil)
+        {
             path = .keys(keys)
         } else if let scan: IndexScan = (fragment.indexes ?? []).compactMap({ IndexScan($0, self) }).max(by: {
             $0.worth < $1.worth

@@ -66,7 +66,7 @@ struct QueryRoutes {
             return response
         }
         let relation: Relation? = await coordinator.catalogForQueries()[named: name]
-        guard relation?.isQueryable ?? name.hasSuffix(".dead") else {
+        guard relation?.hasShards ?? name.hasSuffix(".dead") else {
             throw Failure(.notFound, "there is no materialized view \"\(name)\"", hint: "GET /views lists them.")
         }
         if let relation { try await context.require(.read(relation.id), coordinator, for: "query") }

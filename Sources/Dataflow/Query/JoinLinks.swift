@@ -1,0 +1,111 @@
+/// Where a query's joins let the rows of one relation say which rows of another can matter.
+///
+/// So a join of a few rows with a large table finds their partners by key or index, and only those travel.
+package struct JoinLinks: Sendable {
+    private typealias Place = (relation: RelationID, column: Int)
+
+    /// Columns of scans. Rows of `target` matter only if `source` has their value.
+    private var links: [(source: Place, target: Place)] = []
+
+    /// A relation with more rows says nothing about others.
+    private static let rowsMax: Int = 10_000
+
+    package init() {}
+
+    /// - Parameter plan: what ``QueryPlan/split(_:)`` has left.
+    package init(_ plan: QueryPlan) {
+        // The rows of a transaction are added later, so its relations may have more values.
+        guard plan.hidden == nil, plan.graph.nodes.count > 2 else { return }
+        let nodes: [OperatorID: GraphNode] = Dictionary(plan.graph.nodes.map { ($0.id, $0) }) { first, _ in first }
+        var readers: [OperatorID: Int] = [plan.output: 1]
+        for input in plan.graph.nodes.flatMap(\.inputs) { readers[input, default: 0] += 1 }
+        /// The scan that a node's column comes from. For a target, leaving out its rows of a value must only take the
+        /// rows of that value from the node, and nothing from other nodes.
+        func trace(_ id: OperatorID, _ column: Int, isTarget: Bool) -> Place? {
+            guard let node: GraphNode = nodes[id], !isTarget || readers[id] == 1 else { return nil }
+            var (port, column): (Int, Int) = (0, column)
+            switch node.kind {
+            case .scan(let relation): return (relation, column)
+            case .filter: break
+            case .project(let expressions):
+                guard case .column(let index, _) = expressions[column] else { return nil }
+                column = index
+            case .aggregate(let aggregate) where column < aggregate.groupBy.count: column = aggregate.groupBy[column]
+            case .topN(let top) where !isTarget && (!top.emitsRowNumber || column < node.types.count - 1): break
+            case .join(let join):
+                let width: Int = nodes[node.inputs[0]]?.types.count ?? 0
+                if column >= width { (port, column) = (1, column - width) }
+                guard !isTarget || join.kind == .inner || port == 0 && join.kind != .full else { return nil }
+            default: return nil
+            }
+            return trace(node.inputs[port], column, isTarget: isTarget)
+        }
+        for node in plan.graph.nodes {
+            guard case .join(let join) = node.kind, join.kind != .full else { continue }
+            let keys: [[Int]] = [join.leftKeys, join.rightKeys]
+            for place in join.leftKeys.indices where !join.nullSafe.contains(place) {
+                for side in join.kind == .inner || join.kind == .semi ? [0, 1] : [1] {
+                    if let target: Place = trace(node.inputs[side], keys[side][place], isTarget: true),
+                        let source: Place = trace(node.inputs[1 - side], keys[1 - side][place], isTarget: false)
+                    {
+                        links.append((source, target))
+                    }
+                }
+            }
+        }
+    }
+
+    /// The fragment of a relation, narrowed by the results of others that were `read`. nil if these say nothing.
+    package func narrowed(_ fragment: QueryFragment, of id: RelationID, by read: [RelationID: [Delta]])
+        -> QueryFragment?
+    {
+        var best: (column: Int, values: Column)?
+        for (source, target) in links where target.relation == id && fragment.top == nil {
+            guard let rows: [Delta] = read[source.relation], let column: Int = fragment.source(of: target.column) else {
+                continue
+            }
+            let (count, type): (Int, DataType) = (rows.reduce(0) { $0 + $1.count }, fragment.nodes[0].types[column])
+            guard count <= Self.rowsMax, count < best?.values.count ?? .max,
+                rows.allSatisfy({ $0.columns[source.column].type == type })
+            else { continue }
+            // NULL has no partner.
+            best = (column, Column.concatenating(rows.map { $0.columns[source.column] } + [Column(nulls: 1, of: type)]))
+        }
+        guard let best else { return nil }
+        var narrowed: QueryFragment = fragment
+        narrowed.wanted = HiddenKeys([best.values], of: [best.column])
+        return narrowed
+    }
+
+    /// Which of the relations to read next: one that is narrowed, or else the one that seems to give the fewest rows.
+    package func next(
+        among ids: [RelationID], _ fragments: [RelationID: QueryFragment], read: [RelationID: [Delta]]
+    ) -> Int {
+        guard !links.isEmpty else { return 0 }
+        let ranks: [Int] = ids.map { id in
+            guard let fragment: QueryFragment = fragments[id] else { return 4 }
+            if narrowed(fragment, of: id, by: read) != nil { return 0 }
+            let ranges: [Int: ColumnRange] = RowAccess(fragment, key: []).ranges
+            if fragment.top != nil || ranges.values.contains(where: { $0.values != nil }) { return 1 }
+            return ranges.isEmpty ? 3 : 2
+        }
+        return ranks.indices.min { ranks[$0] < ranks[$1] } ?? 0
+    }
+}
+
+extension QueryFragment {
+    /// The column of the relation that a column of the results is.
+    fileprivate func source(of column: Int) -> Int? {
+        var column: Int = column
+        for node in isAnalyzed == true ? [] : nodes.reversed() {
+            if case .aggregate(let aggregate) = node.kind {
+                guard column < aggregate.groupBy.count else { return nil }
+                column = aggregate.groupBy[column]
+            } else if case .project(let expressions) = node.kind {
+                guard case .column(let index, _) = expressions[column] else { return nil }
+                column = index
+            }
+        }
+        return column
+    }
+}
