@@ -1,0 +1,333 @@
+"""Statements that change rows. PostgreSQL itself says what they must answer."""
+
+import random
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+from beside_postgres import beside, outcome
+from node import Refused
+from postgres_client import connect
+from psycopg import errors, pq
+from support import until
+
+STATEMENTS = """
+CREATE TABLE t (id int PRIMARY KEY, name varchar(5) NOT NULL DEFAULT 'none', n numeric(6,2) CHECK (n >= 0), tags text[])
+CREATE TABLE log (at int, what text DEFAULT 'x')
+INSERT INTO t VALUES (3, 'c', 1.005), (1, DEFAULT, NULL), (2, 'b', 2) RETURNING *, n * 2 AS twice
+INSERT INTO t VALUES (4, 'd'), (1, 'again')
+INSERT INTO t VALUES (5, 'd'), (5, 'again')
+INSERT INTO t VALUES (6, NULL)
+INSERT INTO t VALUES (6, 'too long')
+INSERT INTO t VALUES (6, 'f', -1)
+INSERT INTO t (name) VALUES ('f')
+INSERT INTO t DEFAULT VALUES
+INSERT INTO log DEFAULT VALUES RETURNING *
+INSERT INTO log SELECT id, name FROM t ORDER BY id DESC LIMIT 2 RETURNING log.*
+INSERT INTO log SELECT '7', NULL
+INSERT INTO log SELECT name FROM t
+INSERT INTO log (at) SELECT 1, 2
+INSERT INTO log SELECT 1 / (id - 2) FROM t
+INSERT INTO log VALUES ((SELECT max(id) FROM t), DEFAULT), (0, current_database()) RETURNING *
+WITH big AS (SELECT id FROM t WHERE id > 1) INSERT INTO log (at) SELECT id + 10 FROM big UNION ALL SELECT 99
+INSERT INTO log SELECT * FROM log
+INSERT INTO log VALUES (1) ON CONFLICT DO NOTHING RETURNING at
+INSERT INTO log VALUES (1) ON CONFLICT (at) DO NOTHING
+INSERT INTO log VALUES (1) RETURNING count(*)
+SELECT * FROM log ORDER BY 1, 2
+INSERT INTO t VALUES (1, 'x'), (7, 'g'), (7, 'h') ON CONFLICT DO NOTHING RETURNING id, name
+INSERT INTO t AS o VALUES (8, 'h', 1), (2, 'B', 5), (9, 'i', 1), (3, 'C', 0) ON CONFLICT (id) DO UPDATE SET name = excluded.name, n = o.n + excluded.n WHERE excluded.n > 0 RETURNING *
+INSERT INTO t VALUES (2, 'x'), (2, 'y') ON CONFLICT (id) DO UPDATE SET name = excluded.name
+INSERT INTO t VALUES (20, 'x'), (20, 'y') ON CONFLICT (id) DO UPDATE SET name = excluded.name
+INSERT INTO t VALUES (2) ON CONFLICT ON CONSTRAINT t_pkey DO UPDATE SET id = excluded.id, name = DEFAULT RETURNING *
+INSERT INTO t VALUES (2) ON CONFLICT (id) DO UPDATE SET id = 3
+INSERT INTO t VALUES (2) ON CONFLICT (id) DO UPDATE SET n = n + 1
+INSERT INTO t VALUES (2) ON CONFLICT (name) DO NOTHING
+INSERT INTO t VALUES (2) ON CONFLICT ON CONSTRAINT nothing DO NOTHING
+INSERT INTO t VALUES (2) ON CONFLICT DO UPDATE SET n = 1
+UPDATE t SET n = coalesce(n, 0) + id, tags = ARRAY[name, 'a"b'] WHERE id <= 3
+UPDATE t SET (name, n) = ('z', 9) WHERE id = 7 RETURNING t.*
+UPDATE t SET (name, n) = (SELECT max(what), count(*) FROM log WHERE at = t.id) WHERE id = 3 RETURNING name, n
+UPDATE t AS a SET id = id + 100 WHERE a.id = 8 RETURNING id
+UPDATE t SET id = 1 WHERE id = 2
+UPDATE t SET name = NULL
+UPDATE t SET n = -n
+UPDATE t SET n = 1, n = 2
+UPDATE t SET n = sum(n)
+UPDATE t SET nothing = 1
+UPDATE t SET n = name
+UPDATE t SET n = 0 WHERE false RETURNING *
+UPDATE t SET n = l.at FROM log AS l WHERE l.at = t.id
+UPDATE t SET name = v.name FROM (VALUES (1, 'one'), (50, 'none')) AS v (id, name) WHERE v.id = t.id RETURNING *, v.id + 1
+WITH t AS (SELECT 9 AS k) UPDATE t SET name = 'with' WHERE id IN (SELECT k FROM t)
+SELECT * FROM t ORDER BY id
+DELETE FROM t USING log WHERE log.at = t.id AND t.id = 7 RETURNING t.id, log.what
+DELETE FROM t WHERE id = (SELECT max(id) FROM t) RETURNING id, (SELECT count(*) FROM t)
+DELETE FROM t WHERE nothing
+SELECT * FROM t ORDER BY id FOR UPDATE
+CREATE TABLE copied (k, label) AS SELECT id, name, n, n * 1.5 AS more FROM t WHERE id < 9
+CREATE TABLE copied AS SELECT 1
+CREATE TABLE IF NOT EXISTS copied AS SELECT 1
+CREATE TABLE "Empty One" AS TABLE t WITH NO DATA
+CREATE TABLE twice AS SELECT 1 AS a, 2 AS a
+CREATE TABLE failing AS SELECT 1 / (id - 1) AS a FROM t
+TABLE failing
+SELECT id, 'it''s' AS "a b" INTO chosen FROM t
+INSERT INTO copied VALUES (0, 'too long')
+SELECT * FROM copied, chosen WHERE k = id ORDER BY k
+TABLE "Empty One"
+TRUNCATE t
+INSERT INTO t VALUES (1, 'new')
+TABLE t
+DELETE FROM t
+TABLE t
+"""
+
+TRANSACTIONS = """
+BEGIN
+CREATE TABLE a (id serial PRIMARY KEY, v text)
+INSERT INTO a (v) VALUES ('one'), ('two') RETURNING id
+CREATE MATERIALIZED VIEW counted AS SELECT count(*) AS n FROM a
+TABLE counted
+UPDATE a SET v = upper(v) WHERE id = 2
+SELECT * FROM a ORDER BY id
+ROLLBACK
+TABLE a
+BEGIN; CREATE TABLE a (id serial PRIMARY KEY, v text); CREATE TABLE b (id bigint GENERATED ALWAYS AS IDENTITY (START WITH 10 INCREMENT BY 5), v text)
+INSERT INTO a (v) VALUES ('one'), ('two'); INSERT INTO b (v) SELECT v FROM a ORDER BY id; COMMIT
+INSERT INTO a (v) VALUES ('three') RETURNING *
+INSERT INTO a VALUES (DEFAULT, 'four'), (50, 'fifty'), (DEFAULT, 'five') RETURNING id
+INSERT INTO a VALUES (NULL, 'none')
+INSERT INTO b VALUES (1, 'own')
+INSERT INTO b OVERRIDING SYSTEM VALUE VALUES (1, 'own') RETURNING id
+INSERT INTO b OVERRIDING USER VALUE VALUES (1, 'ours') RETURNING id
+UPDATE a SET id = DEFAULT WHERE id = 50 RETURNING id
+SELECT * FROM b ORDER BY id
+BEGIN
+DELETE FROM a WHERE id = 1
+INSERT INTO b (v) VALUES ('kept')
+SAVEPOINT s
+INSERT INTO a VALUES (1, 'back'), (30, 'gone')
+INSERT INTO a VALUES (1, 'twice') ON CONFLICT (id) DO UPDATE SET v = a.v || excluded.v RETURNING v
+INSERT INTO a VALUES (30, 'again')
+SELECT 1
+ROLLBACK TO s
+INSERT INTO a VALUES (30, 'again')
+SELECT a.*, b.id FROM a FULL JOIN b USING (v) ORDER BY 1, 3
+SAVEPOINT s
+TRUNCATE a RESTART IDENTITY
+INSERT INTO a (v) VALUES ('first') RETURNING id
+TABLE a
+ROLLBACK TO s
+COMMIT
+SELECT * FROM a ORDER BY id
+TRUNCATE a RESTART IDENTITY
+INSERT INTO a (v) VALUES ('first') RETURNING id
+INSERT INTO a (v) VALUES ('second'); INSERT INTO b (v) VALUES ('second'); SELECT 1 / 0
+SELECT count(*) FROM a, b
+BEGIN READ ONLY
+UPDATE a SET v = ''
+ROLLBACK; BEGIN READ ONLY; CREATE TABLE c (a int)
+ROLLBACK; BEGIN READ ONLY; SELECT * FROM a FOR UPDATE
+ROLLBACK
+BEGIN; INSERT INTO b (v) VALUES ('lost'); DROP TABLE b; CREATE TABLE b (w int); INSERT INTO b VALUES (1); COMMIT
+TABLE b
+CREATE TABLE small (id smallint GENERATED BY DEFAULT AS IDENTITY (START WITH 32767), at timestamptz DEFAULT now(), u uuid DEFAULT gen_random_uuid())
+INSERT INTO small DEFAULT VALUES RETURNING id, at IS NULL, u IS NULL
+INSERT INTO small DEFAULT VALUES
+INSERT INTO small (id) SELECT generate_series(1, 9)
+SELECT count(DISTINCT u), count(DISTINCT at) FROM small
+CREATE TABLE wrong (id text GENERATED ALWAYS AS IDENTITY)
+CREATE TABLE wrong (id serial DEFAULT 1)
+"""
+
+TYPES = r"""
+CREATE TABLE v (k text, d date, b bool, i bigint, r real, f float8, n numeric, c char(3), y bytea, u uuid, t time, s timestamp, z timestamptz, l interval, j jsonb, PRIMARY KEY (d, k))
+INSERT INTO v VALUES (E'é"\\\n', '0044-03-15 BC', true, -9223372036854775808, 'NaN', '-Infinity', 1e-30, 'a', '\x00ff', 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', '24:00', 'infinity', '2026-01-01 10:00+02', '1 mon -2 days 0.5 s', '{"a": [1.50, "x"]}')
+INSERT INTO v (k, d, i, n, j) VALUES ('', 'infinity', 0, 'NaN', '"text"'), ('null', '2026-01-01', 9223372036854775807, 123456789012345678901234567890123456789012345, '7')
+UPDATE v SET b = NOT b
+SELECT * FROM v ORDER BY d
+INSERT INTO v SELECT * FROM v
+DELETE FROM v WHERE i <= 0
+SELECT k FROM v
+"""
+
+
+def test_statements(db, postgres):
+    with beside(db, postgres) as both:
+        both.run(STATEMENTS)
+        both.run(TYPES)
+        for text in ("INSERT INTO t VALUES (1), (1)", "INSERT INTO t VALUES (2, NULL, 1)", "INSERT INTO t VALUES (2, 'a', -1)"):
+            def fields(connection, text=text):
+                result, field = connection.exec_(text.encode()), pq.DiagnosticField
+                return [result.error_field(name) for name in (field.MESSAGE_PRIMARY, field.MESSAGE_DETAIL, field.SCHEMA_NAME,
+                                                              field.TABLE_NAME, field.COLUMN_NAME, field.CONSTRAINT_NAME)]
+            both.ask(text, fields)
+
+
+def test_transactions_and_numbers(db, postgres):
+    with beside(db, postgres) as both:
+        both.run(TRANSACTIONS)
+
+
+def random_statement(chance):
+    def key():
+        return chance.randrange(12)
+
+    def row():
+        return f"({key()}, {chance.choice([*range(5), 'NULL'])})"
+
+    table, other = chance.sample(["p", "q"], 2)
+    rows, where = ", ".join(row() for _ in range(chance.randint(1, 3))), chance.choice([f"id = {key()}", f"id > {key()}", f"n = {key() % 5}"])
+    return chance.choice([
+        f"INSERT INTO {table} VALUES {row()}", f"INSERT INTO {table} VALUES {rows} ON CONFLICT DO NOTHING RETURNING id",
+        f"INSERT INTO {table} VALUES {rows} ON CONFLICT (id) DO UPDATE SET n = {table}.n + excluded.n RETURNING *",
+        f"INSERT INTO {table} SELECT * FROM {other} WHERE {where} ON CONFLICT (id) DO UPDATE SET n = excluded.n",
+        f"UPDATE {table} SET n = n + 1 WHERE {where}", f"UPDATE {table} SET id = {key()} WHERE id = {key()} RETURNING *",
+        f"UPDATE {table} SET n = o.n FROM {other} AS o WHERE o.id = {table}.id", f"DELETE FROM {table} WHERE {where}",
+        f"INSERT INTO seen SELECT count(*), sum(n) FROM {table}", f"SELECT * FROM {table} WHERE {where} ORDER BY id",
+        chance.choice([f"TRUNCATE {table}", "SAVEPOINT s", "SAVEPOINT s"]), "ROLLBACK TO s",
+        chance.choice(["BEGIN; SAVEPOINT s", "BEGIN; SAVEPOINT s", "COMMIT", "COMMIT", "ROLLBACK"]),
+    ])
+
+
+@pytest.mark.parametrize("count", [500, pytest.param(10_000, marks=pytest.mark.long)])
+def test_random_statements(db, postgres, count):
+    chance = random.Random(count)
+    with beside(db, postgres) as both:
+        both.run("CREATE TABLE p (id int PRIMARY KEY, n int); CREATE TABLE q (id int PRIMARY KEY, n int); CREATE TABLE seen (a int, b int)")
+        db.execute("CREATE MATERIALIZED VIEW joined AS SELECT id, p.n + q.n AS n FROM p FULL JOIN q USING (id)")
+        both.connections[1].exec_(b"CREATE VIEW joined AS SELECT id, p.n + q.n AS n FROM p FULL JOIN q USING (id)")
+        for _ in range(count):
+            both.run(random_statement(chance))
+            if db.info.transaction_status.name == "INERROR":
+                both.run("ROLLBACK TO s")
+            if db.info.transaction_status.name == "IDLE" and chance.random() < 0.2:
+                both.run("SELECT * FROM joined ORDER BY id")
+        both.run("COMMIT\nSELECT * FROM seen ORDER BY 1, 2\nSELECT * FROM joined ORDER BY id")
+
+
+def copy(db, table, numbers):
+    with db.cursor().copy(f"COPY {table} (id, name) FROM STDIN") as rows:
+        rows.write("".join(f"{number}\tthe name of row {number:040}\n" for number in numbers))
+
+
+def test_a_large_copy_is_whole_or_nothing_on_any_node(cluster):
+    nodes = [connect(member) for member in cluster.start(2)]
+    nodes[0].execute("CREATE TABLE keyed (id int PRIMARY KEY, name text, n serial); CREATE TABLE plain (id int, name text)")
+    summary = "SELECT count(*), count(DISTINCT n), sum(id), (SELECT count(*) FROM plain) FROM keyed"
+    size = 20_000
+    for turn, (db, other) in enumerate([nodes, nodes[::-1]]):
+        first, end = turn * size, (turn + 1) * size
+        with pytest.raises(errors.UniqueViolation, match=r"Key \(id\)=\(7\)"):
+            copy(db, "keyed", [*range(first, end), 7])
+        with db.transaction():
+            copy(db, "keyed", range(first, end))
+            copy(db, "plain", range(first, end))
+            assert db.execute("DELETE FROM keyed WHERE id = %s", [first + 1]).rowcount == 1
+            db.execute("INSERT INTO keyed (id) VALUES (%s)", [first + 1])
+            assert other.execute(summary).fetchone()[0] == first
+        assert other.execute(summary).fetchone() == (end, end, sum(range(end)), end)
+    assert nodes[1].execute("SELECT id, name FROM keyed WHERE name IS NULL ORDER BY id").fetchall() == [(1, None), (size + 1, None)]
+
+
+def waiting(db, pool, connection, text):
+    """Runs a statement that must wait for its turn."""
+    running = pool.submit(connection.execute, text)
+    until("the statement", lambda: db.execute("SELECT 1 FROM pg_stat_activity WHERE query = %s AND state = 'active'", [text]).fetchone())
+    return running
+
+
+def test_transactions_take_turns(bare, db):
+    db.execute("CREATE TABLE a (id int PRIMARY KEY, n int); CREATE TABLE b (id int PRIMARY KEY, n int)")
+    db.execute("INSERT INTO a VALUES (1, 0); INSERT INTO b VALUES (1, 0)")
+    first, second = connect(bare, autocommit=False), connect(bare, autocommit=False)
+    with ThreadPoolExecutor(2) as pool:
+        first.execute("SELECT * FROM a FOR UPDATE")
+        with pytest.raises(errors.LockNotAvailable):
+            db.execute("SELECT * FROM a FOR UPDATE NOWAIT")
+        with pytest.raises(errors.LockNotAvailable):
+            db.execute("SET LOCAL lock_timeout = 1; DELETE FROM a")
+        running = waiting(db, pool, second, "UPDATE a SET n = n * 10 RETURNING n")
+        first.execute("UPDATE a SET n = n + 1")
+        first.commit()
+        assert running.result().fetchone() == (10,)
+
+        first.execute("UPDATE b SET n = 1")
+        crossed = [pool.submit(first.execute, "UPDATE a SET n = n"), pool.submit(second.execute, "UPDATE b SET n = n")]
+        assert sorted(type(one.exception()).__name__ for one in crossed) == ["DeadlockDetected", "NoneType"]
+        first.rollback()
+        second.rollback()
+
+        first.execute("DELETE FROM a")
+        running = waiting(db, pool, second, "UPDATE a SET n = 5")
+        until("the cancel", lambda: running.done() or second.cancel_safe())
+        assert isinstance(running.exception(), errors.QueryCanceled)
+    # Neither a client that goes nor a request without COMMIT keeps the turn.
+    first.close()
+    bare.sql("BEGIN; UPDATE a SET n = 99")
+    assert db.execute("UPDATE a SET n = n + 1 RETURNING n").fetchall() == [(2,)]
+
+    second.rollback()
+    second.execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; SELECT * FROM a; UPDATE b SET n = 7")
+    db.execute("UPDATE a SET n = 0")
+    with pytest.raises(errors.SerializationFailure):
+        second.commit()
+
+    # Changes of the catalog that do not meet both count. Rows for a table that has gone do not.
+    second.execute("CREATE TABLE c (id serial PRIMARY KEY); INSERT INTO c DEFAULT VALUES")
+    db.execute("CREATE TABLE d (id int)")
+    second.commit()
+    assert db.execute("INSERT INTO c DEFAULT VALUES RETURNING id").fetchone() == (2,)
+    second.execute("INSERT INTO d VALUES (1)")
+    db.execute("DROP TABLE d; CREATE TABLE d (id int)")
+    with pytest.raises(errors.SerializationFailure):
+        second.commit()
+
+    bare.kill()
+    again = connect(bare.start())
+    assert 2 < again.execute("INSERT INTO c DEFAULT VALUES RETURNING id").fetchone()[0] < 40
+
+
+def test_what_only_dataprism_has(bare, db):
+    def state(text):
+        return outcome(db.pgconn.exec_(text.encode()))
+
+    bare.sql("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'a'), (1, 'b')")
+    assert bare.sql("INSERT INTO t VALUES (1, 'c'); TABLE t") == [{"id": 1, "v": "c"}]
+    assert bare.sql("UPDATE t SET v = v || 'd' RETURNING v") == [{"v": "cd"}]
+    with pytest.raises(Refused, match="23505"):
+        bare.sql("SET duplicate_keys = 'error'; INSERT INTO t VALUES (1, 'e')")
+    assert state("SET LOCAL duplicate_keys = 'replace'; INSERT INTO t VALUES (1, 'f'); TABLE t") == [("1", "f")]
+    assert state("INSERT INTO t VALUES (2, repeat('x', 1100000))") == "54000"
+
+    db.execute("CREATE TABLE versions (id int PRIMARY KEY, version int) WITH (newest_by = 'version'); INSERT INTO versions VALUES (1, 5)")
+    db.execute("UPDATE versions SET version = 2")
+    assert state("TABLE versions") == [("1", "2")]
+
+    db.execute("CREATE TABLE fields (a text, id int PRIMARY KEY) WITH (format = 'csv')")
+    db.execute("""INSERT INTO fields VALUES ('', 1), (NULL, 2), ('a,"b', 3)""")
+    db.execute("DELETE FROM fields WHERE id = 2; UPDATE fields SET id = id + 10")
+    assert state("SELECT * FROM fields ORDER BY id") == [("", "11"), ('a,"b', "13")]
+
+    # Its first number is above those of pushed records.
+    db.execute("CREATE TABLE pushed (id serial PRIMARY KEY)")
+    bare.sql("SELECT 1", after=[bare.append("pushed", [{"id": 41}])["token"]])
+    assert state("INSERT INTO pushed DEFAULT VALUES RETURNING id") == [("42",)]
+
+    db.execute("CREATE TABLE ids (id int PRIMARY KEY) WITH (topic = 't')")
+    assert state("INSERT INTO t VALUES (3, 'g'); SELECT id FROM ids ORDER BY id") == [("1",), ("3",)]
+    assert [state(text) for text in ("UPDATE ids SET id = 4", "DELETE FROM ids WHERE id = 1", "TABLE t")] == ["0A000", "DELETE 1", [("3", "g")]]
+
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("CREATE TABLE events (at timestamp) WITH (event_time = 'at', lateness = '1 minute', partitions = '1')")
+    assert [state(text) for text in ("INSERT INTO events VALUES (NULL)", "INSERT INTO events VALUES ('2200-01-01')", "UPDATE events SET at = at",
+                                     "DELETE FROM events")] == ["23502", "23514", "0A000", "0A000"]
+    db.execute("INSERT INTO events VALUES ('2020-01-02'), ('2020-01-01')")
+    assert "1 row was refused" in notices[0] and state("SELECT count(*) FROM events") == [("1",)]
+
+    db.execute("CREATE MATERIALIZED VIEW m AS TABLE t")
+    assert [state(f"{verb} m") for verb in ("DELETE FROM", "TRUNCATE")] == ["42809", "42809"]
+    with pytest.raises(psycopg.Error, match="materialized view"):
+        copy(db, "m", [1])
