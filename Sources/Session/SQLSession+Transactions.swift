@@ -67,7 +67,7 @@ extension BoundStatement {
         case .create(let deployment, _): [.create(deployment)]
         case .drop(let ids): [.drop(ids)]
         case .change(let operations, _): operations
-        case .write(let plan): plan.creation.map { [.create($0)] }
+        case .write(let plan): plan.operations.isEmpty ? nil : plan.operations
         default: nil
         }
     }

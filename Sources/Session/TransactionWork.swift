@@ -44,7 +44,7 @@ struct TransactionWork {
             if deployment.relation.schema != nil { numbers[deployment.relation.id] = [:] }
         }
         for id in added.dropped {
-            (created[id], numbers[id]) = (nil, nil)
+            created[id] = nil
             // The rows stay if another table shows them.
             guard let topic: String = before[id]?.schema?.topic else { continue }
             topics[topic]?.tables.remove(id)

@@ -76,7 +76,9 @@ SELECT id, 'it''s' AS "a b" INTO chosen FROM t
 INSERT INTO copied VALUES (0, 'too long')
 SELECT * FROM copied, chosen WHERE k = id ORDER BY k
 TABLE "Empty One"
-TRUNCATE t
+TRUNCATE t, log, log
+INSERT INTO log VALUES (1)
+TABLE log
 INSERT INTO t VALUES (1, 'new')
 TABLE t
 DELETE FROM t
@@ -125,6 +127,12 @@ TRUNCATE a RESTART IDENTITY
 INSERT INTO a (v) VALUES ('first') RETURNING id
 INSERT INTO a (v) VALUES ('second'); INSERT INTO b (v) VALUES ('second'); SELECT 1 / 0
 SELECT count(*) FROM a, b
+BEGIN; TRUNCATE b; SELECT count(*) FROM b; ROLLBACK
+BEGIN; INSERT INTO b (v) VALUES ('gone'); TRUNCATE b; INSERT INTO b (v) VALUES ('only'); COMMIT
+INSERT INTO b (v) VALUES ('next')
+SELECT * FROM b ORDER BY id
+TRUNCATE b RESTART IDENTITY
+INSERT INTO b (v) VALUES ('first') RETURNING id
 BEGIN READ ONLY
 UPDATE a SET v = ''
 ROLLBACK; BEGIN READ ONLY; CREATE TABLE c (a int)
@@ -327,7 +335,8 @@ def test_what_only_dataprism_has(bare, db):
     db.execute("INSERT INTO events VALUES ('2020-01-02'), ('2020-01-01')")
     assert "1 row was refused" in notices[0] and state("SELECT count(*) FROM events") == [("1",)]
 
-    db.execute("CREATE MATERIALIZED VIEW m AS TABLE t")
+    db.execute("CREATE MATERIALIZED VIEW m AS TABLE events")
+    assert state("TRUNCATE events") == "0A000"
     assert [state(f"{verb} m") for verb in ("DELETE FROM", "TRUNCATE")] == ["42809", "42809"]
     with pytest.raises(psycopg.Error, match="materialized view"):
         copy(db, "m", [1])

@@ -137,6 +137,15 @@ package struct Access: Hashable, Sendable, Codable {
         }
     }
 
+    /// Whoever has a right on a relation gets it on another one, too.
+    mutating func copyGrants(on old: RelationID, to new: RelationID) {
+        for (name, role) in roles {
+            for grant in role.grants where grant.object == old.rawValue && Right.ofRelations.contains(grant.right) {
+                roles[name]?.grants.insert(Grant(grant.right, on: new.rawValue))
+            }
+        }
+    }
+
     /// Rights go with their relations.
     mutating func forget(_ relations: [Relation]) {
         let ids: Set<String> = Set(relations.map(\.id.rawValue))

@@ -319,6 +319,9 @@ package struct ControlState: Sendable {
         }
         var next = self
         next.wire = max(wire, change.wire)
+        for deployment in change.operations.deployments {
+            if let old: RelationID = deployment.succeeds { next.access.copyGrants(on: old, to: deployment.relation.id) }
+        }
         for (index, operation) in change.operations.enumerated() {
             // One record may have up to 65 536 operations.
             let sequence = offset << 16 + Int64(index)

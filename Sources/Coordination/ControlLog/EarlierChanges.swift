@@ -58,6 +58,7 @@ extension Deployment {
     fileprivate var fitsEarlierRecords: Bool {
         if case .table(let schema) = relation.kind, schema.hasNullKeys == true { return false }
         if beginsEmpty == true || relation.constraints != nil || relation.localName != relation.name { return false }
+        if relation.columns.contains(where: { $0.identity != nil }) { return false }
         return !relation.hasNumber && !takesDeadLetters
     }
 

@@ -1,4 +1,4 @@
-/// What a table's definition says about its rows. Only a primary key is enforced. The others are kept for the tools that
+/// What a table's definition says about its rows. Statements enforce a primary key and checks. The others are kept for the tools that
 /// read the catalog.
 package struct Constraint: Hashable, Sendable, Codable {
     package enum Kind: String, Hashable, Sendable, Codable {

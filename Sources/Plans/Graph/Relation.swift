@@ -7,10 +7,12 @@ package struct Deployment: Hashable, Sendable, Codable {
     package var beginsEmpty: Bool?
     /// Whether its statement returns before the view has its rows. nil for no.
     package var isBackground: Bool?
+    /// The table whose grants it gets. The same change drops that one.
+    package var succeeds: RelationID?
     /// What to tell the client of the statement. It is not stored.
     package var notice: String?
 
-    private enum CodingKeys: String, CodingKey { case relation, graph, beginsEmpty, isBackground }
+    private enum CodingKeys: String, CodingKey { case relation, graph, beginsEmpty, succeeds, isBackground }
 
     package init(relation: Relation, graph: Graph) {
         self.relation = relation
@@ -118,6 +120,25 @@ package struct Relation: Hashable, Sendable, Codable {
     mutating func rename(to name: String, statement: String) {
         (ownID, formerName) = (id, firstName)
         (self.name, self.statement) = (name, statement)
+    }
+
+    /// An empty table that takes the place of this one, which has no key. nil if it is no table.
+    package func emptied(in catalog: Catalog) -> Deployment? {
+        guard var table: TableSchema = schema else { return nil }
+        let (new, source): (RelationID, OperatorID) = (catalog.newID(for: name), OperatorID(catalog.nextOperator))
+        var empty: Relation = self
+        table.id = new
+        (empty.ownID, empty.kind, empty.node) = (new, .table(table), source)
+        (empty.sequence, empty.cut, empty.since) = (0, nil, nil)
+        for place in eventTimes.indices { empty.eventTimes[place].sources = [new] }
+        for (place, constraint) in (constraints ?? []).enumerated() where constraint.target == id {
+            empty.constraints?[place].target = new
+        }
+        let node: GraphNode = GraphNode(
+            id: source, kind: .source(table: new), inputs: [], types: table.sourceColumns.map(\.type), owner: new)
+        var deployment: Deployment = Deployment(relation: empty, graph: Graph(nodes: [node]))
+        (deployment.beginsEmpty, deployment.succeeds) = (true, id)
+        return deployment
     }
 
     /// This new sink goes on where `sink` stops, which the same change drops. If it `beginsAnew`, it writes all its rows.

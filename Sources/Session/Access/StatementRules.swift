@@ -13,15 +13,10 @@ extension Caller {
         switch bound {
         case .query, .analyze, .explain, .show, .nothing: break
         case .write(var plan):
-            action = plan.verb.rawValue.lowercased()
-            guard var deployment: Deployment = plan.creation else {
-                let deletes: Bool = plan.verb == .delete || plan.verb == .truncate
-                demands = plan.targets.map { .write(topic: $0.schema.topic, deletes: deletes) }
-                break
-            }
-            demands = try await create(&deployment, rights, catalog)
-            plan.creation = deployment
-            (bound, action) = (.write(plan), "create \(deployment.relation.name)")
+            let deletes: Bool = plan.verb == .delete || plan.verb == .truncate
+            if plan.verb != .create { demands = plan.targets.map { .write(topic: $0.schema.topic, deletes: deletes) } }
+            for place in plan.operations.indices { demands += try await change(&plan.operations[place], rights, catalog) }
+            (bound, action) = (.write(plan), plan.verb.rawValue.lowercased())
         case .create(var deployment, let ifNotExists):
             demands = try await create(&deployment, rights, catalog)
             (bound, action) = (.create(deployment, ifNotExists: ifNotExists), "create \(deployment.relation.name)")

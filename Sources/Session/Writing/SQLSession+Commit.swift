@@ -103,7 +103,7 @@ extension SQLSession {
         (work.topics, work.awaitsReaders) = (former.topics, former.awaitsReaders)
         for (id, numbers) in former.numbers where former.created[id] == nil { work.numbers[id] = numbers }
         for (id, deployment) in former.created {
-            guard let table: TableSchema = deployment.relation.schema, former.topics[table.topic] != nil else {
+            guard let table: TableSchema = deployment.relation.schema, former.topics[table.topic] != nil || former.numbers[id]?.isEmpty == false else {
                 continue
             }
             guard let name: String = former.catalog?[id]?.name, let new: Relation = work.catalog?[named: name],
@@ -163,8 +163,8 @@ extension SQLSession {
                 guard let identity: ColumnSchema.Identity = column.identity else { continue }
                 var draw: NumberDraw = NumberDraw(table: id, column: column.name, span: 0)
                 (draw.start, draw.restarts) = (numbers[column.name] ?? identity.start, true)
-                do throws(CoordinationError) {
-                    _ = try await platform.coordinator.draw(draw, until: min(deadline, .now + settings.waitLimit))
+                do throws(SessionError) {
+                    _ = try await self.draw(draw)
                 } catch {
                     return "The next number of \"\(catalog.name(of: id))\" could not be stored: \(error.message)."
                 }

@@ -226,6 +226,22 @@ extension SQLSession {
             ? filled(Int16.self) : column.type == .integer ? filled(Int32.self) : filled(Int64.self)
     }
 
+    /// A table that takes the place of another one goes on with its numbers.
+    func continueNumbers(in new: Deployment, _ open: Transaction) async throws(SessionError) {
+        guard let old: RelationID = new.succeeds else { return }
+        var numbers: [String: Int64] = open.work.numbers[old] ?? [:]
+        for column in new.relation.columns where column.identity != nil && open.work.numbers[old] == nil {
+            numbers[column.name] = try await draw(NumberDraw(table: old, column: column.name, span: 0))
+        }
+        open.work.numbers[new.relation.id] = numbers
+    }
+
+    func draw(_ draw: NumberDraw) async throws(SessionError) -> Int64? {
+        do throws(CoordinationError) {
+            return try await platform.coordinator.draw(draw, until: min(deadline, .now + settings.waitLimit))
+        } catch { throw SessionError(error) }
+    }
+
     private func draw(
         _ span: Int64, _ index: Int, _ identity: ColumnSchema.Identity, _ write: RunningWrite
     ) async throws(SessionError) -> Int64 {
@@ -241,10 +257,7 @@ extension SQLSession {
         }
         var draw: NumberDraw = NumberDraw(table: table.id, column: name, span: span)
         while true {
-            do throws(CoordinationError) {
-                let end: ContinuousClock.Instant = min(deadline, .now + settings.waitLimit)
-                if let first: Int64 = try await platform.coordinator.draw(draw, until: end) { return first }
-            } catch { throw SessionError(error) }
+            if let first: Int64 = try await self.draw(draw) { return first }
             // The very first number is above those that the table has got in other ways.
             draw.start = identity.start
             let target: WriteTarget = write.target

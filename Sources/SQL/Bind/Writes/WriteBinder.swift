@@ -14,14 +14,7 @@ struct WriteBinder {
         case .delete(let target): return .write(try change(.delete, target, []))
         case .create(let table, let columns, let query, let hasData):
             return try create(table, columns, as: query, hasData: hasData)
-        case .truncate(let names, let restartsNumbers):
-            var plan: WritePlan = WritePlan(verb: .truncate, targets: [], restartsNumbers: restartsNumbers)
-            for name in names {
-                let target: WriteTarget = try target(name, for: .truncate)
-                try checkChangeable(target, by: .truncate, at: name.location)
-                plan.targets.append(target)
-            }
-            return .write(plan)
+        case .truncate(let names, let restartsNumbers): return .write(try truncate(names, restartsNumbers: restartsNumbers))
         }
     }
 
@@ -179,6 +172,40 @@ struct WriteBinder {
         }
     }
 
+    // MARK: TRUNCATE
+
+    /// Plans rely on a table without a key never losing a row. So an empty one takes its place.
+    private func truncate(_ names: [NameSyntax], restartsNumbers: Bool) throws(Failure) -> WritePlan {
+        var plan: WritePlan = WritePlan(verb: .truncate, targets: [], restartsNumbers: restartsNumbers)
+        var after: Catalog = catalog
+        for name in names {
+            let target: WriteTarget = try target(name, for: .truncate)
+            guard target.schema.primaryKey.isEmpty else {
+                try checkChangeable(target, by: .truncate, at: name.location)
+                plan.targets.append(target)
+                continue
+            }
+            let id: RelationID = target.relation.id
+            let user: Relation? = catalog.ordered.first { other in
+                other.id != id
+                    && (other.dependencies.contains(id) || other.schema?.topic == target.schema.topic
+                        || other.constraints?.contains { $0.target == id } == true)
+            }
+            guard user == nil, catalog.numbersIDs else {
+                throw .unsupported(
+                    "TRUNCATE of table \"\(target.schema.name)\", which has no primary key,", at: name.location,
+                    hint: user.map { "It is possible while nothing else uses its rows, but \"\(catalog.name(of: $0.id))\" does." }
+                        ?? "Upgrade all nodes first.")
+            }
+            guard let empty: Deployment = after[id]?.emptied(in: after) else { continue }
+            for operation in [CatalogOperation.drop([id]), .create(empty)] {
+                after.apply(operation)
+                plan.operations.append(operation)
+            }
+        }
+        return plan
+    }
+
     // MARK: CREATE TABLE AS
 
     private func create(
@@ -220,7 +247,7 @@ struct WriteBinder {
         let rewrite: WritePlan.Rewrite = WritePlan.Rewrite(
             query: source, row: all.map { .column($0, type: target.schema.columns[$0].type) }, written: all)
         return .write(
-            WritePlan(verb: .create, targets: [target], rewrite: hasData ? rewrite : nil, creation: deployment))
+            WritePlan(verb: .create, targets: [target], rewrite: hasData ? rewrite : nil, operations: [.create(deployment)]))
     }
 }
 

@@ -42,7 +42,7 @@ package struct WritePlan: Sendable {
     package static let given: RelationID = "_dataprism.given"
 
     package let verb: Verb
-    /// Only TRUNCATE has several.
+    /// Only TRUNCATE has several, or none.
     package var targets: [WriteTarget]
     /// nil if no rows are written.
     package var rewrite: Rewrite?
@@ -50,8 +50,8 @@ package struct WritePlan: Sendable {
     package var conflict: Conflict?
     /// It is given the written rows, what is carried, and the place of each.
     package var returning: Query?
-    /// The table of CREATE TABLE AS.
-    package var creation: Deployment?
+    /// What it first does to the catalog: CREATE TABLE AS, or TRUNCATE of tables without a key.
+    package var operations: [CatalogOperation] = []
     package var restartsNumbers: Bool = false
     /// For COPY, the columns that its rows must have.
     package var input: [ColumnSchema] = []
