@@ -67,7 +67,7 @@ DELETE FROM t WHERE nothing
 SELECT * FROM t ORDER BY id FOR UPDATE
 CREATE TABLE copied (k, label) AS SELECT id, name, n, n * 1.5 AS more FROM t WHERE id < 9
 CREATE TABLE copied AS SELECT 1
-CREATE TABLE IF NOT EXISTS copied AS SELECT 1
+CREATE TABLE IF NOT EXISTS copied AS SELECT 1; SELECT count(*) FROM copied
 CREATE TABLE "Empty One" AS TABLE t WITH NO DATA
 CREATE TABLE twice AS SELECT 1 AS a, 2 AS a
 CREATE TABLE failing AS SELECT 1 / (id - 1) AS a FROM t
@@ -89,8 +89,7 @@ TRANSACTIONS = """
 BEGIN
 CREATE TABLE a (id serial PRIMARY KEY, v text)
 INSERT INTO a (v) VALUES ('one'), ('two') RETURNING id
-CREATE MATERIALIZED VIEW counted AS SELECT count(*) AS n FROM a
-TABLE counted
+CREATE MATERIALIZED VIEW counted AS SELECT count(*) AS n FROM a; TABLE counted
 UPDATE a SET v = upper(v) WHERE id = 2
 SELECT * FROM a ORDER BY id
 ROLLBACK
@@ -273,7 +272,8 @@ def test_transactions_take_turns(bare, db):
         assert isinstance(running.exception(), errors.QueryCanceled)
     # Neither a client that goes nor a request without COMMIT keeps the turn.
     first.close()
-    bare.sql("BEGIN; UPDATE a SET n = 99")
+    with pytest.raises(Refused, match="rolled back"):
+        bare.sql("BEGIN; UPDATE a SET n = 99")
     assert db.execute("UPDATE a SET n = n + 1 RETURNING n").fetchall() == [(2,)]
 
     second.rollback()
