@@ -25,8 +25,10 @@ extension SQLSession {
                 statement.isQuery ? "query" : statement.isWrite ? statement.words(1).first ?? "copy" : "statement"
             throw await platform.caller.refused(error, rights, action)
         }
-        let (permitted, demands): (BoundStatement, [Demand]) = try await platform.caller.permit(bound, rights, catalog)
-        if let transaction, !demands.isEmpty, demands != transaction.needed.last?.demands {
+        let (permitted, demands): (BoundStatement, [Demand]) = try await platform.caller.permit(
+            bound, rights, catalog, replacesRows: settings.replacesRows)
+        if let transaction, !demands.isEmpty, !transaction.needed.suffix(16).contains(where: { $0.demands == demands })
+        {
             transaction.needed.append((demands, catalog))
         }
         return permitted

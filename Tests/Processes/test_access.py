@@ -143,6 +143,18 @@ def test_every_statement_has_a_rule(admin, users, folder):
             assert {role for role in ROLES if found[role] != 403} == {"admin", *roles.split()}, (text, found)
 
 
+def test_each_write_needs_its_own_right(admin):
+    ada = admin.token("FOR ada")
+    writes = {"INSERT": "SET duplicate_keys = 'error'; INSERT INTO staff VALUES (7)", "UPDATE": "UPDATE staff SET team = ''",
+              "DELETE": "DELETE FROM staff", "INSERT, UPDATE": "INSERT INTO staff VALUES (7)",
+              "UPDATE, INSERT": "INSERT INTO staff VALUES (7) ON CONFLICT (id) DO UPDATE SET team = ''"}
+    for right, allowed in list(writes.items())[:3]:
+        admin.sql(f"REVOKE ALL ON staff FROM ada; GRANT SELECT, {right} ON staff TO ada")
+        assert [text for text in writes.values() if ada.status(text) != 403] == [allowed]
+    admin.sql("GRANT SELECT, INSERT ON clicks TO ada; TRUNCATE clicks")
+    assert ada.sql("INSERT INTO clicks VALUES (1); TABLE clicks") == [{"id": 1}]
+
+
 def test_a_view_reads_with_the_rights_of_its_owner(admin):
     ada, bob = admin.token("FOR ada"), admin.token("FOR bob")
     admin.sql("GRANT SELECT ON sales TO ada; GRANT deployer TO ada, bob")

@@ -14,6 +14,8 @@ package enum Demand: Hashable, Sendable {
     case readDeadLetters(RelationID)
     /// To append records. `deletes` says whether some of them delete rows.
     case write(topic: String, deletes: Bool)
+    /// To insert, update or delete rows of one table, by a statement that does nothing else.
+    case change(RelationID, Right)
     /// To change or drop the relation, and to grant rights on it.
     case own(RelationID)
     /// To put a relation into the schema with this name.
@@ -147,6 +149,7 @@ package struct Rights: Sendable {
             let inputs: [RelationID] = policy.sources(ofDeadLettersOf: id, catalog)
             return inputs.allSatisfy { need(.select, on: $0) == nil }
                 ? nil : "SELECT on all that the dead letters of \(catalog.name(of: id)) come from"
+        case .change(let id, let right): return need(right, on: id)
         case .write(let topic, let deletes):
             // A statement's catalog may have tables that are still to be created.
             let tables: [TableSchema] =

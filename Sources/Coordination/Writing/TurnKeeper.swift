@@ -52,8 +52,14 @@ internal import Log
         self.context = context
         self.control = control
         self.seat = seat
-        seat.events.listen(self) { keeper, _ in
-            if let reign: Reign = keeper.reign, !keeper.isDriver { keeper.end(reign) }
+        seat.events.listen(self) { keeper, _ in keeper.followCluster() }
+    }
+
+    private func followCluster() {
+        guard let reign else { return }
+        guard isDriver else { return end(reign) }
+        for (holder, _) in reign.turns.values where holder.node.map(control.state.cluster.isCurrent) == false {
+            release(holder)
         }
     }
 

@@ -116,8 +116,8 @@ package final class Turn: Sendable {
         _ frontier: Frontier, _ version: Int64, _ relations: [RelationID]
     ) async throws(CoordinationError) -> Bool {
         if control.state.version < version { try await control.readOn() }
-        // It catches up before it answers any query.
-        guard served.isServing else { return true }
+        // It catches up before it answers any query, or answers none any more.
+        guard served.isServing, served.phase != .stopped else { return true }
         // No epoch reads the topic of a table that was dropped.
         let read: Frontier = Frontier(frontier.offsets.filter { control.state.topics[$0.key.topic] != nil })
         guard await served.gate.wait(for: read, atMost: Self.reachTime) else { return false }

@@ -101,7 +101,9 @@ extension Constraint {
 extension [Constraint] {
     /// Names those that are not enforced. nil if all are.
     package var notice: String? {
-        let named: [String] = filter { $0.kind == .unique || $0.kind == .foreignKey }.map { "\($0.kind.rawValue) \"\($0.name)\"" }
+        let named: [String] = filter { $0.kind == .unique || $0.kind == .foreignKey }.map {
+            "\($0.kind.rawValue) \"\($0.name)\""
+        }
         guard !named.isEmpty else { return nil }
         return "\(named.joined(separator: ", ")) \(named.count == 1 ? "is" : "are") recorded, but not enforced"
     }

@@ -86,7 +86,9 @@ extension Catalog {
                 case .see: .see(id)
                 case .read: .read(id)
                 case .readDeadLetters: .readDeadLetters(id)
-                case .write: .write(topic: self[id]?.schema?.topic ?? "", deletes: false)
+                // Any of them will do here. The bound statement says which it needs.
+                case .write:
+                    .change(id, [.update, .delete].first { rights.allows(.change(id, $0), in: self) } ?? .insert)
                 }
             return rights.refusal(of: demand, in: self)
         }

@@ -7,15 +7,16 @@ internal import SQL
 extension Caller {
     /// Refuses a statement that is not allowed. Returns it with the owners of what it creates, and what it has needed.
     func permit(
-        _ bound: BoundStatement, _ rights: Rights, _ catalog: Catalog
+        _ bound: BoundStatement, _ rights: Rights, _ catalog: Catalog, replacesRows: Bool
     ) async throws(SessionError) -> (BoundStatement, [Demand]) {
         var (bound, demands, action): (BoundStatement, [Demand], String) = (bound, [], "statement")
         switch bound {
         case .query, .analyze, .explain, .show, .nothing: break
         case .write(var plan):
-            let deletes: Bool = plan.verb == .delete || plan.verb == .truncate
-            if plan.verb != .create { demands = plan.targets.map { .write(topic: $0.schema.topic, deletes: deletes) } }
-            for place in plan.operations.indices { demands += try await change(&plan.operations[place], rights, catalog) }
+            demands = plan.targets.flatMap { Self.write(plan, to: $0, replacesRows) }
+            for place in plan.operations.indices {
+                demands += try await change(&plan.operations[place], rights, catalog)
+            }
             (bound, action) = (.write(plan), plan.verb.rawValue.lowercased())
         case .create(var deployment, let ifNotExists):
             demands = try await create(&deployment, rights, catalog)
@@ -31,6 +32,23 @@ extension Caller {
         }
         try await require(demands, rights, in: catalog, for: action)
         return (bound, demands)
+    }
+
+    private static func write(_ plan: WritePlan, to target: WriteTarget, _ replacesRows: Bool) -> [Demand] {
+        var rights: [Right]
+        switch plan.verb {
+        case .create: return []
+        case .update: rights = [.update]
+        case .delete, .truncate: rights = [.delete]
+        case .insert, .copy: rights = [.insert]
+        }
+        // Its records may do something else to the other tables of the topic.
+        if target.tables.count > 1 { return [.write(topic: target.schema.topic, deletes: rights != [.insert])] }
+        if case .update = plan.conflict { rights.append(.update) }
+        if rights == [.insert], replacesRows, plan.conflict == nil, !target.schema.primaryKey.isEmpty {
+            rights.append(.update)
+        }
+        return rights.map { .change(target.schema.id, $0) }
     }
 
     private func change(

@@ -103,7 +103,9 @@ extension SQLSession {
         (work.topics, work.awaitsReaders) = (former.topics, former.awaitsReaders)
         for (id, numbers) in former.numbers where former.created[id] == nil { work.numbers[id] = numbers }
         for (id, deployment) in former.created {
-            guard let table: TableSchema = deployment.relation.schema, former.topics[table.topic] != nil || former.numbers[id]?.isEmpty == false else {
+            guard let table: TableSchema = deployment.relation.schema,
+                former.topics[table.topic] != nil || former.numbers[id]?.isEmpty == false
+            else {
                 continue
             }
             guard let name: String = former.catalog?[id]?.name, let new: Relation = work.catalog?[named: name],

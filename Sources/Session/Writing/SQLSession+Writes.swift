@@ -111,7 +111,9 @@ extension SQLSession {
 
     private func truncate(_ plan: WritePlan, in open: Transaction) async throws(SessionError) -> StatementResult {
         open.work.awaitsReaders = true
-        for empty in plan.operations.deployments where !plan.restartsNumbers { try await continueNumbers(in: empty, open) }
+        for empty in plan.operations.deployments where !plan.restartsNumbers {
+            try await continueNumbers(in: empty, open)
+        }
         for target in plan.targets {
             let write: RunningWrite = try await begin(plan, target, in: open)
             if target.tables.allSatisfy({ $0.rules >= ReadingRules.origins }) {

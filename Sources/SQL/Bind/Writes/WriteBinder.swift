@@ -14,7 +14,8 @@ struct WriteBinder {
         case .delete(let target): return .write(try change(.delete, target, []))
         case .create(let table, let columns, let query, let hasData):
             return try create(table, columns, as: query, hasData: hasData)
-        case .truncate(let names, let restartsNumbers): return .write(try truncate(names, restartsNumbers: restartsNumbers))
+        case .truncate(let names, let restartsNumbers):
+            return .write(try truncate(names, restartsNumbers: restartsNumbers))
         }
     }
 
@@ -194,7 +195,9 @@ struct WriteBinder {
             guard user == nil, catalog.numbersIDs else {
                 throw .unsupported(
                     "TRUNCATE of table \"\(target.schema.name)\", which has no primary key,", at: name.location,
-                    hint: user.map { "It is possible while nothing else uses its rows, but \"\(catalog.name(of: $0.id))\" does." }
+                    hint: user.map {
+                        "It is possible while nothing else uses its rows, but \"\(catalog.name(of: $0.id))\" does."
+                    }
                         ?? "Upgrade all nodes first.")
             }
             guard let empty: Deployment = after[id]?.emptied(in: after) else { continue }
@@ -247,7 +250,8 @@ struct WriteBinder {
         let rewrite: WritePlan.Rewrite = WritePlan.Rewrite(
             query: source, row: all.map { .column($0, type: target.schema.columns[$0].type) }, written: all)
         return .write(
-            WritePlan(verb: .create, targets: [target], rewrite: hasData ? rewrite : nil, operations: [.create(deployment)]))
+            WritePlan(
+                verb: .create, targets: [target], rewrite: hasData ? rewrite : nil, operations: [.create(deployment)]))
     }
 }
 
