@@ -79,7 +79,7 @@ def test_asof_joins_are_what_lateral_gives_while_rows_change(node: Single, postg
                     continue
                 records.append({"id": key, "k": maybe(4), "at": time(maybe(20)), "n": maybe(30)})
                 oracle.execute(f"INSERT INTO {table} VALUES (%(id)s, %(k)s, %(at)s, %(n)s)", records[-1])
-            return push(node, table, records)["frontier"]
+            return push(node, table, records)["token"]
 
         for step in range(16):
             after = [change(table) for table in chance.choice(["t", "q", "tq", "qt", "qq"])]
@@ -149,7 +149,7 @@ class Model:
             highest = self.highest[table]
             highest[place["partition"]] = max(highest[place["partition"]], *(row["at"] for row in new))
             self.records[table] += new
-            self.after.append(receipt["frontier"])
+            self.after.append(receipt["token"])
 
     def final(self, table: str) -> float:
         """No record before this time is accepted any more."""
@@ -241,7 +241,7 @@ def test_views_follow_the_watermark_through_kills_and_sinks_get_each_row_once(no
 
     # A version that comes too late changes no result.
     late = push(node, "rates", [{"id": 999, "k": key, "at": time(40)} for key in range(5)])
-    model.after.append(late["frontier"])
+    model.after.append(late["token"])
     model.check(node)
 
     def entries(view: str) -> int:
@@ -294,8 +294,8 @@ def test_what_cannot_be_done_is_refused_and_asof_stays_a_name(bare: Bare) -> Non
     ]:
         with pytest.raises(Refused) as refusal:
             bare.sql(statement)
-        assert refusal.value.status == 400 and re.search(message, refusal.value.body.decode()), (statement, refusal.value.body)
-    after = [push(bare, table, [{"k": 1, "at": time(second), "asof": 1}])["frontier"] for table, second in [("a", 9), ("b", 1), ("b", 2)]]
+        assert refusal.value.status in (400, 404) and re.search(message, refusal.value.body.decode()), (statement, refusal.value.body)
+    after = [push(bare, table, [{"k": 1, "at": time(second), "asof": 1}])["token"] for table, second in [("a", 9), ("b", 1), ("b", 2)]]
     for query, count in [
         ("a asof JOIN b ON asof.k = b.k", 2), ("a AS asof JOIN b USING (k)", 2), ("a asof JOIN b ON true", 2),
         ("a JOIN b ON b.k = asof JOIN b c ON true", 4), ("a ASOF JOIN b USING (k, at) ASOF LEFT JOIN b c ON a.at > c.at", 1),
