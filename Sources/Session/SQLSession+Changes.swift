@@ -24,7 +24,9 @@ extension SQLSession {
                 case .change(let operations, let tag):
                     try await platform.change(operations, after: version)
                     return [StatementResult(.session(tag), notice: operations.notice)]
-                case .action(let action): return [try await platform.run(action, version, isInTransaction: false)]
+                case .action(let action):
+                    try await (action as? Action)?.onSession?(self)
+                    return [try await platform.run(action, version, isInTransaction: false)]
                 default: break
                 }
             } catch {

@@ -125,7 +125,7 @@ extension SQLSession {
     }
 
     /// The transaction that BEGIN has begun.
-    private func block(for statement: String) throws(SessionError) -> Transaction {
+    func block(for statement: String) throws(SessionError) -> Transaction {
         if let transaction, !transaction.isImplicit { return transaction }
         throw SessionError(.statement, .noActiveSQLTransaction, "\(statement) can only be used in transaction blocks")
     }

@@ -28,6 +28,7 @@ extension SQLSession {
         case .change(let operations, let tag): return StatementResult(.session(tag), notice: operations.notice)
         case .write(let plan): return try await write(plan, in: open)
         case .action(let action):
+            try await (action as? Action)?.onSession?(self)
             return try await platform.run(action, version, isInTransaction: !open.isImplicit || !open.work.isEmpty)
         default: return try await execute(bound, catalog)
         }

@@ -26,6 +26,8 @@ struct TransactionWork {
     var numbers: [RelationID: [String: Int64]] = [:]
     /// Whether COMMIT waits until all sessions see the changes.
     var awaitsReaders: Bool = false
+    /// COMMIT waits for these views, even if they were created for the background.
+    var refreshed: Set<RelationID> = []
 
     var isEmpty: Bool { operations.isEmpty && topics.isEmpty }
 

@@ -103,11 +103,28 @@ def test_statements_of_tools_are_answered_as_by_postgresql(db: psycopg.Connectio
             "ANALYZE", "ANALYZE VERBOSE t", "ANALYZE t (missing)", "ANALYZE t t", "CHECKPOINT",
             "CREATE MATERIALIZED VIEW later AS SELECT count(*) FROM t WITH NO DATA", "REFRESH MATERIALIZED VIEW later WITH DATA",
             "SELECT * FROM later WHERE count = 1", "REFRESH MATERIALIZED VIEW missing",
+            "BEGIN", "CREATE MATERIALIZED VIEW soon AS SELECT count(*) FROM t WITH NO DATA", "REFRESH MATERIALIZED VIEW soon", "COMMIT",
+            "SELECT * FROM soon WHERE count = 1",
+            "LOCK t", "BEGIN", "LOCK t", "LOCK TABLE ONLY t, log IN SHARE ROW EXCLUSIVE MODE NOWAIT", "LOCK t IN SOME MODE", "ROLLBACK",
+            "BEGIN READ ONLY", "LOCK TABLE public.t IN ACCESS SHARE MODE", "LOCK missing IN ACCESS SHARE MODE", "ROLLBACK",
             "EXPLAIN (LOUD) SELECT 1", "EXPLAIN (FORMAT html) SELECT 1", "EXPLAIN (COSTS perhaps) SELECT 1", "EXPLAIN (SELECT 1)",
             "EXPLAIN ANALYZE VERBOSE SELECT 1", "EXPLAIN (ANALYZE false, VERBOSE, BUFFERS on, SETTINGS 1, FORMAT 'text') SELECT 1",
         ]:
             expected = outcome(oracle, statement)
             assert outcome(db, statement) == (expected if "CREATE" not in statement else "CREATE MATERIALIZED VIEW"), statement
+
+
+def test_a_lock_keeps_writers_out_until_its_transaction_ends(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, n int)")
+    db.execute("INSERT INTO t VALUES (1, 0)")
+    with connect(bare, options="-c lock_timeout=100") as other:
+        with db.transaction():
+            db.execute("LOCK t IN EXCLUSIVE MODE")
+            assert other.execute("SELECT n FROM t").fetchall() == [(0,)]
+            statements = ["UPDATE t SET n = 1", "INSERT INTO t VALUES (2, 0)", "BEGIN", "LOCK t IN ACCESS SHARE MODE", "LOCK t NOWAIT", "ROLLBACK"]
+            assert [outcome(other, statement) for statement in statements] == ["55P03", "55P03", "BEGIN", "LOCK TABLE", "55P03", "ROLLBACK"]
+        other.execute("SET lock_timeout = 0")
+        assert outcome(other, "UPDATE t SET n = 1") == "UPDATE 1"
 
 
 def test_plans_have_costs_and_formats(bare: Bare) -> None:

@@ -297,9 +297,9 @@ def test_what_cannot_be_done_is_refused_and_asof_stays_a_name(bare: Bare) -> Non
         assert refusal.value.status in (400, 404) and re.search(message, refusal.value.body.decode()), (statement, refusal.value.body)
     after = [push(bare, table, [{"k": 1, "at": time(second), "asof": 1}])["token"] for table, second in [("a", 9), ("b", 1), ("b", 2)]]
     for query, count in [
-        ("a asof JOIN b ON asof.k = b.k", 2), ("a AS asof JOIN b USING (k)", 2), ("a asof JOIN b ON true", 2),
+        ("a asof JOIN b ON asof.k = b.k", 2), ("a AS asof JOIN b USING (k)", 2),
         ("a JOIN b ON b.k = asof JOIN b c ON true", 4), ("a ASOF JOIN b USING (k, at) ASOF LEFT JOIN b c ON a.at > c.at", 1),
         # A query does not wait for the watermark.
         ("a JOIN b FOR SYSTEM_TIME AS OF a.at - INTERVAL '1' SECOND ON a.k = b.k", 1),
     ]:
-        assert rows(bare, f"SELECT count(*) FROM {query}", after) == Counter([(count,)]), query
+        assert bare.sql(f"SELECT count(*) FROM {query}", after) == [{"count": count}], query

@@ -60,7 +60,7 @@ final class AsOfOperator: Operator {
     override func flush(_ emit: (Delta) -> Void) {
         changeRight(emit)
         for delta in batches.left where stop?.endsWork() != true { changeLeft(delta, emit) }
-        abandonEpoch()
+        defer { abandonEpoch() }
         left.tidy()
         right.tidy()
         // Only now: in its first epoch, a view's old rows may come.
@@ -71,7 +71,8 @@ final class AsOfOperator: Operator {
         }
     }
 
-    override func abandonEpoch() { (batches, batchBytes) = (([], []), 0) }
+    /// The watermarks go too: a later worker may take the rows back to a snapshot.
+    override func abandonEpoch() { (batches, batchBytes, watermarks) = (([], []), 0, [:]) }
 
     /// The latest right row that serves a left time.
     private func partner(of time: Int64, in slot: Int32) -> Entry? {

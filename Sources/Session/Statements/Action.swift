@@ -27,6 +27,8 @@ struct Action: StatementAction {
     var auditsItself: Bool = false
     /// The columns of its rows, for clients that ask before it runs.
     var columns: [ColumnSchema]?
+    /// What it does to the session or its transaction, before `body` runs.
+    var onSession: (@Sendable (isolated SQLSession) async throws(SessionError) -> Void)? = nil
     let body: @Sendable (Context) async throws -> StatementResult
 
     /// For the audit log.

@@ -79,12 +79,27 @@ struct RefreshView: OwnStatement {
         _ = try binder.readable(name)
         let view: Relation = try binder.relation(name, "materialized view", where: \.isQueryable)
         let tag: String = "REFRESH MATERIALIZED VIEW"
-        return .action(tag, needs: [], isReadOnly: true) { context in
+        var action: Action = Action(name: tag, needs: [], isReadOnly: true) { context in
             var watch: BuildWatch = BuildWatch([view], context.coordinator, context.connection)
             while try await context.coordinator.isBeingBuilt(view.id) {
                 guard await watch.pause() else { throw SessionError.cancelled }
             }
             return StatementResult(.session(tag))
+        }
+        action.onSession = { session in _ = session.transaction?.work.refreshed.insert(view.id) }
+        return .action(action)
+    }
+}
+
+extension [CatalogOperation] {
+    /// The same, but none of these views is built in the background.
+    func awaiting(_ views: Set<RelationID>) -> [CatalogOperation] {
+        map { operation in
+            guard case .create(var deployment) = operation, views.contains(deployment.relation.id) else {
+                return operation
+            }
+            deployment.isBackground = nil
+            return .create(deployment)
         }
     }
 }

@@ -75,7 +75,7 @@ extension SQLSession {
         while !work.operations.isEmpty {
             attempt += 1
             do throws(SessionError) {
-                try await platform.change(work.operations, after: work.version)
+                try await platform.change(work.operations.awaiting(given.refreshed), after: work.version)
                 return work
             } catch {
                 guard error.origin == .node(.conflict), attempt < Self.conflictsMax else { throw error }
