@@ -57,6 +57,8 @@ SETTINGS = """
     COMMIT
     SHOW lock_timeout
     BEGIN; RESET ALL; SET application_name = 'undone'
+    ROLLBACK
+    BEGIN
     DISCARD ALL
     ROLLBACK
     SET application_name = 'undone'; SELECT 1 / 0
