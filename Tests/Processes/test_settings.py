@@ -88,7 +88,7 @@ SETTINGS = """
     SET TIME ZONE 'Nowhere/Land'
     SET TIME ZONE LOCAL
 """
-ZONES = ["'Europe/Berlin'", "'America/St_Johns'", "'Australia/Lord_Howe'", "'CET'", "5.75"]
+ZONES = ["'Europe/Berlin'", "'America/Denver'", "'America/St_Johns'", "'Australia/Lord_Howe'", "'CET'", "5.75"]
 TIMES = """(VALUES (1, timestamptz '2026-03-28 01:30Z'), (2, '2026-03-29 01:00Z'), (3, '2026-10-25 00:30Z'), (4, '2026-10-25 01:30Z'),
     (5, '2026-01-31 23:30:00.5Z'), (6, '2026-03-29 02:30'), (7, '2026-10-25 02:30'), (8, '2026-07-01'), (9, NULL)) AS times (n, t)""".replace("\n", "")
 EXPRESSIONS = [
@@ -121,7 +121,7 @@ def test_times_follow_the_zone_as_in_postgresql(db, postgres):
             pair.run(f"SET TIME ZONE {zone}")
             pair.run("\n".join(f"SELECT {expressions} FROM {TIMES} ORDER BY n" for expressions in EXPRESSIONS))
             pair.run("SELECT timestamptz '1800-01-01 00:00Z', timestamptz '0001-01-01 00:00Z BC', timestamptz 'infinity', timestamptz '2500-07-01'")
-            pair.run(f"SELECT json_agg(t ORDER BY n), string_agg(t::text, ',' ORDER BY n) FROM {TIMES}")
+            pair.run(f"SELECT json_agg(t ORDER BY n), jsonb_object_agg(n, t), string_agg(t::text, ',' ORDER BY n) FROM {TIMES}")
             pair.run("SELECT current_date = now()::date, localtimestamp = now(), localtimestamp - (now() AT TIME ZONE 'UTC')")
 
 

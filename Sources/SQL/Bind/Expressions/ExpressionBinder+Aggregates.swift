@@ -109,7 +109,7 @@ extension ExpressionBinder {
     /// Whether an aggregate reads only columns of outer queries.
     private func isAround(_ use: AggregateUse, _ location: Int) throws(Failure) -> Bool {
         let used = use.expressions
-        guard !used.allSatisfy(\.isConstant), used.allSatisfy({ $0.readsOnly(.outer, .subquery) }) else {
+        guard !used.allSatisfy({ $0.readsOnly() }), used.allSatisfy({ $0.readsOnly(.outer, .subquery) }) else {
             return false
         }
         let inner = used.slots(.subquery).flatMap { subqueries[$0].expressions }
@@ -224,6 +224,13 @@ extension ExpressionBinder {
             guard AggregateTypes.hasExtremes(values[0].type) else { throw missing(call, arguments, location) }
             return (values, values[0].type)
         case .firstValue, .lastValue: return (values, values[0].type)
+        case _ where function != .arrayAgg && !call.isDistinct && TextStyle.current?.zone != nil:
+            // An aggregate knows no zone, so its times become JSON before.
+            let (type, last): (DataType, Bound) = (
+                AggregateTypes.collection(function, of: values[0].type), arguments[values.count - 1]
+            )
+            guard ZonedFunctions.dependsOnZone("to_json", [last.expression.type], type) else { return (values, type) }
+            return (values.dropLast() + [try apply("to_\(type.name)", [last], location)], type)
         default: return (values, AggregateTypes.collection(function, of: values[0].type))
         }
     }

@@ -262,7 +262,9 @@ extension TargetSyntax {
 
 extension Relation {
     func scopeColumns(as table: String) -> [Scope.Column] {
-        columns.map { Scope.Column(table: table, name: $0.name, type: $0.type, isNullable: $0.isNullable) }
+        columns.map {
+            Scope.Column(table: table, name: $0.name, type: $0.type, isNullable: $0.isNullable, label: TypeLabel($0))
+        }
     }
 
     /// The condition of a CHECK constraint over its columns. nil if that cannot be computed here, and so is not enforced.

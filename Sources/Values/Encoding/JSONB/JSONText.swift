@@ -153,7 +153,9 @@ package struct JSONText {
             return
         }
         if let blank = text[start...].firstIndex(of: 0x20) { text[blank] = UInt8(ascii: "T") }
-        if type == .timestamptz, let zone = text[start...].lastIndex(of: UInt8(ascii: "+")) {
+        if type == .timestamptz, let zone = text[start...].lastIndex(where: { $0 == 0x2B || $0 == 0x2D }),
+            !text[zone...].contains(UInt8(ascii: ":"))
+        {
             text.insert(contentsOf: ":00".utf8, at: zone + 3)
         }
     }
