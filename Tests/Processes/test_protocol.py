@@ -26,7 +26,8 @@ class Both:
         messages = [query(one) if isinstance(one, str) else one for one in messages]
         got, expected = (wire.send(*messages).replies(last) for wire in (self.ours, self.theirs))
         if got != expected:
-            self.differences.append(f"{b''.join(messages)!r:.400}\n     got {got!r:.900}\nexpected {expected!r:.900}\n{self.ours.error!r}")
+            ours, theirs = next(pair for pair in zip(got, expected, strict=False) if pair[0] != pair[1])
+            self.differences.append(f"{b''.join(messages)!r:.400}\n     got {ours!r:.900}\nexpected {theirs!r:.900}\n{self.ours.error!r}")
         return expected
 
     def each(self, *queries):
