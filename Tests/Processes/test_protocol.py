@@ -110,7 +110,7 @@ VALUES = {
     "numeric(10,2)": ["1.5"], "text": ["", "é😀\t\\\n\r,\"", "\\N", "\\."], "varchar(5)": ["abc"], "char(4)": ["ab"], "name": ["n"], "bytea": ["\\x00ff5c", ""],
     "uuid": ["00112233-4455-6677-8899-aabbccddeeff"], "date": ["2026-03-29", "0044-03-15 BC", "infinity", "-infinity"], "time": ["00:00", "24:00", "1:2:3.000004"],
     "timestamp": ["1969-12-31 23:59:59.999999", "infinity"], "timestamp(2)": ["2026-01-01 10:00:00.12"], "timestamptz": ["2026-07-01 10:00Z", "-infinity"],
-    "interval": ["1 year 2 months -3 days 04:05:06.7", "0"], "json": ['{"b": 1,  "a": [null]}'], "jsonb": ['{"b": 1.50, "a": ["é"]}', "null"],
+    "interval": ["1 year 2 months -3 days 04:05:06.7", "0"], "json": ['{"b": 1,  "a": [null]}'], "jsonb": ['{"b": 1.50, "a": ["é"]}', "7"],
     "int4range": ["(1,5]", "empty", "(,)"], "int8range": ["[5,)"], "numrange": ["(1.5,1e50]"], "daterange": ["[2026-01-01,infinity]"],
     "tsrange": ["(,2026-01-01 10:00)"], "tstzrange": ["[2026-01-01 10:00Z,2026-07-01 10:00Z]"], "int4[]": ["{}", "{{1,2},{3,NULL}}", "[0:1]={5,6}"],
 }
@@ -153,8 +153,9 @@ def test_copy_of_every_type_comes_back(both):
     for row in range(16):
         values = [VALUES[kind][row].encode() if row < len(VALUES[kind]) else None for kind in kinds]
         both.ask(parse(f"INSERT INTO t VALUES ({row}, {', '.join(f'${number + 1}' for number in range(len(kinds)))})"), bind(*values), execute(), SYNC)
-    both.ask("SET TimeZone = 'Asia/Kolkata'")
-    for options in ["", "(FORMAT csv, HEADER)", "WITH BINARY", "(DELIMITER '|', NULL 'nil', HEADER true)", "CSV QUOTE AS '''' ESCAPE '\\' NULL AS '-'"]:
+    for zone, options in [("Asia/Kolkata", ""), ("Europe/Berlin", "(FORMAT csv, HEADER)"), ("UTC", "WITH BINARY"),
+                          ("America/Lima", "(DELIMITER '|', NULL 'nil', HEADER true)"), ("UTC", "CSV QUOTE AS '''' ESCAPE '\\' NULL AS '-'")]:
+        both.ask(f"SET TimeZone = '{zone}'")
         data = b"".join(body for kind, body in both.ask(f"COPY (SELECT * FROM t ORDER BY id) TO STDOUT {options}") if kind == "d")
         both.ask("DELETE FROM t")
         copy_in(both, f"COPY t FROM STDIN {options}", data, size=7)
@@ -190,6 +191,18 @@ def test_errors_of_copy_name_their_place(db):
     with pytest.raises(psycopg.errors.InvalidDatetimeFormat) as error, db.cursor().copy("COPY t FROM STDIN") as copy:
         copy.write("1\t2026-01-01\n2\tsoon\n")
     assert error.value.diag.context == 'COPY t, line 2, column b: "soon"'
+
+
+def test_subscription_in_a_portal_and_in_copy(db, bare):
+    db.execute("CREATE TABLE t (a int); CREATE MATERIALIZED VIEW v AS SELECT a FROM t; INSERT INTO t VALUES (101)")
+    with Wire(address(bare)).log_in() as copying, Wire(address(bare)).log_in() as paging:
+        assert copying.send(query("COPY (SUBSCRIBE TO v) TO STDOUT")).replies("d")[-1][1].endswith(b"\t101\n")
+        # It gives what it has, and does not wait until it has 50 rows.
+        assert rows(paging.send(parse("SUBSCRIBE TO v"), bind(), execute(limit=50), FLUSH).replies("s"))[0][-1] == b"101"
+        db.execute("INSERT INTO t VALUES (102)")
+        until("the new row", lambda: copying.reply()[1].endswith(b"\t102\n"))
+        until("the new row", lambda: b"102" in [row[-1] for row in rows(paging.send(execute(limit=50), FLUSH).replies("s"))])
+    until("the end of their sessions", lambda: db.execute("SELECT count(*) FROM pg_stat_activity").fetchone() == (1,))
 
 
 def test_cancel_terminate_and_stop(db, bare):

@@ -13,8 +13,12 @@ actor Connection {
     private let executor: any SerialExecutor
     private lazy var link: Link = Link(channel, server.memory)
     private var conversation: Conversation?
-    /// Handles messages until it is cancelled. Then a new one goes on, so a statement needs no task of its own.
+    /// Handles the messages that have come. An idle connection has none.
     private var worker: Task<Void, Never>?
+    /// Something has happened that the worker may have missed.
+    private var hasNews: Bool = false
+    /// Waits for the end of the conversation.
+    private var finished: CheckedContinuation<Void, Never>?
 
     init(_ channel: any Channel, of server: PostgresServer, pid: Int32, secret: Int32) {
         (self.channel, self.server, self.pid, self.secret) = (channel, server, pid, secret)
@@ -57,14 +61,27 @@ actor Connection {
         }
         conversation = talk
         await talk.greet(pid: pid, secret: secret)
-        while link.ending == nil {
-            let task: Task<Void, Never> = Task { await self.conversation?.serve() ?? () }
-            (worker, link.whenEnding) = (task, { task.cancel() })
-            await task.value
+        await withCheckedContinuation { continuation in
+            finished = continuation
+            link.whenWoken = { self.work() }
+            link.whenEnding = { self.worker?.cancel() }
+            work()
         }
         conversation = nil
         await session.abandonTransaction()
         server.sessions.connected.remove(open)
+    }
+
+    /// A new task begins on the event loop. One that had waited would go on by way of another thread.
+    private func work() {
+        hasNews = worker != nil
+        guard worker == nil else { return }
+        guard link.ending == nil else { return exchange(&finished, with: nil)?.resume() ?? () }
+        worker = Task {
+            await conversation?.serve()
+            worker = nil
+            if hasNews || Task.isCancelled { work() }
+        }
     }
 
     /// Cancels the running statement, if there is one.

@@ -49,11 +49,10 @@ final class Conversation {
         await ready()
     }
 
-    /// Handles messages until this task is cancelled, or the connection ends.
+    /// Handles the messages that have come, until this task is cancelled.
     func serve() async {
         while !Task.isCancelled {
-            let message: FrontendMessage
-            do throws(SessionError) { message = try await link.next() } catch { return }
+            guard let message: FrontendMessage = link.take() else { return link.rest() }
             exchange(&idleTimer, with: nil)?.cancel()
             isBusy = true
             await handle(message)

@@ -3,7 +3,7 @@ internal import NIOCore
 internal import NIOTLS
 internal import Session
 
-/// A client's socket, for the one task that serves it. Both are on the channel's event loop.
+/// A client's socket, for the task that serves it. Both are on the channel's event loop.
 ///
 /// It reads a little ahead, so it notices a client that has gone while its statement runs.
 final class Link: ChannelInboundHandler {
@@ -21,6 +21,8 @@ final class Link: ChannelInboundHandler {
     private(set) var isEncrypted: Bool = false
     /// Is called when the connection ends.
     var whenEnding: () -> Void = {}
+    /// Is called when something has happened, and nobody waits for that.
+    var whenWoken: () -> Void = {}
     private var waiter: UnsafeContinuation<Void, Never>?
     /// Holds a large message while it comes in.
     private let memory: MemoryBudget.Share
@@ -32,31 +34,45 @@ final class Link: ChannelInboundHandler {
         (self.channel, self.memory) = (channel, memory.share(.buffers))
     }
 
-    /// Waits until something has happened.
-    func wait() async {
+    /// Call it when all messages that have come were taken.
+    func rest() {
         decoder.tidy()
         if isLarge, decoder.heldBytes < Self.aheadBytes { isLarge = !memory.set(0) }
         readOn()
+    }
+
+    /// Waits until something has happened.
+    func wait() async {
+        rest()
         guard ending == nil else { return }
         await withUnsafeContinuation { waiter = $0 }
     }
 
-    /// The next message. It throws when the connection ends, or this task is cancelled.
+    /// The next message, if it has come. nil also when the connection ends.
+    func take() -> FrontendMessage? {
+        guard ending == nil else { return nil }
+        do throws(SessionError) {
+            return try decoder.next()
+        } catch {
+            end(error)
+            return nil
+        }
+    }
+
+    /// Waits for the next message. It throws when the connection ends, or this task is cancelled.
     func next() async throws(SessionError) -> FrontendMessage {
         while true {
+            if let message: FrontendMessage = take() { return message }
             if let ending { throw ending }
-            do throws(SessionError) {
-                if let message: FrontendMessage = try decoder.next() { return message }
-            } catch {
-                end(error)
-                throw error
-            }
             if Task.isCancelled { throw .cancelledByUser }
             await wait()
         }
     }
 
-    func wake() { exchange(&waiter, with: nil)?.resume() }
+    func wake() {
+        guard let waiting: UnsafeContinuation<Void, Never> = exchange(&waiter, with: nil) else { return whenWoken() }
+        waiting.resume()
+    }
 
     func end(_ reason: SessionError) {
         guard ending == nil else { return }
@@ -95,7 +111,7 @@ final class Link: ChannelInboundHandler {
     /// take the reason away.
     func close() {
         end(.gone)
-        (whenEnding, decoder) = ({}, MessageDecoder())
+        (whenEnding, whenWoken, decoder) = ({}, {}, MessageDecoder())
         memory.set(0)
         guard let ending, ending != .gone, channel.isActive else { return channel.close(promise: nil) }
         out.report(ending, as: .fatal)

@@ -298,9 +298,10 @@ package final class CopyReader {
         case .boolean where text.count == 1 && (text[0] == UInt8(ascii: "t") || text[0] == UInt8(ascii: "f")):
             return builder.append(text[0] == UInt8(ascii: "t") ? 1 : 0 as UInt8)
         case .timestamp: if let value: Int64 = TimeText.parseTimestamp(text) { return builder.append(value) }
-        case .timestamptz: if let value: Int64 = TimeText.parseZoned(text) { return builder.append(value) }
+        case .timestamptz:
+            if let value: Int64 = Self.instant(text) ?? TimeText.parseZoned(text) { return builder.append(value) }
         case .uuid: if let value: UUIDValue = UUIDText.parse(text) { return builder.append(value) }
-        case .date where text.count == 10 && text[4] == UInt8(ascii: "-"):
+        case .date where text.count == 10:
             if let value: Int32 = Self.date(text) { return builder.append(value) }
         case .jsonb:
             do throws(RowFailure) {
@@ -323,10 +324,23 @@ package final class CopyReader {
             digits = digits * 10 + Int(text[place] & 15)
         }
         let (year, month, day): (Int, Int, Int) = (digits / 10_000, digits / 100 % 100, digits % 100)
-        guard text[7] == text[4], year > 0, month >= 1, month <= 12, day >= 1,
+        guard text[4] == UInt8(ascii: "-"), text[7] == text[4], year > 0, month >= 1, month <= 12, day >= 1,
             day <= Calendar.daysInMonth(year: year, month: month)
         else { return nil }
         return Int32(Calendar.days(year: year, month: month, day: day))
+    }
+
+    /// Reads `2026-01-31 10:00:00.5+01`, as PostgreSQL prints it. nil if the general reader must decide.
+    private static func instant(_ text: Bytes) -> Int64? {
+        let end: Int = text.count - 3
+        guard end >= 19, text[end] == UInt8(ascii: "+") || text[end] == UInt8(ascii: "-"),
+            text[16] == UInt8(ascii: ":"),
+            text[17..<end].allSatisfy({ $0 &- 0x30 <= 9 || $0 == UInt8(ascii: ".") }), date(text) != nil,
+            let hours: PlainNumber = PlainNumber(Bytes(rebasing: text[(end + 1)...])),
+            (0...15).contains(hours.mantissa),
+            let local: Int64 = TimeText.parseTimestamp(Bytes(rebasing: text[..<end]))
+        else { return nil }
+        return local + (text[end] == UInt8(ascii: "+") ? -hours.mantissa : hours.mantissa) * 3_600_000_000
     }
 
     // MARK: Binary

@@ -145,6 +145,11 @@ extension ExpressionBinder {
                 hint: "Could not choose a best candidate function. You might need to add explicit type casts.")
         case .none:
             if let cast = try castCall(name, operands, location) { return cast }
+            if candidates.isEmpty, Self.outward.contains(where: name.hasPrefix) {
+                throw .unsupported(
+                    "the function \(name)", at: location,
+                    hint: "Queries reach no files, large objects or other servers.")
+            }
             let hint =
                 candidates.isEmpty
                 ? Suggestion.hint(for: name, among: FunctionRegistry.functionNames + AggregateNames.all)
@@ -205,6 +210,9 @@ extension ExpressionBinder {
             hint: hint
                 ?? "No function matches the given name and argument types. You might need to add explicit type casts.")
     }
+
+    /// How the names begin of PostgreSQL's functions that reach outside of the database.
+    private static let outward: [String] = ["pg_read_", "pg_ls_", "pg_stat_file", "lo_", "dblink"]
 
     /// Functions with an argument that chooses what they do, such as a unit.
     private static let templates: Set<String> = ["extract", "date_part", "date_trunc", "to_char"]
