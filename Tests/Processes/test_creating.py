@@ -30,7 +30,7 @@ def growing() -> Iterator[int]:
 
 def test_a_new_view_tells_how_far_it_is(bare: Bare, db: psycopg.Connection) -> None:
     db.execute("CREATE TABLE t (id int)")
-    after = [bare.append("t", [{"id": key} for key in range(first, first + 100)])["frontier"] for first in range(0, RECORDS, 100)]
+    after = [bare.append("t", [{"id": key} for key in range(first, first + 100)])["token"] for first in range(0, RECORDS, 100)]
     assert bare.sql("SELECT count(*) AS n FROM t", after[-4:]) == [{"n": RECORDS}]
     notices: list[str] = []
     noticed = threading.Event()

@@ -67,8 +67,10 @@ struct PlanEstimate {
 
     private let plan: Plan
     private let limit: Int?
+    /// Further columns are only for ordering.
+    private let shown: Int
 
-    init(_ plan: Plan, limit: Int?) { (self.plan, self.limit) = (plan, limit) }
+    init(_ plan: Plan, of query: BoundQuery) { (self.plan, limit, shown) = (plan, query.limit, query.columns.count) }
 
     private static func rows(_ plan: Plan) -> Double { plan.isAtMostOneRow ? 1 : min(Cardinality.rows(plan), 1e15) }
 
@@ -81,7 +83,7 @@ struct PlanEstimate {
     /// What follows the first line. postgres_fdw reads it.
     var text: String {
         let (cents, rows): (Int, Int) = (Int(Self.work(plan)), min(Int(Self.rows(plan)), max(limit ?? .max, 1)))
-        let width: Int = plan.types.reduce(0) { $0 + ($1.storage == .bytes ? 32 : $1.storage.stride) }
+        let width: Int = plan.types.prefix(shown).reduce(0) { $0 + ($1.storage == .bytes ? 32 : $1.storage.stride) }
         return
             "\(Self.opening)0.00..\(cents / 100).\(String(100 + cents % 100).dropFirst()) rows=\(rows) width=\(width))"
     }

@@ -130,7 +130,7 @@ enum ViewBinder {
         let lowering = Lowering(mode: .adHoc, owner: "", catalog: catalog)
         let answer = ArrivalOrder(mode: .adHoc).presented(query)
         let optimised: Plan = try Optimiser.optimise(answer.plan, for: .adHoc)
-        lowering.estimate = PlanEstimate(optimised, limit: query.limit)
+        lowering.estimate = PlanEstimate(optimised, of: query)
         let result = try lowering.lower(optimised)
         let plan = QueryPlan(
             graph: Graph(nodes: lowering.nodes), output: result.id, columns: schema(query.columns, result),
