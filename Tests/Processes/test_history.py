@@ -197,8 +197,9 @@ def test_pinned_epoch_outlasts_the_shards_its_snapshot_and_a_node(cluster):
         for connection in (first, second):
             until("the rows", lambda: connection.execute(EVERYTHING).fetchall() == rows)
             connection.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+        trade(a, 2)
         began = time.monotonic()
-        until("shards to forget the epoch", lambda: trade(a, 2) and time.monotonic() - began > 11)
+        until("shards to forget the epoch", lambda: time.monotonic() - began > 11 and trade(a, 3))
         for _ in range(4):
             admin(a, "snapshots/create")
         with pytest.raises(Refused, match="a transaction still reads"):

@@ -126,7 +126,6 @@ def test_token_resumes_after_a_pause_and_a_kill_until_its_records_are_gone(bare)
     assert missed == [(-1, "tea", 1), (1, "bun", 8), (1, "tea", 3)]
     sell(bare, jam=1)
     bare.kill()
-    bare.workers = 3
     bare.start()
     assert resumed(second)[0] == [(-1, "jam", 2), (1, "jam", 3)]
     # The header counts before the parameter, as a browser needs it.
@@ -140,7 +139,9 @@ def test_token_resumes_after_a_pause_and_a_kill_until_its_records_are_gone(bare)
         admin(bare, "snapshots/create")
     admin(bare, "topics/sales/trim?partition=0&below=7")
     sell(bare, egg=1)
-    sell(bare, egg=1)
+    # The node still has the rows that it has computed for the first token.
+    bare.kill()
+    sell(bare.start(), egg=1)
     status, error = refusal(bare, "totals", token=first)
     assert (status, error["code"]) == (422, "72000") and "without a token" in error["hint"]
     assert resumed(events.token)[0] == [(-1, "egg", 1), (1, "egg", 3)]

@@ -206,7 +206,7 @@ def subscriptions(events):
             if found != expected:
                 yield event, f"the changes of {name} add up to {dict(found)}, not {dict(expected)}"
     for name in model.SUBSCRIBED:
-        if reason := difference(map(dict, folded.get(name, Counter()).elements()), answers[name]):
+        if reason := difference([dict(row) for row in folded.get(name, Counter()).elements()], answers[name]):
             yield last.get(name), f"the changes of {name} have {reason}"
 
 
