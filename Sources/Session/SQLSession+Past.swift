@@ -46,12 +46,14 @@ extension SQLSession {
 }
 
 extension AsOf {
-    /// Reads an epoch, a time, or a negative interval that is counted from now.
+    /// Reads an epoch, a time, or `-5 minutes` or `5 minutes ago`.
     package init?(_ text: String) {
         if let number: Int64 = Int64(text) {
             guard number > 0 else { return nil }
             self = .epoch(Epoch(number))
-        } else if text.hasPrefix("-"), let age: Int64 = OptionType.microseconds(String(text.dropFirst())) {
+        } else if text.hasPrefix("-") || text.hasSuffix(" ago") {
+            let length: Substring = text.hasPrefix("-") ? text.dropFirst() : text.dropLast(4)
+            guard let age: Int64 = OptionType.microseconds(String(length)) else { return nil }
             self = .time(max(WallClock.microseconds - age, 0))
         } else {
             do throws(RowError) {

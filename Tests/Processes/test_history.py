@@ -65,6 +65,8 @@ def test_as_of_gives_what_was_answered_then_until_records_are_deleted(bare):
 
     check(answers[::2])
     assert ask(bare, EVERYTHING, f"as_of={before}")[0] == ask(bare, EVERYTHING, "as_of=-1+hour")[0] == []
+    assert ask(bare, "TABLE totals", "as_of=1+hour+ago")[0] == []
+    assert ask(bare, "SELECT now(), count(*) FROM totals", "as_of=2020-01-01+06:30:00+02:00")[0] == [("2020-01-01 04:30:00+00", 0)]
     status, _, body = bare.request("GET", f"/views/totals?key=item+0&as_of={answers[0][1]}")
     assert (status, json.loads(body)) == (200, {"item": "item 0", "total": 1})
     assert ask(bare, "SELECT total FROM totals WHERE item = 'item 0'", f"as_of={answers[3][1]}")[0] == [(5,)]
@@ -115,6 +117,23 @@ def test_views_of_the_clock_and_of_a_generator_are_as_they_were(bare):
     moment = datetime.now(UTC)
     (visits, bids, now), = ask(bare, "SELECT recent.n, counted.n AS m, now() FROM recent, counted", f"as_of={quote(moment.isoformat())}")[0]
     assert (visits, datetime.fromisoformat(now)) == (1, moment) and bids >= seen[1][0][0][1]
+
+
+def test_closed_windows_are_as_they_were_with_other_workers(node):
+    node.deploy("""CREATE TABLE beats (at timestamp, n integer) WITH (event_time = 'at', lateness = '0 seconds', partitions = 1);
+        CREATE MATERIALIZED VIEW closed AS SELECT window_start, sum(n) AS n FROM TUMBLE(beats, at, INTERVAL '1 minute')
+        GROUP BY window_start, window_end EMIT ON WINDOW CLOSE""")
+    answers = []
+    for number in range(8):
+        token = node.append("beats", [{"at": f"2020-01-01 00:{number // 2:02}:{10 + number}", "n": number}])["token"]
+        answers.append(ask(node, "TABLE closed ORDER BY 1", f"after={token}"))
+        if number == 2:
+            admin(node, "snapshots/create")
+    assert [len(rows) for rows, _ in answers] == [0, 0, 1, 1, 2, 2, 3, 3]
+    node.kill()
+    node.workers = 3
+    node.start()
+    assert [ask(node, "TABLE closed ORDER BY 1", f"as_of={epoch}") for _, epoch in answers] == answers
 
 
 def test_as_of_in_a_session(db, bare):

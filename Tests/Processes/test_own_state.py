@@ -81,7 +81,7 @@ def test_a_client_sees_what_its_rights_allow(bare, folder):
     assert [ada.sql(f"TABLE dataprism.{name}") for name in ("dependencies", "sources", "sinks")] == [[], [], []]
     assert rows(ada, "SELECT name FROM dataprism.roles") == [("ada",), ("public",)]
     assert "orders" not in json.dumps(ada.sql("TABLE dataprism.grants"))
-    for name in ("status", "nodes", "workers", "partitions", "snapshots", "queries"):
+    for name in ("status", "nodes", "workers", "partitions", "snapshots", "queries", "subscriptions"):
         assert "lacks the role" in ada.refusal(f"TABLE dataprism.{name}")
         operator.sql(f"TABLE dataprism.{name}")
     assert rows(operator, "SELECT count(definition) AS n FROM dataprism.relations") == [(5,)]

@@ -104,6 +104,26 @@ def test_many_subscribers_that_join_while_records_come_all_have_the_view(bare):
                 events.next()
                 assert min(events.rows.values(), default=1) == 1
             assert events.rows == rows(bare, "totals")
+        assert bare.sql("SELECT name, subscribers, most_waiting FROM dataprism.subscriptions") == [
+            {"name": "totals", "subscribers": 40, "most_waiting": 0}]
+        assert b"dataprism_subscribers 40\n" in bare.request("GET", "/metrics")[2]
+    until("the node to notice that they have gone", lambda: sell(bare, last=1) or not bare.sql("TABLE dataprism.subscriptions"))
+
+
+def test_large_start_and_large_change(db, bare):
+    bare.sql(SHOP)
+    sell(bare, **{f"an item with the number {number}": number for number in range(12_000)})
+    with Events(bare, "totals") as events, db.transaction():
+        db.execute("DECLARE changes CURSOR FOR SUBSCRIBE totals")
+        assert len(events.next()) == 12_000
+        sell(bare, **{f"an item with the number {number}": 1 for number in range(9_000)})
+        assert [change[0] for change in events.change()] == [-1] * 9_000 + [1] * 9_000
+        folded, tokens = Counter(), []
+        while events.token not in tokens:
+            for _, diff, token, *row in db.execute("FETCH 5000 FROM changes"):
+                folded[tuple(row)] += diff
+                tokens += [token] * bool(token)
+        assert +folded == events.rows == rows(bare, "totals") and len(tokens) == 2
 
 
 def test_token_resumes_after_a_pause_and_a_kill_until_its_records_are_gone(bare):

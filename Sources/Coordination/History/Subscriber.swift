@@ -83,6 +83,8 @@ package final class Subscriber: Sendable {
 
     var isOver: Bool { state.withLock { $0.end != nil } }
 
+    var waitingBytes: Int { state.withLock { $0.queue.reduce($0.first?.byteCount ?? 0) { $0 + $1.byteCount } } }
+
     func begin(with first: ViewChanges) { state.withLock { $0.first = first } }
 
     func add(_ changes: ViewChanges) {

@@ -1,6 +1,6 @@
 internal import Actors
 package import Dataflow
-internal import Log
+package import Log
 
 /// What a subscriber gets before the changes of later epochs.
 package enum SubscriptionStart: Sendable, Equatable {
@@ -10,7 +10,19 @@ package enum SubscriptionStart: Sendable, Equatable {
     case after(String)
 }
 
+/// The subscribers of one view on this node, as operators see them.
+package struct SubscriptionLine: Sendable {
+    package let view: RelationID
+    package let subscribers: Int
+    /// Up to here, all changes were handed to them.
+    package let epoch: Epoch
+    /// What the slowest of them has still to take.
+    package let waitingBytesMax: Int
+}
+
 extension Coordinator {
+    package func subscriptionLines() -> [SubscriptionLine] { subscriptions.lines }
+
     /// Close the subscriber when its client has gone.
     ///
     /// - Throws: as a read of the view; `refused` if the token is too old; `conflict` if it is none of this view.
@@ -86,6 +98,16 @@ extension Coordinator {
     }
 
     private var state: ControlState { control.state }
+
+    var lines: [SubscriptionLine] {
+        feeds.values.compactMap { feed in
+            let waiting: [Int] = feed.subscribers.filter { !$0.isOver }.map(\.waitingBytes)
+            return waiting.max().map {
+                SubscriptionLine(
+                    view: feed.view, subscribers: waiting.count, epoch: feed.moment.epoch, waitingBytesMax: $0)
+            }
+        }
+    }
 
     // MARK: Beginning
 

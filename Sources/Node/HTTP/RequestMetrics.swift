@@ -32,8 +32,8 @@ struct RequestMetricsMiddleware: RouterMiddleware {
         let (metrics, began) = (metrics, ContinuousClock.now)
         var response = try await next(request, context)
         let status = response.status.code
-        // An answer of known length is complete by now.
-        guard response.body.contentLength == nil else {
+        // An answer of known length is complete by now, and events have no end.
+        guard response.body.contentLength == nil, context.endpointPath != ChangeRoutes.path else {
             metrics.record(context.endpointPath, status, ContinuousClock.now - began)
             return response
         }

@@ -6,7 +6,7 @@ internal import Log
 /// How tables, views, sinks and nodes are doing. The figures are those of `/status` and `/admin/v1`.
 extension OwnState {
     static let ofPipeline: [SystemTable] = [views, sources, sinks]
-    static let ofNodes: [SystemTable] = [status, nodes, workers, partitions, snapshots, queries]
+    static let ofNodes: [SystemTable] = [status, nodes, workers, partitions, snapshots, queries, subscriptions]
 
     private typealias Running = Of<PipelineStatus>
 
@@ -147,6 +147,17 @@ extension OwnState {
             .span("duration") { Int64($0.seconds * 1e6) }, .count("memory") { $0.bytes },
         ]
     ) { $0.queries.lines }
+
+    private static let subscriptions: SystemTable = table(
+        "subscriptions", of: Of<SubscriptionLine>.self, needs: .right(.operate),
+        Of.names + [
+            .count("subscribers") { $0.part.subscribers }, .number("epoch") { $0.part.epoch.rawValue },
+            .count("most_waiting") { $0.part.waitingBytesMax },
+        ]
+    ) { context in
+        let lines: [SubscriptionLine] = await context.coordinator.subscriptionLines()
+        return each(context) { relation in lines.filter { $0.view == relation.id } }
+    }
 }
 
 extension OwnState.Of<PipelineStatus> {

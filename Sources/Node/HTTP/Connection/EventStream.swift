@@ -60,7 +60,7 @@ final class EventStream: @unchecked Sendable {
     private let names: [String]
     /// Rings when the task must take over.
     private let bell: Doorbell = Doorbell()
-    /// Where the body is written, past the server's own handlers.
+    /// Where the body's chunks are written: past the encoder, which would frame them anew for each client.
     private var outlet: ChannelHandlerContext?
     /// Whether the event loop writes, and not the task.
     private var isDirect: Bool = false
@@ -94,7 +94,7 @@ final class EventStream: @unchecked Sendable {
             do throws(SessionError) {
                 changes = try subscription.take()
             } catch {
-                return try await send(ByteBuffer(string: "event: error\ndata: \(Failure(error).json.text)\n\n"))
+                return try await send(Self.chunk("event: error\ndata: \(Failure(error).json.text)\n\n".utf8))
             }
             if let changes {
                 try await send(changes)
@@ -112,7 +112,7 @@ final class EventStream: @unchecked Sendable {
     private func send(_ changes: ViewChanges) async throws {
         guard changes.byteCount > Self.sharedBytesMax else { return try await send(event(changes)) }
         for piece in 0..<changes.rows.count {
-            try await send(ByteBuffer(bytes: Self.text(changes, piece..<piece + 1, names)))
+            try await send(Self.chunk(Self.text(changes, piece..<piece + 1, names)))
         }
     }
 
@@ -134,9 +134,10 @@ final class EventStream: @unchecked Sendable {
         do throws(SessionError) {
             while channel.isWritable, let changes: ViewChanges = try subscription.take(upTo: Self.sharedBytesMax) {
                 write(event(changes), nil)
+                if !subscription.subscriber.hasNews { return }
             }
             guard subscription.subscriber.hasNews else {
-                if channel.isWritable, .now() - written > Self.silenceMax { write(ByteBuffer(string: ":\n\n"), nil) }
+                if channel.isWritable, .now() - written > Self.silenceMax { write(Self.chunk(":\n\n".utf8), nil) }
                 return
             }
         } catch {
@@ -150,9 +151,9 @@ final class EventStream: @unchecked Sendable {
         do {
             guard channel.isActive else { throw ChannelError.ioOnClosedChannel }
             let outlet: ChannelHandlerContext =
-                try outlet ?? channel.pipeline.syncOperations.context(handlerType: ConnectionWatch.self)
+                try outlet ?? channel.pipeline.syncOperations.context(handlerType: HTTPResponseEncoder.self)
             (self.outlet, written) = (outlet, .now())
-            outlet.write(NIOAny(HTTPServerResponsePart.body(.byteBuffer(bytes))), promise: promise)
+            outlet.write(NIOAny(bytes), promise: promise)
         } catch {
             outlet = nil
             promise?.fail(error)
@@ -162,7 +163,15 @@ final class EventStream: @unchecked Sendable {
     // MARK: Events
 
     private func event(_ changes: ViewChanges) -> ByteBuffer {
-        changes.shared { [names] in Event(bytes: ByteBuffer(bytes: Self.text($0, $0.rows.indices, names))) }.bytes
+        changes.shared { [names] in Event(bytes: Self.chunk(Self.text($0, $0.rows.indices, names))) }.bytes
+    }
+
+    /// The server sends every answer without a length in chunks.
+    private static func chunk(_ bytes: some Collection<UInt8>) -> ByteBuffer {
+        var chunk: ByteBuffer = ByteBuffer(string: String(bytes.count, radix: 16) + "\r\n")
+        chunk.writeBytes(bytes)
+        chunk.writeStaticString("\r\n")
+        return chunk
     }
 
     /// Some batches of an event. Its data is one JSON object, with a line for each row. The token comes last.

@@ -167,7 +167,9 @@ struct QueryRoutes {
         }
         if let text: String = parameters.get("as_of") {
             // A plus sign in an address stands for a blank, so that of a zone often comes as one.
-            settings.asOf = AsOf(text) ?? AsOf(String(text.map { $0 == " " ? "+" : $0 }))
+            let words: [Substring] = text.split(separator: " ")
+            let lacksPlus: Bool = words.dropLast().last?.contains(":") == true && words.last?.first?.isNumber == true
+            settings.asOf = AsOf(lacksPlus ? words.dropLast().joined(separator: " ") + "+" + (words.last ?? "") : text)
             guard settings.asOf != nil else {
                 throw Failure(.badRequest("as_of"), "as_of=\(text.prefix(60)) cannot be read", hint: AsOf.forms)
             }

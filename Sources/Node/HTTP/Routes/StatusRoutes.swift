@@ -69,6 +69,8 @@ struct StatusRoutes {
             await coordinator.snapshotsFail ? 1 : 0)
         certificates?.append(to: &metrics)
         metrics.gauge("postgres_sessions", "Open sessions of PostgreSQL's clients.", sessions.connected.all.count)
+        let subscribers: Int = await coordinator.subscriptionLines().reduce(0) { $0 + $1.subscribers }
+        metrics.gauge("subscribers", "Open subscriptions on this node.", subscribers)
         requests.append(to: &metrics)
         queries.append(to: &metrics, running: sessions.running.count)
         if let link, let figures = await coordinator.clusterFigures() {
