@@ -126,6 +126,24 @@ def test_large_start_and_large_change(db, bare):
         assert +folded == events.rows == rows(bare, "totals") and len(tokens) == 2
 
 
+def test_quick_resume_needs_neither_a_snapshot_nor_the_log(bare):
+    bare.start().sql(SHOP)
+    with Events(bare, "totals") as events:
+        tokens = []
+        for amount in (1, 2):
+            sell(bare, tea=amount)
+            events.change()
+            tokens.append(events.token)
+    sell(bare, tea=3)
+    sell(bare, jam=1)
+    for _ in range(4):
+        admin(bare, "snapshots/create")
+    admin(bare, "topics/sales/trim?partition=0&below=4")
+    for token, total in zip(tokens, (1, 3), strict=True):
+        with Events(bare, "totals", token=token) as again:
+            assert sorted(again.next()) == [(-1, "tea", total), (1, "jam", 1), (1, "tea", 6)]
+
+
 def test_token_resumes_after_a_pause_and_a_kill_until_its_records_are_gone(bare):
     bare.start().sql(SHOP)
     sell(bare, tea=1, jam=2)

@@ -1,4 +1,5 @@
 internal import Actors
+internal import Cluster
 package import Dataflow
 package import Log
 
@@ -55,6 +56,7 @@ extension Coordinator {
         var moment: Moment
         /// The moment of their last token.
         var told: Moment
+        var recent: RecentChanges
         var subscribers: [Subscriber] = []
         /// How many clients are about to subscribe.
         var joining: Int = 0
@@ -64,11 +66,14 @@ extension Coordinator {
         nonisolated let bell: Doorbell = Doorbell()
         nonisolated let gate: CommitGate = CommitGate()
 
-        init(_ view: Relation, _ state: ControlState, at moment: Moment) {
+        init(_ view: Relation, _ state: ControlState, at moment: Moment, in memory: MemoryBudget) {
+            recent = RecentChanges(after: moment.epoch, in: memory)
             (self.view, name, tokens) = (view.id, view.name, ResumeTokens(for: view, state))
             (self.moment, told, width) = (moment, moment, view.columns.count)
             gate.commit(moment.frontier, isOpen: true)
         }
+
+        var isWanted: Bool { joining > 0 || subscribers.contains { !$0.isOver } }
     }
 
     /// How often subscribers of a quiet view are woken, and get a newer token if there is one.
@@ -155,6 +160,8 @@ extension Coordinator {
         if start == .rows || compares { rows = try await past.rows(of: feed.view, at: now) }
         if let since, compares {
             before = try await past.rows(of: feed.view, at: since)
+        } else if let since, since.epoch <= now.epoch, let recent: [Delta] = feed.recent.rows(after: since.epoch) {
+            rows = recent
         } else if let since, !feed.tokens.lineage.part(of: now).hasInput(of: since) {
             guard let kept: [Delta] = try await keptChanges(of: feed.view, after: since.epoch, upTo: now.epoch) else {
                 return nil
@@ -178,7 +185,7 @@ extension Coordinator {
         guard let relation: Relation = state.catalog[view] else {
             throw CoordinationError(.notReady, "\"\(view.label)\" is being replaced")
         }
-        let feed: Feed = Feed(relation, state, at: moment)
+        let feed: Feed = Feed(relation, state, at: moment, in: memory)
         feeds[view] = feed
         served.pin(moment.epoch)
         Task { await self.follow(feed) }
@@ -209,8 +216,10 @@ extension Coordinator {
 
     private func follow(_ feed: Feed) async {
         var (well, woken): (ContinuousClock.Instant, ContinuousClock.Instant) = (.now, .now)
+        var wanted: ContinuousClock.Instant = .now
         var end: CoordinationError = CoordinationError(.stopped, "nobody subscribes any more")
-        while feed.joining > 0 || feed.subscribers.contains(where: { !$0.isOver }) {
+        while true {
+            if feed.isWanted { wanted = .now } else if .now - wanted > RecentChanges.time { break }
             var wait: Duration = .seconds(1)
             do throws(CoordinationError) {
                 try await advance(feed)
@@ -247,6 +256,7 @@ extension Coordinator {
         } else if let kept: [Delta] = try await keptChanges(of: feed.view, after: feed.moment.epoch, upTo: next.epoch) {
             rows = kept
         } else {
+            guard feed.isWanted else { throw CoordinationError(.stopped, "nobody subscribes any more") }
             before = try await past.rows(of: feed.view, at: feed.moment)
             // That may have taken longer than shards keep an epoch.
             let newest: Serving = try serving(of: feed.view, named: feed.name)
@@ -264,8 +274,11 @@ extension Coordinator {
         // From here on, nothing is awaited. So whoever joins has either the old moment and these changes, or neither.
         served.pin(next.epoch)
         served.release(feed.moment.epoch)
-        feed.moment = next
-        if let changes, !changes.rows.isEmpty { tell(changes, feed) }
+        let former: Moment = exchange(&feed.moment, with: next)
+        if let changes, !changes.rows.isEmpty {
+            tell(changes, feed)
+            feed.recent.add(changes, after: former.epoch)
+        }
         feed.gate.commit(next.frontier, isOpen: true)
     }
 
@@ -276,6 +289,12 @@ extension Coordinator {
         -> [Delta]?
     {
         guard let serving: Serving = served.serving, epoch < end, serving.hasSeen(epoch, of: view) else { return nil }
+        // A node of an earlier release would answer that nothing has changed.
+        if let own = context.cluster?.description,
+            state.cluster.lives.contains(where: { $0.description.build != own.build })
+        {
+            return nil
+        }
         do throws(CoordinationError) {
             return try await serving.group.changes(ofView: view, after: epoch, upTo: end)
         } catch {
@@ -294,6 +313,7 @@ extension Coordinator {
     /// Records that do not change the view move the token on as well, so that it never needs old records.
     private func beat(_ feed: Feed) {
         feed.subscribers.removeAll(where: \.isOver)
+        feed.recent.forgetOld()
         let lineage: Lineage = feed.tokens.lineage
         guard lineage.part(of: feed.told).hasInput(of: lineage.part(of: feed.moment)) else {
             let token: String = feed.tokens.token(of: feed.moment)
