@@ -72,6 +72,18 @@ extension ParsedStatement {
         }
     }
 
+    /// For `EXPLAIN EXECUTE`, what it executes.
+    package var explainedCall: (name: String, arguments: [ExpressionSyntax])? {
+        if case .explain(.session(.execute(let name, let arguments)), _) = syntax { (name, arguments) } else { nil }
+    }
+
+    /// This EXPLAIN, of another statement.
+    package func explaining(_ other: ParsedStatement) -> ParsedStatement {
+        guard case .explain(_, let options) = syntax else { return self }
+        return ParsedStatement(
+            text: other.text, position: other.position, syntax: .explain(other.syntax, options), map: other.map)
+    }
+
     /// The first words, in lower case.
     package func words(_ count: Int) -> [String] {
         Lexer.tokens(map.original).prefix(count).compactMap { $0.identifier(in: map.original) }

@@ -240,8 +240,15 @@ extension SQLSession {
         try keep(made, as: name)
     }
 
-    func execute(named name: String, _ arguments: [ExpressionSyntax]) async throws(SessionError) -> StatementResult {
+    func execute(named name: String, _ arguments: [ExpressionSyntax], explainedBy explain: ParsedStatement? = nil)
+        async throws(SessionError) -> StatementResult
+    {
         let known: PreparedStatement = try statement(named: name)
+        // It could lead back to itself.
+        let executes: Bool = if case .execute? = known.command { true } else { known.statement?.explainedCall != nil }
+        if executes {
+            throw SessionError(.statement, .featureNotSupported, "EXECUTE of another EXECUTE is not supported")
+        }
         if beginsImplicitly, !known.parameters.isEmpty, arguments.count != known.parameters.count {
             var error: SessionError = SessionError(
                 .statement, .syntaxError, "wrong number of parameters for prepared statement \"\(name)\"")
@@ -254,7 +261,14 @@ extension SQLSession {
         let values: [Datum] = try await compile(bytes: types.isEmpty ? nil : text.utf8.count) { () throws(SQLError) in
             try SQLCompiler.values(of: arguments, as: types, style: style, clock: WallClock.microseconds)
         }
-        do { return try await execute(known, arguments: values) } catch var error {
+        do throws(SessionError) {
+            guard let explain, let statement: ParsedStatement = known.statement else {
+                return try await execute(known, arguments: values)
+            }
+            var explained: ParsedStatement = explain.explaining(statement)
+            explained.parameters = Parameters(known.parameters, values: values, areLiterals: true)
+            return try await execute([explained])[0]
+        } catch var error {
             error.position = nil
             throw error
         }

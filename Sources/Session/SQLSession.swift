@@ -153,6 +153,9 @@ package actor SQLSession {
     ) async throws(SessionError) -> [StatementResult] {
         text = first.text
         if let command = first.command { return [try await execute(command)] }
+        if let (name, arguments) = first.explainedCall {
+            return [try await execute(named: name, arguments, explainedBy: first)]
+        }
         if let name: String = first.shownName, let shown: StatementResult = await show(setting: name) { return [shown] }
         if settings.asOf != nil, first.words(1) == ["subscribe"] { try refuseInThePast("SUBSCRIBE") }
         guard let transaction else { return try await executeAtOnce(statements, first) }

@@ -104,6 +104,8 @@ def test_types_descriptions_and_rows_are_those_of_postgresql(db, postgres):
             EXECUTE s0(1)
         """)
         pair.ask("EXECUTE", lambda connection: described(connection, b"e", "EXECUTE find(1, 1)"))
+        assert "Filter: id = 7" in str(db.execute("EXPLAIN EXECUTE find(7, 1)").fetchall())
+        assert outcome(db.pgconn.exec_(b"PREPARE loop AS EXPLAIN EXECUTE loop; EXECUTE loop")) == "0A000"
         pair.run("DEALLOCATE ALL\nEXECUTE find(1, 1)")
 
 
@@ -160,6 +162,15 @@ def test_look_ups_see_every_write_while_others_write(db, bare):
     bare.sql("DROP MATERIALIZED VIEW v")
     with pytest.raises(psycopg.errors.UndefinedTable):
         db.execute("SELECT n FROM v WHERE a = %s", [1], prepare=True)
+
+
+def test_look_ups_find_rows_of_other_nodes(cluster):
+    first, second = cluster.start(2)
+    with connect(first) as writer, connect(second, prepare_threshold=0) as reader:
+        writer.execute("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT i, i FROM generate_series(1, 20) AS i")
+        for added in range(3):
+            assert [reader.execute("SELECT n FROM t WHERE id = %s", [id]).fetchone() for id in range(21)] == [None] + [(id + added,) for id in range(1, 21)]
+            writer.execute("UPDATE t SET n = n + 1")
 
 
 def test_random_values_are_drawn_once_for_each_row_and_stored(db, bare):

@@ -392,6 +392,10 @@ final class QueryBinder {
             guard case .createView(let view) = try StatementParser.stored(relation.statement) else {
                 throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
             }
+            if let zone: String = relation.zone, relation.style.zone == nil {
+                throw Failure(
+                    .invalidParameterValue, "time zone \"\(zone)\" not recognized", hint: "Install this node's tzdata.")
+            }
             let query = try relation.style.apply { () throws(Failure) in try bind(view.query, isTop: true) }
             // An error would show a value of a row that the view hides from this client.
             let hides: Bool = relation.dependencies.contains { catalog.refusal?(.read, $0) != nil }
