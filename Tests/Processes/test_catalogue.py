@@ -32,12 +32,12 @@ OURS = "('public', 'shop')"
 
 
 @pytest.fixture
-def both(bare, postgres):
+def both(bare, db, postgres):
     """The URLs of a node and of PostgreSQL. Each has the shop."""
-    urls = [address(bare.start()), postgres]
+    urls = [address(bare), postgres]
     for url in urls:
-        with psycopg.connect(url, autocommit=True) as db:
-            db.execute(SHOP)
+        with psycopg.connect(url, autocommit=True) as connection:
+            connection.execute(SHOP)
     return urls
 
 
@@ -56,22 +56,25 @@ def answer(db, query):
     return [(column.name, column.type_code) for column in cursor.description], cursor.fetchall()
 
 
-def differences(both, queries, part=slice(None)):
+def differences(both, queries, part=slice(None), errors=0):
+    """PostgreSQL must refuse just so many of the queries."""
     with psycopg.connect(both[0], autocommit=True) as ours, psycopg.connect(both[1], autocommit=True) as theirs:
-        pairs = [(query, answer(ours, query)[part], answer(theirs, query)[part]) for query in queries]
-    return "".join(f"\n{query}\n  ours   {found}\n  theirs {wanted}" for query, found, wanted in pairs if found != wanted)
+        pairs = [(query, answer(ours, query), answer(theirs, query)) for query in queries]
+    refused = [(query, wanted) for query, _, wanted in pairs if isinstance(wanted[0], str)]
+    assert len(refused) == errors, refused
+    return "".join(f"\n{query}\n  ours   {found}\n  theirs {wanted}" for query, found, wanted in pairs if found[part] != wanted[part])
 
 
 def test_psql_describes_what_it_does_for_postgresql(both):
     same = [r"\d", r"\d customers", r"\d+ customers", r"\d+ shop.orders", r'\d "Visits"', r"\d mails", r"\d counts", r"\d by_name", r"\d+ shop.orders_pkey",
             r"\d customers_id_seq", r"\d shop.orders_id_seq", r"\d nothing", r"\dt", r"\dt shop.*", r"\dv", r"\dm", r"\di", r"\ds", r"\dp", r"\dn+ shop",
-            r"\df", r"\df pg_catalog.md5", r"\dT", r"\dT+", r"\dd", r"\da", r"\db", r"\dc", r"\dD+", r"\ddp", r"\dE", r"\des+", r"\det+", r"\deu+", r"\dew+",
+            r"\df", r"\df pg_catalog.md5", r"\dT", r"\dT+", r"\dd", r"\da", r"\dc", r"\dD+", r"\ddp", r"\dE", r"\des+", r"\det+", r"\deu+", r"\dew+",
             r"\dl", r"\do", r"\dO", r"\dP", r"\drds", r"\dRp", r"\dRs", r"\dX", r"\dy", r"\dAc nothing", r"\dF nothing", r"\dFd nothing"]
     others = {r"\d+": "customers|table|dataprism|permanent|heap|", r"\d+ counts": "GROUP BY mail;", r"\sv mails": "CREATE OR REPLACE VIEW public.mails AS\n SELECT",
               r"\du+": "dataprism|Superuser, Create role|", r"\l+": "dataprism|dataprism|UTF8|C|", r"\dx": "(0 rows)", r"\dn": "shop|dataprism",
               r"\df+ abs": "abs|bigint|bigint|func|immutable", r"\dT int4": "pg_catalog|integer", r"\dC date": "date|timestamp with time zone|",
               r"\dconfig TimeZone": "TimeZone|UTC", r"\dA": "btree|Index", r"\d pg_class": "relkind|\"char\"", r"\dv dataprism.*": "dataprism|relations|view",
-              r"\dL": "(0 rows)", r"\di+": "by_name|index|dataprism|customers|permanent|btree|"}
+              r"\dL": "(0 rows)", r"\db+": "pg_default|dataprism|", r"\di+": "by_name|index|dataprism|customers|permanent|btree|"}
     ours, theirs = psql(both[0], *same, *others), psql(both[1], *same)
     assert {command: ours[command] for command in same} == theirs
     assert {command: ours[command] for command, part in others.items() if part not in ours[command]} == {}
@@ -148,7 +151,7 @@ def test_functions_and_casts_answer_as_postgresql_does(both):
         "set_config('app.tenant', '8', false) WHERE false", "set_config('app.tenant', '9', true)", "current_setting('app.tenant')", "set_config('nothing', '', false)",
         "set_config(name, '2s', false) FROM pg_settings WHERE name = 'lock_timeout'", "setting, unit FROM pg_settings WHERE name = 'lock_timeout'",
         "set_config('search_path', 'shop, nothing', false)", "current_schemas(true), 'orders'::regclass, 'public.customers'::regclass",
-    ]])
+    ]], errors=14)
 
 
 def test_a_recursion_may_compare_its_start_with_outer_values(both):
