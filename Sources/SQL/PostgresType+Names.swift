@@ -79,6 +79,36 @@ extension SQLText {
     }
 }
 
+extension Relation {
+    /// PostgreSQL's first OID for the objects of users.
+    package static let firstOID: Int = 16_384
+
+    /// Its OID, if the number in its id gives it one. Those from 2³⁰ on are for objects without a number.
+    package var numberedOID: UInt32? {
+        guard hasNumber, let number: Int = id.rawValue.split(separator: "#").last.flatMap({ Int($0) }) else {
+            return nil
+        }
+        return (0..<1 << 30 - Self.firstOID).contains(number) ? UInt32(Self.firstOID + number) : nil
+    }
+
+    /// The columns of a table that were declared as `varchar` without a length. They are texts, so only the statement
+    /// tells. Tools that compare a table with its model must find the type that they asked for.
+    package var varcharColumns: Set<String> {
+        guard schema != nil, columns.contains(where: { ($0.type.element ?? $0.type) == .text }) else { return [] }
+        let text: [UInt8] = Array(statement.utf8)
+        let tokens: [Token] = Lexer.tokens(text)
+        return Set(
+            tokens.indices.dropFirst(3).compactMap { place in
+                let isLong: Bool = tokens[place].isWord("varying", in: text)
+                let name: Int = place - (isLong ? 2 : 1)
+                guard isLong || tokens[place].isWord("varchar", in: text),
+                    tokens[name - 1].isSymbol("(") || tokens[name - 1].isSymbol(",")
+                else { return nil }
+                return tokens[name].identifier(in: text)
+            })
+    }
+}
+
 extension ColumnSchema {
     /// Its default as SQL.
     package var defaultText: String? {

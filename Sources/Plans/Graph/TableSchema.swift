@@ -12,8 +12,18 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     /// For an answer's column of a type of PostgreSQL's catalogue, such as `oid` or `name[]`: the OID of that type, or of
     /// its elements. ``type`` then only holds the values. It is never stored.
     package var alias: UInt32?
+    /// For an answer's column that is a relation's column as it is. It is never stored.
+    package var origin: Origin?
     /// How statements number the rows that have no value here. nil if they do not.
     package var identity: Identity?
+
+    /// As in `pg_attribute`.
+    package struct Origin: Hashable, Sendable {
+        package let relation: UInt32
+        package let number: Int16
+
+        package init(relation: UInt32, number: Int16) { (self.relation, self.number) = (relation, number) }
+    }
 
     package struct Identity: Hashable, Sendable, Codable {
         package enum Kind: String, Sendable, Codable { case serial, byDefault, always }

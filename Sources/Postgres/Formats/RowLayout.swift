@@ -18,9 +18,8 @@ struct RowLayout {
             var field: Field = Field(type: WireType(column))
             let oid: UInt32 = column.oid
             field.description.put(text: column.name)
-            // No table and no column of one is named as the origin.
-            field.description.put(Int32(0))
-            field.description.put(Int16(0))
+            field.description.put(column.origin?.relation ?? 0)
+            field.description.put(column.origin?.number ?? 0)
             field.description.put(oid)
             field.description.put(PostgresType[oid: oid]?.length ?? -1)
             field.description.put(column.typmod)

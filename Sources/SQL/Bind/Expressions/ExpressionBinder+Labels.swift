@@ -6,6 +6,7 @@ struct TypeLabel: Hashable {
     /// For an array that is no vector, it is that of the elements.
     var alias: PostgresType?
     var modifier: TypeModifier?
+    var origin: ColumnSchema.Origin?
     /// Whether the value is a row of `_pg_expandarray`, held as an array of the element and its number.
     var isNumbered: Bool = false
 
@@ -26,10 +27,11 @@ struct TypeLabel: Hashable {
 
     /// The label of a column of two queries together. A quoted literal or NULL has no say.
     static func common(_ first: BoundQuery.Column, _ second: BoundQuery.Column) -> TypeLabel {
-        if first.label == second.label { return first.label }
+        let own: TypeLabel = TypeLabel(alias: first.label.alias, modifier: first.label.modifier)
+        if own == TypeLabel(alias: second.label.alias, modifier: second.label.modifier) { return own }
         if first.isOpen || second.isOpen { return TypeLabel(alias: first.label.alias ?? second.label.alias) }
         // Any other text makes it a text, but whole numbers become OIDs.
-        return first.label.alias?.type == .bigint ? first.label : TypeLabel()
+        return first.label.alias?.type == .bigint ? own : TypeLabel()
     }
 }
 
@@ -48,8 +50,14 @@ extension ExpressionBinder {
     ]
 
     func label(of syntax: ExpressionSyntax) -> TypeLabel {
+        if case .column(let qualifier, let name) = syntax.kind { return label(ofColumn: name, in: qualifier) }
+        var label: TypeLabel = label(ofComputed: syntax)
+        label.origin = nil
+        return label
+    }
+
+    private func label(ofComputed syntax: ExpressionSyntax) -> TypeLabel {
         switch syntax.kind {
-        case .column(let qualifier, let name): return label(ofColumn: name, in: qualifier)
         case .cast(_, let type): return Self.label(of: type)
         case .collated(let operand), .nullIf(let operand, _): return label(of: operand)
         case .element(let base, _): return label(of: base).ofElements

@@ -56,7 +56,8 @@ extension QueryBinder {
         try Self.rename(&shown, table.columns, of: table.name, at: table.location)
         let name = "\(table.name) (recursive\(recursions.isEmpty ? "" : " \(recursions.count + 1)"))"
         for index in shown.indices {
-            (shown[index].isNullable, shown[index].isOpen, shown[index].label.modifier) = (true, false, nil)
+            (shown[index].isNullable, shown[index].isOpen) = (true, false)
+            shown[index].label = TypeLabel(alias: shown[index].label.alias)
         }
         let outers: [Int] = base.plan.outerColumns.sorted()
         let own = rows(name, shown, for: outers)

@@ -284,7 +284,12 @@ final class QueryBinder {
                 bindings[bindingKey(name, relation)] = relation.id
             }
             if views.count == 1 { mentions.append((name, relation)) }
-            return try rows(of: relation, at: name.location)
+            var (plan, columns): (Plan, [Scope.Column]) = try rows(of: relation, at: name.location)
+            let oid: UInt32? = relation.numberedOID
+            for place in relation.columns.indices where place < columns.count {
+                columns[place].label.origin = oid.map { ColumnSchema.Origin(relation: $0, number: Int16(place + 1)) }
+            }
+            return (plan, columns)
         }
         if let system = try systemRelation(name) { return system }
         if let dead = name.ownerOfDeadLetters.flatMap(deadLetters) {

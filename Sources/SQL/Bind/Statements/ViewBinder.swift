@@ -109,6 +109,7 @@ enum ViewBinder {
         var (plan, lowering) = try self.plan(query, catalog)
         for (index, column) in query.columns.enumerated() {
             (plan.columns[index].alias, plan.columns[index].modifier) = (column.label.alias?.oid, column.label.modifier)
+            plan.columns[index].origin = column.label.origin
         }
         if !binder.recursions.isEmpty {
             var recursions: [QueryPlan.Recursion] = []

@@ -105,7 +105,7 @@ final class CatalogueObjects: Sendable {
         (catalog.refusal, catalog.searchPath) = (nil, [Namespace.standard])
         var maker: Maker = Maker()
         for namespace in catalog.namespaces.values.sorted(by: { $0.number < $1.number }) {
-            let oid: Int = namespace.number == 0 ? 2200 : maker.oid(namespace.id, number: namespace.number)
+            let oid: Int = namespace.number == 0 ? 2200 : maker.oid(namespace.id, Relation.firstOID + namespace.number)
             maker.schemas[namespace.name] = Schema(
                 oid: oid, name: namespace.name, owner: namespace.owner, comment: namespace.comment)
         }
@@ -116,9 +116,6 @@ final class CatalogueObjects: Sendable {
         byOID = Dictionary(maker.classes.map { ($0.oid, $0) }) { first, _ in first }
         rulesByOID = Dictionary(maker.rules.map { ($0.oid, $0) }) { first, _ in first }
     }
-
-    /// PostgreSQL's first OID for the objects of users.
-    static let firstOID: Int = 16_384
 
     /// An OID from 2³⁰ to 2³¹ for what has no number. Some clients hold OIDs in signed integers.
     static func hashed(_ key: String) -> Int {
@@ -150,8 +147,8 @@ extension CatalogueObjects {
         }
 
         /// If two keys have the same hash, the older object keeps it.
-        mutating func oid(_ key: String, number: Int? = nil) -> Int {
-            var oid: Int = number.map { firstOID + $0 } ?? hashed(key)
+        mutating func oid(_ key: String, _ numbered: Int? = nil) -> Int {
+            var oid: Int = numbered ?? hashed(key)
             while oid >= 1 << 31 || !used.insert(oid).inserted { oid = hashed("\(key) \(oid)") }
             return oid
         }
@@ -167,10 +164,12 @@ extension CatalogueObjects {
         mutating func add(_ relation: Relation) {
             guard let schema: Schema = schemas[relation.schemaName] else { return }
             let id: String = relation.id.rawValue
-            let number: Int? = relation.hasNumber ? id.split(separator: "#").last.flatMap { Int($0) } : nil
-            let own: Int = oid(id, number: number)
-            var columns: [Attribute] = relation.columns.map(Attribute.init)
-            for (place, column) in relation.columns.enumerated() {
+            let own: Int = oid(id, relation.numberedOID.map { Int($0) })
+            let varchars: Set<String> = relation.varcharColumns
+            var columns: [Attribute] = []
+            for (place, var column) in relation.columns.enumerated() {
+                if varchars.contains(column.name) { column.alias = PostgresType[named: "varchar"]?.oid }
+                columns.append(Attribute(column))
                 var text: String? = column.defaultText
                 if column.identity != nil {
                     let name: String = "\(relation.localName)_\(column.name)_seq"
@@ -234,7 +233,9 @@ extension CatalogueObjects {
 extension CatalogueObjects.Attribute {
     /// Only its name and its type.
     fileprivate func asPart(keepsComment: Bool = false) -> Self {
-        var part: Self = Self(ColumnSchema(name: column.name, type: column.type, modifier: column.modifier))
+        var plain: ColumnSchema = ColumnSchema(name: column.name, type: column.type, modifier: column.modifier)
+        plain.alias = column.alias
+        var part: Self = Self(plain)
         part.comment = keepsComment ? comment : nil
         return part
     }

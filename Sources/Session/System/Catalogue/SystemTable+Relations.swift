@@ -134,7 +134,7 @@ extension SystemTable {
             let method: Int = own.index.map { accessMethods[$0.method] ?? 403 } ?? (isStored ? 2 : 0)
             let granted: [String: [Right]]? = own.hasRows ? own.relation.flatMap { grants[$0.id.rawValue] } : nil
             let list: [String]? = granted.map { seen.accessList($0, owner: own.relation?.owner) }
-            let (pages, rows): (Int, Int) = (((size?.bytes ?? 0) + 8191) / 8192, size?.rows ?? -1)
+            let (pages, rows): (Int, Int) = (((size?.bytes ?? 0) + 8191) / 8192, size?.rows ?? (own.hasRows ? -1 : 0))
             let (checkCount, identity): (Int, String) = (checks[own.oid] ?? 0, isStored ? "d" : "n")
             return [
                 own.oid, own.name, own.schema.oid, Catalogue.oid(ofRole: own.relation?.owner), method, pages, rows,

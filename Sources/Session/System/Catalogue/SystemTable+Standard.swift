@@ -201,8 +201,9 @@ extension SystemTable {
 
     private static func tableConstraints(_ seen: Catalogue) -> [[any Cell]] {
         seen.rules.map { rule in
-            let (schema, isEnforced): (String, Bool) = (rule.table.schema.name, rule.constraint.kind == .primaryKey)
-            let areNullsDistinct: Bool? = rule.kind == .unique ? !isEnforced : nil
+            let (schema, isKey): (String, Bool) = (rule.table.schema.name, rule.constraint.kind == .primaryKey)
+            let isEnforced: Bool = isKey || rule.kind == .check
+            let areNullsDistinct: Bool? = rule.kind == .unique ? !isKey : nil
             return [
                 schema, rule.constraint.name, schema, rule.table.name, rule.kind.rawValue, rule.constraint.isDeferrable,
                 rule.constraint.isDeferred, isEnforced, areNullsDistinct,
