@@ -111,6 +111,7 @@ STATEMENTS = {
     "ALTER MATERIALIZED VIEW teams SET (memory = '1GB')": "", "ALTER MATERIALIZED VIEW teams RESUME": "operator",
     "ALTER TABLE clicks SET (dead_letters = 'forever')": "", "ALTER TABLE clicks OWNER TO admin": "",
     "CREATE INDEX {n} ON teams (n)": "", "CREATE UNIQUE INDEX {n} ON teams (n)": "", "DROP INDEX IF EXISTS nothing": EVERYBODY,
+    "ALTER INDEX IF EXISTS nothing RENAME TO {n}": EVERYBODY,
     "CREATE SCHEMA {n}": "deployer", "ALTER SCHEMA public OWNER TO admin": "", "DROP SCHEMA IF EXISTS nothing": EVERYBODY,
     "COMMENT ON TABLE clicks IS 'all'": "", "ALTER TABLE clicks ADD CHECK (id > 0)": "", "SHOW CREATE teams": "operator",
     "SET CONSTRAINTS ALL DEFERRED": EVERYBODY, "TABLE dataprism.views": EVERYBODY, "TABLE dataprism.nodes": "operator",

@@ -1,4 +1,4 @@
-"""Queries of tables: from shards, through indexes and from the log. PostgreSQL or Python says what is right, and EXPLAIN ANALYZE what is read."""
+"""Queries of tables: from shards, through indexes and from the log. EXPLAIN ANALYZE counts the rows that they read."""
 
 import json
 import random
@@ -164,7 +164,7 @@ def test_indexes_say_what_they_do_not_do(db):
         with pytest.raises(psycopg.Error) as refused:
             db.execute(statement)
         assert refused.value.sqlstate == code, statement
-    db.execute("DROP INDEX t_a_idx, t_a_idx1, public.u; DROP TABLE t; CREATE INDEX one ON log (a)")
+    db.execute("ALTER INDEX u RENAME TO w; DROP INDEX t_a_idx, t_a_idx1, public.w; DROP TABLE t; CREATE INDEX one ON log (a)")
 
 
 def test_a_table_without_a_key_is_read_only_as_far_as_needed(bare, db):
@@ -215,8 +215,8 @@ def test_indexes_give_way_when_memory_is_short(bare):
         write(bare, "t", [{"id": number, "a": number, "wide": f"{number:02000}"} for number in range(3000)])
         assert scan(db, "SELECT id FROM t WHERE a = 5")[1] == 1
         db.execute(";".join(f"CREATE INDEX i{number} ON t (wide{', id' * number})" for number in range(10)))
+        until("a scan of all rows", lambda: scan(db, "SELECT id FROM t WHERE a = 5")[1] > 1000)
         until("the warning", lambda: "indexes have no room in memory" in bare.tail())
-        assert scan(db, "SELECT id FROM t WHERE a = 5")[1] > 1000
         assert db.execute("SELECT id FROM t WHERE a = 5").fetchall() == [(5,)]
         db.execute("DROP INDEX " + ", ".join(f"i{number}" for number in range(10)))
         until("the index that fits", lambda: scan(db, "SELECT id FROM t WHERE a = 5")[1] == 1)

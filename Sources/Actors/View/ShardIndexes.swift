@@ -3,10 +3,10 @@ internal import Log
 
 /// A shard builds an index a little at a time: when it learns of it, or when a query needs it. No snapshot has it.
 extension ViewShard {
-    /// Drops all other indexes, and builds these. Returns false if there is no memory for them.
-    package func keep(indexes orders: [[SortKey]]) async -> Bool {
+    /// Drops all other indexes, and builds these. `whenReleased` is called if they lose their room in memory.
+    package func keep(indexes orders: [[SortKey]], whenReleased: @escaping @Sendable () -> Void) async {
         if orders != indexing.orders {
-            indexing = Indexing(orders: orders, number: indexing.number + 1)
+            indexing = Indexing(orders: orders, number: indexing.number + 1, whenReleased: whenReleased)
             source.indexes.clear(except: orders)
         }
         for keys in orders {
@@ -14,7 +14,6 @@ extension ViewShard {
                 await Task.yield()
             }
         }
-        return indexing.hasRoom
     }
 
     struct Indexing {
@@ -22,6 +21,7 @@ extension ViewShard {
         /// Counts the changes of `orders`. After each, the indexes get another chance to fit into memory.
         var number: Int = 0
         var hasRoom: Bool = true
+        var whenReleased: @Sendable () -> Void = {}
     }
 
     /// What the memory of the indexes is counted under, and how much it is. nil if there are none.
@@ -34,6 +34,7 @@ extension ViewShard {
     func releaseIndexes() {
         indexing.hasRoom = false
         source.indexes.clear()
+        indexing.whenReleased()
     }
 
     /// The rows that an index names: see ``IndexScan/slots(of:first:)`` and ``ShardRows/rows(asOf:indexed:needed:)``.

@@ -11,9 +11,7 @@ internal import Logging
     private let served: Served
     /// What the shards were told last, and their generation.
     private var told: (orders: [RelationID: [[SortKey]]], generation: Generation?) = ([:], nil)
-    /// When to tell them again. That is how the node learns of indexes that have lost their room.
-    private var dueAt: ContinuousClock.Instant = .now
-    private var withoutRoom: Set<RelationID> = []
+    private var isDue: Bool = true
     private var work: Task<Void, Never>?
 
     nonisolated init(_ context: NodeContext, control: ControlLog, served: Served) {
@@ -21,9 +19,9 @@ internal import Logging
         control.accepted.listen(self) { indexes, accepted in
             if case .change = accepted.record { indexes.tell() }
         }
-        served.relationsChanged.listen(self) { indexes, _ in indexes.dueAt = .now }
+        served.relationsChanged.listen(self) { indexes, _ in indexes.isDue = true }
         served.committed.listen(self) { indexes, _ in
-            if indexes.dueAt <= .now || indexes.served.serving?.group.placement.generation != indexes.told.generation {
+            if indexes.isDue || indexes.served.serving?.group.placement.generation != indexes.told.generation {
                 indexes.tell()
             }
         }
@@ -35,37 +33,33 @@ internal import Logging
         for relation in control.state.catalog.ordered where relation.indexes != nil {
             orders[relation.id] = relation.keptIndexes.map(\.keys)
         }
-        (told, dueAt) = ((orders.filter { !$0.value.isEmpty }, group.placement.generation), .now + .seconds(10))
+        (told, isDue) = ((orders.filter { !$0.value.isEmpty }, group.placement.generation), false)
         guard !orders.isEmpty, let member: LocalMember = group.members.compactMap({ $0 as? LocalMember }).first else {
             return
         }
         let former: Task<Void, Never>? = work
         former?.cancel()
-        work = Task { [orders] in
+        work = Task { [orders, logger = context.logger] in
             await former?.value
-            let refused: Set<RelationID> = await member.keep(indexes: orders)
-            for id in refused.subtracting(withoutRoom) {
-                context.logger.warning(
+            await member.keep(indexes: orders) { id in
+                logger.warning(
                     "indexes have no room in memory, so queries read all rows; drop some, or raise --memory",
-                    metadata: ["relation": "\(control.state.catalog.name(of: id))"])
+                    metadata: ["relation": "\(id.label)"])
             }
-            withoutRoom = refused
         }
     }
 }
 
 extension LocalMember {
-    /// Returns the relations whose indexes have no room.
-    fileprivate func keep(indexes: [RelationID: [[SortKey]]]) async -> Set<RelationID> {
-        await withTaskGroup(of: RelationID?.self) { group in
+    fileprivate func keep(indexes: [RelationID: [[SortKey]]], whenReleased: @escaping @Sendable (RelationID) -> Void)
+        async
+    {
+        await withDiscardingTaskGroup { group in
             for (id, orders) in indexes {
                 for case let shard? in shards.map({ $0.shard(.views, of: id) }) {
-                    group.addTask { await shard.keep(indexes: orders) ? nil : id }
+                    group.addTask { await shard.keep(indexes: orders) { whenReleased(id) } }
                 }
             }
-            var refused: Set<RelationID> = []
-            for await case let id? in group { refused.insert(id) }
-            return refused
         }
     }
 }

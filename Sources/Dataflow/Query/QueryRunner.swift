@@ -83,7 +83,10 @@ package struct QueryRunner {
         // The rows in order are made beside those that were found.
         if let error = hold(given + 2 * collector.bytes) { throw error }
         let found = collector.bytes
-        return try arrange(Consolidation.consolidate(collector.take(), types: types), plan, isCancelled) {
+        var rows: [Delta] = collector.take()
+        // Only rows with weights can cancel each other.
+        if rows.contains(where: { $0.weights != nil }) { rows = Consolidation.consolidate(rows, types: types) }
+        return try arrange(rows, plan, isCancelled) {
             hold(given + found + max(found, $0))
         }
     }

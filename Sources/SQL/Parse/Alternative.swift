@@ -8,9 +8,7 @@ enum Alternative {
         case PG_QUERY__NODE__NODE_MERGE_STMT:
             let table = name(value.merge_stmt.pointee.relation)
             return "INSERT INTO \(table) … ON CONFLICT (key) DO UPDATE adds a row or changes it."
-        case PG_QUERY__NODE__NODE_INDEX_STMT, PG_QUERY__NODE__NODE_REINDEX_STMT:
-            return
-                "A materialized view is kept by its key, so reads by that are quick: group by the columns that you look for."
+        case PG_QUERY__NODE__NODE_REINDEX_STMT: return "An index never needs it: each start of a node builds it anew."
         case PG_QUERY__NODE__NODE_ALTER_TABLE_STMT, PG_QUERY__NODE__NODE_RENAME_STMT,
             PG_QUERY__NODE__NODE_ALTER_OBJECT_SCHEMA_STMT:
             return

@@ -65,10 +65,7 @@ struct CreateIndex: OwnStatement {
                 hint: "Only tables and materialized views have indexes.")
         }
         try binder.catalog.check(.read, target.id, at: relation.location)
-        func isTaken(_ name: String) -> Bool {
-            binder.catalog.relation(name, in: target.schemaName) != nil
-                || binder.catalog.index(name, in: target.schemaName) != nil
-        }
+        func isTaken(_ name: String) -> Bool { binder.catalog.hasRelationOrIndex(name, in: target.schemaName) }
         if let name, isTaken(name) {
             if ifNotExists { return .nothing(notice: "relation \"\(name)\" already exists, skipping") }
             throw Failure(.duplicateTable, "relation \"\(name)\" already exists", at: location)
@@ -162,5 +159,40 @@ struct DropIndex: OwnStatement {
         return operations.isEmpty
             ? .nothing(notice: "index \"\(names[0].name)\" does not exist, skipping")
             : .change(operations, tag: "DROP INDEX")
+    }
+}
+
+struct RenameIndex: OwnStatement {
+    static let form: String = "ALTER INDEX [IF EXISTS] name RENAME TO new_name"
+    private let ifExists: Bool
+    private let name: NameSyntax
+    private let location: Int
+    private let newName: String
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        ifExists = parser.take("IF EXISTS")
+        name = try parser.name()
+        try parser.expect("RENAME TO")
+        location = parser.location
+        newName = try parser.identifier()
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        guard case (let relation, var index)? = binder.catalog.index(name.name, in: name.qualifier) else {
+            let missing: String = "index \"\(name.name)\" does not exist"
+            if ifExists { return .nothing(notice: missing + ", skipping") }
+            throw Failure(.undefinedTable, missing, at: name.location)
+        }
+        guard !binder.catalog.hasRelationOrIndex(newName, in: relation.schemaName) else {
+            throw Failure(.duplicateTable, "relation \"\(newName)\" already exists", at: location)
+        }
+        index.name = newName
+        return .change([.index(relation.id, name: name.name, index)], tag: "ALTER INDEX")
+    }
+}
+
+extension Catalog {
+    fileprivate func hasRelationOrIndex(_ name: String, in schema: String) -> Bool {
+        relation(name, in: schema) != nil || index(name, in: schema) != nil
     }
 }
