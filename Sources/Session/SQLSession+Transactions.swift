@@ -13,8 +13,13 @@ extension SQLSession {
         open.hasBegunWork = true
         if statement.isQuery, open.work.catalog == nil { return try await answer(statement) }
         let (newest, version): (Catalog, Int64) = await platform.catalog()
-        let catalog: Catalog =
-            statement.isQuery || statement.isWrite ? await catalogForRows() : open.work.catalog ?? newest
+        var catalog: Catalog = open.work.catalog ?? newest
+        if statement.isWrite, !statement.isPlanned {
+            // CREATE TABLE AS and TRUNCATE may change the catalog, so they need the newest one.
+            catalog = open.work.catalogForRows ?? newest
+        } else if statement.isQuery || statement.isWrite {
+            catalog = await catalogForRows()
+        }
         let bound: BoundStatement = try await bind(statement, catalog)
         if let operations: [CatalogOperation] = bound.operations {
             try refuseIfReadOnly(statement.words(2).joined(separator: " ").uppercased(), in: open)

@@ -1,5 +1,6 @@
 """Statements that change rows. PostgreSQL itself says what they must answer."""
 
+import os
 import random
 from concurrent.futures import ThreadPoolExecutor
 
@@ -219,7 +220,10 @@ def copy(db, table, numbers):
         rows.write("".join(f"{number}\tthe name of row {number:040}\n" for number in numbers))
 
 
-def test_a_large_copy_is_whole_or_nothing_on_any_node(cluster):
+@pytest.mark.parametrize("log", ["embedded", pytest.param("kafka", marks=pytest.mark.long)])
+def test_a_large_copy_is_whole_or_nothing_on_any_node(request, cluster, log):
+    if log == "kafka":
+        request.getfixturevalue("broker")
     nodes = [connect(member) for member in cluster.start(2)]
     nodes[0].execute("CREATE TABLE keyed (id int PRIMARY KEY, name text, n serial); CREATE TABLE plain (id int, name text)")
     summary = "SELECT count(*), count(DISTINCT n), sum(id), (SELECT count(*) FROM plain) FROM keyed"
@@ -236,6 +240,28 @@ def test_a_large_copy_is_whole_or_nothing_on_any_node(cluster):
             assert other.execute(summary).fetchone()[0] == first
         assert other.execute(summary).fetchone() == (end, end, sum(range(end)), end)
     assert nodes[1].execute("SELECT id, name FROM keyed WHERE name IS NULL ORDER BY id").fetchall() == [(1, None), (size + 1, None)]
+
+
+def test_all_nodes_see_a_commit_at_once(cluster):
+    nodes = [connect(member) for member in cluster.start(3)]
+    for number in range(60):
+        db, table = nodes[number % 3], f"t{number // 10}"
+        if number % 10 == 0:
+            db.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, n int); CREATE MATERIALIZED VIEW of_{table} AS SELECT max(n) FROM {table}")
+        else:
+            db.execute(f"INSERT INTO {table} VALUES (1, {number}) ON CONFLICT (id) DO UPDATE SET n = excluded.n")
+        for other in nodes:
+            assert other.execute(f"TABLE of_{table}").fetchall() == [(number if number % 10 else None,)]
+
+
+def test_a_transaction_that_is_too_large_fails_alone(bare):
+    bare.environment["DATAPRISM_MEMORY"] = "256MB"
+    db = connect(bare.start())
+    db.execute("CREATE TABLE t (id text PRIMARY KEY)")
+    with pytest.raises(errors.OutOfMemory, match="the transaction"), db.cursor().copy("COPY t FROM STDIN") as rows:
+        for _ in range(200):
+            rows.write("".join(os.urandom(500).hex() + "\n" for _ in range(1000)))
+    assert db.execute("INSERT INTO t SELECT count(*) FROM t RETURNING id").fetchall() == [("0",)]
 
 
 def waiting(db, pool, connection, text):
