@@ -100,7 +100,7 @@ def test_statements_of_tools_are_answered_as_by_postgresql(db: psycopg.Connectio
             connection.execute("CREATE MATERIALIZED VIEW v AS SELECT * FROM t WITH DATA")
         for statement in [
             "VACUUM", "VACUUM FULL ANALYZE t", "VACUUM (ANALYZE, PARALLEL 0, INDEX_CLEANUP off) public.t (id, name), v", "VACUUM missing",
-            "ANALYZE", "ANALYZE VERBOSE t", "ANALYZE t (missing)", "ANALYZE t t", "CHECKPOINT",
+            "ANALYZE", "ANALYSE VERBOSE t", "ANALYZE pg_catalog.pg_class", "ANALYZE t (missing)", "ANALYZE t t", "CHECKPOINT",
             "CREATE MATERIALIZED VIEW later AS SELECT count(*) FROM t WITH NO DATA", "REFRESH MATERIALIZED VIEW later WITH DATA",
             "SELECT * FROM later WHERE count = 1", "REFRESH MATERIALIZED VIEW missing",
             "BEGIN", "CREATE MATERIALIZED VIEW soon AS SELECT count(*) FROM t WITH NO DATA", "REFRESH MATERIALIZED VIEW soon", "COMMIT",

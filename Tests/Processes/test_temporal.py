@@ -114,6 +114,7 @@ VIEWS: dict[str, str] = {
     "closed_by_view": "AS SELECT k, window_end, n FROM open EMIT ON WINDOW CLOSE",
     "recent": f"WITH (keep = '{KEEP} seconds') AS {WINDOWS}",
     "recently_closed": f"WITH (keep = '{KEEP} seconds') AS {WINDOWS} EMIT ON WINDOW CLOSE",
+    "minutes": "AS SELECT date_trunc('minute', at), count(*) FROM orders GROUP BY 1 EMIT ON WINDOW CLOSE",
     "hops": f"AS SELECT window_end, max(id) FROM hop(orders, at, INTERVAL '{SIZE} s', INTERVAL '{2 * SIZE} s') GROUP BY 1 EMIT ON WINDOW CLOSE",
     "visits": f"""AS SELECT k, window_end, count(*) FROM session(orders PARTITION BY k, at, INTERVAL '{GAP} s')
         GROUP BY k, window_start, window_end EMIT ON WINDOW CLOSE""",
@@ -192,6 +193,8 @@ class Model:
             "wished": [(order, rate if rate and rate % 3 else None) for order, rate in wishes],
             "closed": windows(0, final), "closed_by_view": windows(0, final),
             "recent": windows(final - KEEP, 1e9), "recently_closed": windows(final - KEEP, final),
+            "minutes": [(time(60 * minute), count) for minute, count in Counter(row["at"] // 60 for row in orders).items()
+                        if 60 * minute + 60 <= final],
             "hops": [(time(second), max(ids)) for second, ids in hops.items() if second <= final],
             "visits": [(key, time(second), count) for key, second, count in self.sessions() if second < final],
             "revenue": [(time(second), max(rates)) for second, rates in revenue.items() if second <= min(final, final_rates)],

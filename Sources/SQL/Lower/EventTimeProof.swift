@@ -6,6 +6,21 @@ enum EventTimeProof {
     /// if *t* ≥ *w* − lateness. So no more records with time *t* come once *w* ≥ *t* + lateness + 1 µs.
     static func offset(lateness: Int64) -> Int64 { lateness + 1 }
 
+    /// The units of `date_trunc` that always have the same length, in seconds.
+    private static let units: [String: Int64] = [
+        "second": 1, "minute": 60, "hour": 3_600, "day": 86_400, "week": 7 * 86_400,
+    ]
+
+    /// The proof for `date_trunc` in UTC, as the start of a window.
+    static func truncation(_ expression: Expression, from input: Lowered) -> (proof: EventTimeColumn, isWindow: Bool)? {
+        guard case .call(let key, let operands, _) = expression, key.hasPrefix("date_trunc("), operands.count == 2,
+            case .text(let unit) = operands[0].literalValue, let seconds: Int64 = units[unit.lowercased()],
+            var proof: EventTimeColumn = derive(operands[1], from: input)?.proof, proof.offset < 1 << 62
+        else { return nil }
+        proof.offset += seconds * 1_000_000 - 1
+        return (proof, true)
+    }
+
     /// The proof for an expression over `input`. Ignore the column number in the result.
     ///
     /// - The start *s* of a window of size *n*: its last time is *s* + *n* − 1 µs.

@@ -12,6 +12,8 @@ final class Lowering {
     private(set) var root: OperatorID?
     /// The line of EXPLAIN for each operator, including shared ones from other deployments.
     private(set) var titles: [OperatorID: String] = [:]
+    /// Whether the view must know when its windows close. `date_trunc` then makes windows, too.
+    var closesWindows: Bool = false
     /// For a query.
     var estimate: PlanEstimate?
     private var nextID: Int
@@ -155,7 +157,8 @@ final class Lowering {
         }
         var (placement, keys, times, bounds) = input.moved { places[$0] }
         for (index, expression) in expressions.enumerated() {
-            guard let (proof, isWindow) = EventTimeProof.derive(expression, from: input) else { continue }
+            let cut = closesWindows ? EventTimeProof.truncation(expression, from: input) : nil
+            guard let (proof, isWindow) = cut ?? EventTimeProof.derive(expression, from: input) else { continue }
             if !times.contains(where: { $0.column == index }) {
                 times.append(EventTimeColumn(column: index, offset: proof.offset, sources: proof.sources))
             }

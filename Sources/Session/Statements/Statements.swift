@@ -5,7 +5,7 @@ extension SQLSession {
     package static let ownStatements: [any OwnStatement.Type] =
         SQLCompiler.definitions + [
             ResumeView.self, Rename.self, SetDeadLetters.self, OrderSink.self, Subscribe.self,
-            Vacuum.self, Analyze.self, Checkpoint.self, RefreshView.self, LockTables.self,
+            Vacuum.self, Analyze.self, Analyse.self, Checkpoint.self, RefreshView.self, LockTables.self,
             CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self, GrantStatement.self,
             RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,
             DropIdentityProvider.self, ShowAccess.self, SetSchema.self, ShowCreate.self, SetConstraints.self,

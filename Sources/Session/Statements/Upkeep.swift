@@ -22,7 +22,7 @@ private struct Upkeep {
     }
 
     func bind(_ tag: String, _ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        for (name, columns) in targets {
+        for (name, columns) in targets where name.qualifier != "pg_catalog" && name.qualifier != "information_schema" {
             let relation: Relation = try binder.readable(name)
             for column in columns where !relation.columns.contains(where: { $0.name == column }) {
                 throw Failure(.undefinedColumn, "column \"\(column)\" of relation \"\(name.name)\" does not exist")
@@ -43,6 +43,15 @@ struct Vacuum: OwnStatement {
 
 struct Analyze: OwnStatement {
     static let form: String = "ANALYZE [(options)] [tables]"
+    private let upkeep: Upkeep
+
+    init(_ parser: inout StatementParser) throws(Failure) { upkeep = try Upkeep(&parser) }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try upkeep.bind("ANALYZE", binder) }
+}
+
+struct Analyse: OwnStatement {
+    static let form: String = "ANALYSE [(options)] [tables]"
     private let upkeep: Upkeep
 
     init(_ parser: inout StatementParser) throws(Failure) { upkeep = try Upkeep(&parser) }

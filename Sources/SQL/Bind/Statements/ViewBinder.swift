@@ -22,6 +22,8 @@ enum ViewBinder {
         let plan = try Optimiser.optimise(
             ArrivalOrder(mode: .maintained).apply(query.visiblePlan), for: .maintained)
         let lowering = Lowering(mode: .maintained, owner: id, catalog: catalog)
+        let options: ViewOptions = try ViewOptions(create)
+        lowering.closesWindows = options.closesWindows
         var result = try lowering.lower(plan)
         if lowering.usesClock {
             throw .unsupported(
@@ -38,7 +40,6 @@ enum ViewBinder {
             if binder.bindings.contains(where: { $0.key != $0.value.rawValue }) { relation.bindings = binder.bindings }
             return (Deployment(relation: relation, graph: Graph()), lowering)
         }
-        let options: ViewOptions = try ViewOptions(create)
         let key = result.bestKey ?? []
         if !key.isEmpty { result = lowering.placed(result, by: key) }
         result = try options.windows(of: result, lowering)

@@ -35,6 +35,8 @@ struct ViewOptions {
         }
     }
 
+    var closesWindows: Bool { keep != nil || emitsOnClose != nil }
+
     private static func invalid(_ option: OptionSyntax, _ hint: String) -> Failure {
         Failure(
             .invalidParameterValue, "invalid value for option \"\(option.name)\": \"\(option.value)\"",
