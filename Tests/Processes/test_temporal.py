@@ -259,10 +259,12 @@ def test_the_nodes_of_a_cluster_agree_on_the_watermark(cluster: Cluster, folder:
     model = Model(11)
     a, b = cluster.start(2)
     until("the views", lambda: [a.sql(TABLES + views() + sinks(folder))])
-    for step in range(24):
+    for step in range(30):
         model.push(a)
         if step == 10:
             until("a snapshot", lambda: a.command("snapshot", "create"))
+        if step == 21:
+            cluster.start(1)
         if step == 14:
             model.check(b)
             b.kill()

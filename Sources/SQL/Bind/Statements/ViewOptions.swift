@@ -89,7 +89,9 @@ extension StatementParser {
     /// Parses a materialized view with `EMIT ON WINDOW CLOSE` behind its query. nil for all other statements.
     func viewWithEmit() throws(Failure) -> StatementSyntax? {
         var tail: StatementParser = self
-        while !tail.isAtEnd, !tail.sees("EMIT ON WINDOW") { tail.rest.removeFirst() }
+        while let next: Token = tail.rest.first, !next.isWord("emit", in: text) || !tail.sees("EMIT ON WINDOW") {
+            tail.rest.removeFirst()
+        }
         guard !tail.isAtEnd else { return nil }
         let (location, words): (Int, Int) = (tail.location, tail.rest.startIndex)
         try tail.expect("EMIT ON WINDOW CLOSE")
