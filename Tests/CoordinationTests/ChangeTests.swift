@@ -52,6 +52,25 @@ struct ChangeTests {
         #expect(later.wire == WireVersions.operations)
     }
 
+    @Test func schemasAndCommentsSurviveAFoldedState() throws {
+        var fold = running().fold
+        let moves: [CatalogOperation] = [
+            .setSchema(Namespace(name: "s", number: 9)), .move("t", schema: "s", name: "t", statement: ""),
+            .comment("t", .whole, text: "kept"),
+            .addConstraint("t", Constraint(name: "c", kind: .unique, columns: [0])),
+        ]
+        let emptied = ControlRecord.change(.init(after: 0, operations: moves + [.dropSchema("s")]))
+        #expect(fold.apply(.record(emptied), offset: 1, appendTime: 0) == .rejected(#""s.t" is in schema "s""#))
+        let change = ControlCodec.decode(try ControlCodec.encode(.change(.init(after: 0, operations: moves))))
+        #expect(fold.apply(change, offset: 2, appendTime: 0) == .accepted)
+        var later = ControlState(.shared)
+        let entry = ControlCodec.decode(try ControlCodec.encode(.state(fold.folded)))
+        #expect(later.apply(entry, offset: 9, appendTime: 0) == .accepted)
+        #expect(later.catalog == fold.catalog)
+        #expect(later.catalog.relation("t", in: "s")?.comment == "kept")
+        #expect(later.catalog.relation("t", in: nil) == nil)
+    }
+
     @Test func onlyWhatEarlierBuildsCannotReadHasTheNewVersion() throws {
         let lists: [([CatalogOperation], String)] = [
             ([.create(table)], #""deploy","version":1"#), ([.drop(["v"])], #""drop","version":1"#),

@@ -26,7 +26,7 @@ def rows(client, text):
 
 def test_a_node_describes_itself(bare, folder):
     bare.start().sql(SHOP.format(folder))
-    written = bare.append("shop.orders", [{"id": 1, "amount": 5}, {"id": 2, "amount": 0}, {"id": "x"}])["frontier"]
+    written = bare.append("shop.orders", [{"id": 1, "amount": 5}, {"id": 2, "amount": 0}, {"id": "x"}])["token"]
     bare.sql("TABLE shares", after=written)
     assert rows(bare, "SELECT schema, name, kind, key FROM dataprism.relations WHERE kind <> 'sink'") == [
         ("shop", "orders", "table", ["id"]), ("public", "shares", "materialized view", ["id"]), ("public", "large", "view", [])]

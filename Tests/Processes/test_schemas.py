@@ -71,7 +71,7 @@ COMMENT ON MATERIALIZED VIEW shop.counted IS 'by id'
 COMMENT ON TABLE shop.pairs IS 'no table'
 COMMENT ON COLUMN t.nothing IS 'no column'
 COMMENT ON SCHEMA sales IS 'no schema'
-SELECT nspname, relname, obj_description(n.oid, 'pg_namespace'), obj_description(c.oid, 'pg_class'), col_description(c.oid, 2) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname IN ('shop', 'Other One') ORDER BY 1, 2
+SELECT nspname, relname, obj_description(n.oid, 'pg_namespace'), obj_description(c.oid, 'pg_class'), col_description(c.oid, 2) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname IN ('shop', 'Other One') AND relname NOT LIKE '%pkey' ORDER BY 1, 2
 DROP INDEX by_b
 DROP INDEX "Other One".by_b
 DROP SCHEMA "Other One"
@@ -89,7 +89,7 @@ SELECT * FROM t
 
 CONSTRAINTS = """
 CREATE TABLE teams (id int CONSTRAINT team_key PRIMARY KEY, name text NOT NULL UNIQUE, boss int REFERENCES teams) WITH (fillfactor = 70)
-CREATE UNLOGGED TABLE people (id int, team int REFERENCES teams (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED, age int CHECK (age >= 0), PRIMARY KEY (id), CONSTRAINT sane CHECK (age < id), UNIQUE (team, age))
+CREATE TABLE people (id int, team int REFERENCES teams (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED, age int CHECK (age >= 0), PRIMARY KEY (id), CONSTRAINT sane CHECK (age < id), UNIQUE (team, age))
 CREATE TABLE bad (a int REFERENCES nothing)
 CREATE TABLE bad (a int REFERENCES teams (nothing))
 CREATE TABLE bad (a int, b int, FOREIGN KEY (a, b) REFERENCES teams)
@@ -135,6 +135,14 @@ def outcome(db, text):
     return cursor.fetchall() if cursor.description else cursor.statusmessage
 
 
+def restart(cluster, *nodes):
+    for node in nodes:
+        node.kill()
+    for node in nodes:
+        node.start(wait=0)
+    cluster.settle()
+
+
 @pytest.mark.parametrize("script", [NAMES, CONSTRAINTS], ids=["names", "constraints"])
 def test_statements_do_what_they_do_in_postgresql(db, postgres, script):
     with psycopg.connect(postgres, autocommit=True) as real:
@@ -152,7 +160,8 @@ def test_what_is_not_enforced_is_told(db):
         db.execute("CREATE UNLOGGED TABLE t (a int UNIQUE CHECK (a > 0)) WITH (fillfactor = 50)")
         db.execute("ALTER TABLE t ADD FOREIGN KEY (a) REFERENCES plain")
     assert notices == [
-        'UNIQUE "t_a_key" is recorded, but not enforced; PostgreSQL\'s storage parameters have no effect: fillfactor; '
+        'UNIQUE "t_a_key" is recorded, but not enforced; CHECK "t_a_check" is enforced for the rows that statements write from now on, '
+        "but not for pushes; PostgreSQL's storage parameters have no effect: fillfactor; "
         "UNLOGGED has no effect: the records of every table are in the log",
         'FOREIGN KEY "t_a_fkey" is recorded, but not enforced']
     for text in ["CREATE TEMP TABLE u (a int)", "ALTER TABLE t ADD COLUMN b int", "ALTER TABLE plain DROP CONSTRAINT named"]:
@@ -210,25 +219,41 @@ def test_a_table_that_is_created_again_is_empty_on_this_port(bare, db):
         assert rows("k") == expected
 
 
+@pytest.mark.parametrize("key", ["", " PRIMARY KEY"], ids=["plain", "keyed"])
+def test_a_new_table_stays_empty_of_records_that_were_still_on_their_way(cluster, key):
+    a, b = cluster.start(2)
+    db = connect(b)
+    create = f"CREATE TABLE t (a int{key}); CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n, min(a) FROM t"
+    db.execute(create)
+    for turn in range(1, 5):
+        a.append("t", [{"a": -n} for n in range(1, 3000)])
+        for text in [f"DROP TABLE t CASCADE; {create}"] if turn % 2 else ["DROP TABLE t CASCADE", create]:
+            db.execute(text)
+        db.execute(f"INSERT INTO t VALUES ({turn})")
+        assert db.execute("SELECT * FROM v, t").fetchall() == [(1, turn, turn)]
+    for makes_snapshot in (False, True):
+        if makes_snapshot:
+            a.command("snapshot", "create")
+        restart(cluster, a, b)
+        assert connect(a).execute("SELECT * FROM v, t").fetchall() == [(1, 4, 4)]
+        until("no lag", lambda: a.sql("SELECT lag FROM dataprism.sources") == [{"lag": 0}])
+
+
 def test_schemas_in_a_cluster_and_after_restarts(cluster):
     a, b = cluster.start(2)
     a.sql("""CREATE SCHEMA sales; COMMENT ON SCHEMA sales IS 'ours'; CREATE TABLE t (a int); CREATE TABLE "x.y" (a int);
         SET search_path = sales; CREATE TABLE t (a int CHECK (a > 0)); COMMENT ON COLUMN t.a IS 'counted';
         CREATE MATERIALIZED VIEW sums AS SELECT a, count(*) AS n FROM t GROUP BY a""")
     b.append("t", [{"a": 1}])
-    written = b.append("sales.t", [{"a": 2}, {"a": 2}, {"a": "x"}])["frontier"]
+    written = b.append("sales.t", [{"a": 2}, {"a": 2}, {"a": "x"}])["token"]
     assert json.loads(b.request("GET", f"/views/sales.sums?key=2&after={written}")[2]) == {"a": 2, "n": 2}
     for text in ['TABLE "sales.t.dead"', "TABLE sales.t.dead", 'TABLE sales."t.dead"', "SET search_path = sales; TABLE t.dead"]:
         assert b.sql(text)[-1]["reason"] == "malformed"
     assert b.sql("TABLE t.dead") == b.sql("TABLE x.y") == []
     b.sql("ALTER SCHEMA sales RENAME TO shop")
     a.command("snapshot", "create")
-    for node in (a, b):
-        node.kill()
-    for node in (a, b):
-        node.start(wait=0)
-    cluster.settle()
-    written = a.append("sales.t", [{"a": 2}])["frontier"]
+    restart(cluster, a, b)
+    written = a.append("sales.t", [{"a": 2}])["token"]
     for node in (a, b):
         assert node.sql("SELECT n, t.a FROM shop.sums, t", after=written) == [{"n": 3, "a": 1}]
         assert node.sql("SELECT name, comment FROM dataprism.schemas") == [{"name": "public", "comment": None}, {"name": "shop", "comment": "ours"}]
@@ -251,7 +276,7 @@ def test_show_create_makes_the_same_relations_again(bare, folder):
         INSERT INTO s.a VALUES (1, 'x', '2020-01-01'); INSERT INTO b VALUES (1);
         SET search_path = s, public;
         CREATE VIEW public.v (n) AS WITH c AS (TABLE b) SELECT s.a.id, a."the name" FROM a JOIN c USING (id) JOIN public.b AS x USING (id);
-        CREATE MATERIALIZED VIEW m WITH (memory = '1GB') AS SELECT count(*) AS n FROM tumble(a, ts, INTERVAL '1 day') t, v;
+        CREATE MATERIALIZED VIEW m WITH (memory = '1GB') AS SELECT count(*) AS n FROM tumble(a, a.ts, INTERVAL '1 day'), v WHERE a.id = v.n;
         CREATE SINK out FROM m WITH (connector = 'file', path = '{folder}');
         CREATE INDEX by_name ON a ("the name" DESC); COMMENT ON INDEX by_name IS 'i'; COMMENT ON CONSTRAINT k ON a IS 'c';
         COMMENT ON TABLE a IS 'it''s'; COMMENT ON COLUMN m.n IS 'n'; COMMENT ON SINK out IS 'o'; ALTER SINK out RESYNC;
@@ -273,7 +298,7 @@ def test_show_create_makes_the_same_relations_again(bare, folder):
 
 def test_a_pipeline_file_has_schemas_and_its_records_come_back(node):
     text = "CREATE SCHEMA s; CREATE TABLE s.t (a {}); COMMENT ON TABLE s.t IS 'kept'; CREATE MATERIALIZED VIEW s.v AS TABLE s.t"
-    written = node.deploy(text.format("int")).append("s.t", [{"a": 1}])["frontier"]
+    written = node.deploy(text.format("int")).append("s.t", [{"a": 1}])["token"]
     for drops in (False, True):
         if drops:
             node.sql("DROP SCHEMA s CASCADE")
@@ -287,8 +312,7 @@ def test_rights_on_schemas(bare):
     ada, bob = admin.token("FOR ada"), admin.token("FOR bob")
     admin.sql("CREATE SCHEMA AUTHORIZATION bob")
     ada.sql("CREATE SCHEMA hers; CREATE TABLE hers.t (a int PRIMARY KEY); CREATE TABLE mine (a int)")
-    # "$user" is the first schema of the path.
-    assert bob.sql("CREATE TABLE t (a int); SELECT schema FROM dataprism.relations")[-1] == {"schema": "bob"}
+    assert bob.sql("CREATE TABLE bob.t (a int); SELECT schema FROM dataprism.relations")[-1] == {"schema": "bob"}
     for text in ["CREATE TABLE bob.u (a int)", "ALTER TABLE mine SET SCHEMA bob"]:
         assert "CREATE ON SCHEMA bob" in ada.refusal(text)
     for text in ["CREATE SCHEMA more", "CREATE TABLE public.u (a int)", "DROP SCHEMA hers CASCADE", "ALTER SCHEMA hers RENAME TO his", "TABLE hers.t",

@@ -121,7 +121,11 @@ final class SQLConsole {
         case "\\q": return .leave
         case "\\?", "\\h": print(Self.help)
         case "\\d" where !argument.isEmpty:
-            guard let relation = SQLText.name(typed: argument) else {
+            // A relation's full name has its schema before a point.
+            let parts: [String?] = argument.split(separator: ".", maxSplits: 1).map { SQLText.name(typed: String($0)) }
+            let full: String? =
+                parts.count == 2 ? parts[0].flatMap { schema in parts[1].map { "\(schema).\($0)" } } : nil
+            guard let relation = SQLText.name(typed: argument) ?? full else {
                 return .done(
                     refuse(
                         "\(argument) is not the name of a table or view; put names with special characters in double quotes"

@@ -146,9 +146,23 @@ struct Definition {
             guard name.text != input.name,
                 let first = tokens.firstIndex(where: { $0.range.lowerBound == name.location })
             else { continue }
-            let needsAlias: Bool = binder.unaliased.contains(name.location) && name.name != input.localName
-            let alias: String = needsAlias ? " AS \(SQLText.typed(name.name))" : ""
-            edits[first] = (dotted(from: first).count * 2 - 1, SQLText.typed(input) + alias)
+            let alias: String = name.name == input.localName ? "" : " AS \(SQLText.typed(name.name))"
+            let needsAlias: Bool =
+                binder.unaliased.contains(name.location) && !tokens[first - 1].isWord("table", in: text)
+            edits[first] = (dotted(from: first).count * 2 - 1, SQLText.typed(input) + (needsAlias ? alias : ""))
+            // In `tumble(t, t.time, …)`, the alias goes behind the call, and its arguments need the new name.
+            if tokens[first - 1].isSymbol("("), !binder.unaliased.contains(name.location),
+                ["tumble", "hop", "session"].contains(where: { tokens[first - 2].isWord($0, in: text) })
+            {
+                let arguments: ArraySlice<Token> = tokens[(first - 1)...].bracketed
+                for place in arguments.indices where edits[place] == nil && !tokens[place - 1].isSymbol(".") {
+                    let parts: [String] = dotted(from: place)
+                    if parts.count == 2, parts[0] == name.name { edits[place] = (1, SQLText.typed(input.localName)) }
+                }
+                if binder.unaliased.contains(tokens[first - 2].range.lowerBound) {
+                    edits[arguments.endIndex] = (1, ")" + alias)
+                }
+            }
             // `schema.table.column` would no longer find it.
             for place in tokens.indices where edits[place] == nil && (place == 0 || !tokens[place - 1].isSymbol(".")) {
                 let parts: [String] = dotted(from: place)

@@ -99,12 +99,16 @@ extension Constraint {
 }
 
 extension [Constraint] {
-    /// Names those that are not enforced. nil if all are.
+    /// Names those that are not enforced for all rows. nil if all are.
     package var notice: String? {
-        let named: [String] = filter { $0.kind == .unique || $0.kind == .foreignKey }.map {
-            "\($0.kind.rawValue) \"\($0.name)\""
+        func about(_ kinds: [Constraint.Kind], _ remark: String) -> [String] {
+            let named: [String] = filter { kinds.contains($0.kind) }.map { "\($0.kind.rawValue) \"\($0.name)\"" }
+            return named.isEmpty
+                ? [] : ["\(named.joined(separator: ", ")) \(named.count == 1 ? "is" : "are") \(remark)"]
         }
-        guard !named.isEmpty else { return nil }
-        return "\(named.joined(separator: ", ")) \(named.count == 1 ? "is" : "are") recorded, but not enforced"
+        let parts: [String] =
+            about([.unique, .foreignKey], "recorded, but not enforced")
+            + about([.check], "enforced for the rows that statements write from now on, but not for pushes")
+        return parts.isEmpty ? nil : parts.joined(separator: "; ")
     }
 }

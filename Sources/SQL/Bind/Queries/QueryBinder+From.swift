@@ -43,6 +43,7 @@ extension QueryBinder {
             let (plan, columns) = try subquery(query)
             return (plan, try Self.scope(columns, alias, default: nil, at: nil))
         case .function(let function, let alias, let location):
+            if alias == nil, viewDepth == 1 { unaliased.insert(location) }
             if Self.isWindow(function) { return try window(function, alias, location) }
             return try expand((.values([[]], types: []), Scope()), function, alias, location, .inner, .cross)
         case .asOf(let join, let alias):

@@ -68,7 +68,7 @@ final class QueryBinder {
     private var views: [Relation] = []
     /// The names in the query of the outermost of these.
     private var mentions: [(name: NameSyntax, Relation)] = []
-    /// The places of those that stand in FROM without an alias.
+    /// The places of the relations and functions that stand in its FROM without an alias.
     var unaliased: Set<Int> = []
 
     init(catalog: Catalog, mode: Mode) {

@@ -43,7 +43,8 @@ enum ShowBinder {
                 rows: catalog.namespaces.keys.sorted().map { [.text($0)] })
         default: break
         }
-        guard let relation = catalog.relation(name, in: nil) else {
+        let inPublic: Relation? = name.hasPrefix("public.") ? catalog[named: String(name.dropFirst(7))] : nil
+        guard let relation = catalog.relation(name, in: nil) ?? inPublic else {
             throw Failure(
                 .undefinedObject, "unrecognized configuration parameter \"\(name)\"", at: nil,
                 hint: Suggestion.hint(

@@ -117,7 +117,7 @@ package struct StatementBinder {
     func create(
         _ name: NameSyntax, ifNotExists: Bool, _ compile: () throws(Failure) -> (Deployment, Lowering)
     ) throws(Failure) -> BoundStatement {
-        if !isExplained, catalog[named: name.text] != nil {
+        if !isExplained, catalog[named: name.text] != nil || catalog.index(name.name, in: name.qualifier) != nil {
             if ifNotExists { return .nothing(notice: "relation \"\(name.name)\" already exists, skipping") }
             throw Failure(.duplicateTable, "relation \"\(name.name)\" already exists", at: name.location)
         }

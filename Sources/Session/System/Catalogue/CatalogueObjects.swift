@@ -46,7 +46,7 @@ final class CatalogueObjects: Sendable {
 
         var hasRows: Bool { kind != .index && kind != .sequence }
         var isView: Bool { kind == .view || kind == .materializedView }
-        var comment: String? { hasRows ? relation?.comment : nil }
+        var comment: String? { hasRows ? relation?.comment : relation?.indexes?.first { $0.name == name }?.comment }
     }
 
     struct Attribute: Sendable {
