@@ -1,3 +1,4 @@
+internal import Cluster
 internal import Coordination
 internal import Postgres
 internal import ServiceLifecycle
@@ -35,8 +36,10 @@ struct PostgresService: Service {
         guard let wanted: PostgresAddress = settings.postgres else { return nil }
         let door: PostgresDoor = PostgresDoor(gate: gate, coordinator: coordinator, settings: settings)
         server = PostgresServer(sessions, memory: coordinator.memory, door: door)
+        // The node's other ports are not taken yet.
+        let ports: [Int] = wanted.ports.filter { $0 == 0 || $0 != settings.port && $0 != settings.cluster?.listen.port }
         do {
-            address = wanted.text(port: try await server.listen(host: wanted.host, ports: wanted.ports))
+            address = wanted.text(port: try await server.listen(host: wanted.host, ports: ports))
         } catch {
             throw CommandFailure(
                 "cannot serve on \(wanted.text(port: wanted.ports.lowerBound)): \(error.whyNotBound(flag: "--postgres"))"

@@ -51,7 +51,7 @@ package final class PostgresServer: Sendable {
     }
 
     /// Begins to take connections, and returns the port. It takes the first of `ports` that is free.
-    package func listen(host: String, ports: ClosedRange<Int>) async throws -> Int {
+    package func listen(host: String, ports: [Int]) async throws -> Int {
         let bootstrap: ServerBootstrap = ServerBootstrap(group: Self.loops)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelOption(.backlog, value: 1024)
@@ -65,16 +65,16 @@ package final class PostgresServer: Sendable {
                 }
             }
             .childChannelInitializer { channel in channel.eventLoop.makeCompletedFuture { try self.accept(channel) } }
-        var port: Int = ports.lowerBound
-        while true {
+        for port in ports {
             do {
                 let listener: any Channel = try await bootstrap.bind(host: host, port: port).get()
                 state.withLock { $0.listener = listener }
                 return listener.localAddress?.port ?? port
-            } catch let error as IOError where error.errnoCode == EADDRINUSE && port < ports.upperBound {
-                port += 1
+            } catch let error as IOError where error.errnoCode == EADDRINUSE {
+                continue
             }
         }
+        throw IOError(errnoCode: EADDRINUSE, reason: "bind")
     }
 
     /// Takes no more connections, and tells the clients that theirs end.

@@ -79,7 +79,10 @@ extension Conversation {
             throw .violation("bind message has \(count) result formats but query has \(columns) columns")
         }
         let portal: Portal = Portal()
-        let bytes: Int = message.values.reduce(0) { $0 + ($1?.readableBytes ?? 0) + MemoryLayout<Datum>.stride }
+        // The elements of an array take several times their size in the message.
+        let bytes: Int = zip(message.values, known.parameters).reduce(0) {
+            $0 + ($1.0?.readableBytes ?? 0) * ($1.1.type.element == nil ? 1 : 8) + MemoryLayout<Datum>.stride
+        }
         if bytes > Self.smallArgumentBytes {
             let share: MemoryBudget.Share = memory.share(.buffers)
             guard share.set(bytes) else { throw SessionError(.overload, .outOfMemory, share.refusal("a portal")) }
