@@ -119,7 +119,7 @@ def test_views_of_the_clock_and_of_a_generator_are_as_they_were(bare):
     assert (visits, datetime.fromisoformat(now)) == (1, moment) and bids >= seen[1][0][0][1]
 
 
-def test_closed_windows_are_as_they_were_with_other_workers(node):
+def test_closed_windows_are_as_they_were_between_a_snapshot_and_a_restart(node):
     node.deploy("""CREATE TABLE beats (at timestamp, n integer) WITH (event_time = 'at', lateness = '0 seconds', partitions = 1);
         CREATE MATERIALIZED VIEW closed AS SELECT window_start, sum(n) AS n FROM TUMBLE(beats, at, INTERVAL '1 minute')
         GROUP BY window_start, window_end EMIT ON WINDOW CLOSE""")

@@ -164,6 +164,10 @@ extension Coordinator {
         let (moment, time): (Moment, Int64) = try await find(point, for: relations, timeout: timeout)
         guard var past: Serving = served.serving else { throw served.catchingUp }
         let views: [RelationID] = relations.filter(hasShards)
+        if let view: RelationID = views.first(where: { !past.isActive($0) }) {
+            let reason: String = state.suspension(of: view) ?? "\"\(state.catalog.name(of: view))\" is being built"
+            throw CoordinationError(.notReady, reason, progress: served.buildProgress(view))
+        }
         for table in relations where !views.contains(table) { try checkHasRecords(table, at: moment) }
         let lineage: Lineage = Lineage(of: views, state)
         let hasDeadLetters: Bool = relations.contains { $0.ownerOfDeadLetters != nil }
@@ -171,13 +175,13 @@ extension Coordinator {
         let isSame: Bool = !hasDeadLetters && lineage.part(of: past.moment).hasInput(of: lineage.part(of: moment))
         let epoch: Epoch = isSame ? past.epoch : moment.epoch
         let owners: [RelationID] = relations.compactMap { $0.ownerOfDeadLetters.map { RelationID($0) } }
+        // Shards that began with a snapshot would also answer for the epochs that their replay has merged, and wrongly.
         let isSeen: Bool =
             views.allSatisfy { past.hasSeen(epoch, of: $0) }
             && owners.allSatisfy { (past.activeSince[$0] ?? past.activeSince.values.min() ?? 0) <= epoch }
         (past.epoch, past.frontier, past.clock) = (epoch, moment.frontier, time)
         var read: ViewRead?
-        // For a view that is being built or is suspended, this gives the reason.
-        if isSeen || !views.allSatisfy(past.isActive) {
+        if isSeen {
             do throws(CoordinationError) {
                 read = try await reads.read(relations, for: query, at: past)
             } catch {
