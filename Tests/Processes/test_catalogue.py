@@ -132,7 +132,7 @@ def test_functions_and_casts_answer_as_postgresql_does(both):
            'pg_catalog.bool'::regtype, '_text'::regtype, 'double precision'::regtype, 'abs(int)'::regprocedure""",
         "'{int4,text}'::regtype[], ARRAY['customers']::regclass[]::text[], 'on ' || 'customers'::regclass, format('%s', 23::regtype), array_to_string('{int2}'::regtype[], '')",
         """'abc'::"char", 'abc'::name, 5::oid, '{1,2}'::oid[], '1 2'::int2vector, ('3 4'::int2vector)[0], 'a'::varchar(3), 'a' COLLATE pg_catalog."default" """,
-        "x FROM (SELECT 'pg_type'::regclass AS x UNION ALL SELECT 'pg_class'::regclass) t ORDER BY 1",
+        "pg_typeof(oid)::text, pg_typeof(amtype)::text FROM pg_am LIMIT 1", "x FROM (SELECT 'pg_type'::regclass AS x UNION ALL SELECT 'pg_class'::regclass) t ORDER BY 1",
         "(SELECT min(oid) FROM pg_am), CASE WHEN true THEN 1259::regclass END, ARRAY(SELECT amname FROM pg_am ORDER BY oid), coalesce(NULL, 23::regtype)",
         "format_type(1700, 655366), format_type(1043, 9), format_type(1015, 9), format_type(1114, 2), format_type(1186, 2147418115), format_type(0, 0), format_type(3, 0), format_type(NULL, 1)",
         "pg_size_pretty(x) FROM unnest('{0,10239,10240,-10240,10485247,10485248,123456789012,9000000000000000000}'::int8[]) x ORDER BY x",
@@ -263,6 +263,11 @@ def test_oids_stay_and_a_transaction_sees_its_own_relations(bare, db):
         with pytest.raises(psycopg.errors.FeatureNotSupported, match="in a materialized view or a sink"):
             db.execute(f"CREATE MATERIALIZED VIEW kept AS {query}")
     db.execute("DROP VIEW mine")
+    db.execute("INSERT INTO people (mail) VALUES ('a'), ('a'), ('b'); TABLE counts")
+    sizes = "SELECT relname, reltuples, pg_table_size(oid) > 0 FROM pg_class WHERE relname IN ('people', 'counts', 'Visits') ORDER BY 1"
+    until("the sizes", lambda: db.execute(sizes).fetchall() == [("Visits", -1, False), ("counts", 2, True), ("people", 3, True)])
+    with db.transaction(force_rollback=True):
+        assert db.execute("INSERT INTO people (mail) SELECT 'people'::regclass RETURNING mail, current_user, 1259::regclass").fetchone() == ("people", "dataprism", "pg_class")
     bare.stop()
     with connect(bare.start()) as again:
         assert again.execute(oids).fetchall() == before

@@ -146,6 +146,7 @@ package actor LocalMember: Member {
         var facts = MemberFacts()
         facts.members = 1
         for set in shards {
+            if let shard: ViewShard = set.tables.first?.value { facts.add(tables: await shard.sizes(of: set.tables)) }
             guard let shard = (set.views.first ?? set.deadLetters.first ?? set.sinks.first)?.value else { continue }
             facts.add(backlogs: await shard.backlogs(of: set))
             for (name, size) in await shard.sizes(of: set.views) {

@@ -34,6 +34,8 @@ package struct MemberFacts: Sendable, Hashable, Codable {
     package var sinks: [RelationID: SinkTotals] = [:]
     /// Dead letters, and changes that sinks have not written. nil from an earlier build.
     package var backlogs: [RelationID: ViewShard.Size]?
+    /// The rows and bytes of tables with a key. nil if there are none.
+    package var tables: [RelationID: ViewShard.Size]?
     package var workers: [WorkerLoad] = []
     /// How many members these facts come from.
     package var members = 0
@@ -41,6 +43,13 @@ package struct MemberFacts: Sendable, Hashable, Codable {
     package var operators: [OperatorID: OperatorStatistics] = [:]
 
     package init() {}
+
+    mutating func add(tables more: [RelationID: ViewShard.Size]) {
+        guard !more.isEmpty else { return }
+        var all: [RelationID: ViewShard.Size] = tables ?? [:]
+        for (name, size) in more { all[name, default: ViewShard.Size()] += size }
+        tables = all
+    }
 
     mutating func add(backlogs more: [RelationID: ViewShard.Size]) {
         for (id, size) in more {
@@ -51,6 +60,7 @@ package struct MemberFacts: Sendable, Hashable, Codable {
 
     mutating func merge(_ other: MemberFacts) {
         for (name, size) in other.views { views[name, default: ViewShard.Size()] += size }
+        add(tables: other.tables ?? [:])
         for (name, totals) in other.sinks { sinks[name, default: SinkTotals()] += totals }
         add(backlogs: other.backlogs ?? [:])
         workers += other.workers

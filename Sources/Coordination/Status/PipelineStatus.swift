@@ -27,6 +27,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
     package var sources: [String: Source]
     /// The dead letters of tables and views, and the changes that sinks have not written. nil if there are none.
     package var backlogs: [String: ViewShard.Size]?
+    /// The rows that tables with a key keep. nil if there are none.
+    package var tables: [String: ViewShard.Size]?
     package var connectors: [String: ConnectorStatus]
     package var workers: [WorkerStatus]
     /// The time until an epoch covers a record and is committed. It begins with an append on this node, or with the

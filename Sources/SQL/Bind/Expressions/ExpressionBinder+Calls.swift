@@ -40,7 +40,11 @@ extension ExpressionBinder {
         }
         if call.name == "pg_typeof", call.arguments.count == 1 {
             let operand = try bind(call.arguments[0])
-            return Bound(expression: .literal(.text(operand.typeName), type: .text), location: location)
+            let alias: PostgresType? = label(of: call.arguments[0]).fitted(to: operand.expression.type).alias
+            let name: String? = alias.flatMap {
+                $0.type == operand.type ? PostgresType.ofCatalogue($0.name)?.title : nil
+            }
+            return Bound(expression: .literal(.text(name ?? operand.typeName), type: .text), location: location)
         }
         if let drawn: Bound = try volatileCall(call, location) { return drawn }
         if Self.volatile.contains(call.name) {

@@ -5,6 +5,12 @@ extension ExpressionBinder {
     /// nil if ``SystemObjects`` has no function with this name.
     func systemCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
         if let row: ExpressionSyntax = RecordCalls.numbered(call, at: location) { return try bind(row) }
+        if queries == nil,
+            ["current_user", "session_user", "user", "current_role", "current_setting"].contains(call.name)
+        {
+            throw .unsupported(
+                "\(call.name) in \(clause)", at: location, hint: "Give its value in the statement that writes the row.")
+        }
         guard let queries, let function: SystemSignature = queries.catalog.system.functions[call.name] else {
             return nil
         }

@@ -16,7 +16,7 @@ extension QueryBinder {
     func query(
         _ syntax: QuerySyntax, _ change: (inout BoundQuery) throws(Failure) -> Void = { _ in }
     ) throws(Failure) -> (query: WritePlan.Query, scope: Scope) {
-        var bound: BoundQuery = try bind(syntax, isTop: true)
+        var bound: BoundQuery = try printed(try bind(syntax, isTop: true))
         try change(&bound)
         let (plan, relations, _): (QueryPlan, [RelationID], Lowering) = try ViewBinder.plan(bound, of: self)
         return (WritePlan.Query(plan: plan, relations: relations), bound.scope)

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import SQL
@@ -22,7 +23,7 @@ struct Catalogue: Sendable {
     /// The roles that the client may know of: its own and the owners of what it sees, or all for an administrator.
     let roles: [Int: String]
     /// By the relation's name. Empty unless they were asked for.
-    var sizes: [String: PipelineStatus.View] = [:]
+    var sizes: [String: ViewShard.Size] = [:]
 
     fileprivate init(_ context: SystemContext, _ policy: Policy) {
         let (catalog, objects): (Catalog, CatalogueObjects) = (context.catalog, .of(context.catalog))
@@ -101,7 +102,7 @@ struct Catalogue: Sendable {
         return found
     }
 
-    func size(of found: Class) -> PipelineStatus.View? {
+    func size(of found: Class) -> ViewShard.Size? {
         found.hasRows ? found.relation.flatMap { sizes[$0.name] } : nil
     }
 
@@ -155,7 +156,13 @@ extension SystemContext {
                 catalogue = Catalogue(self.apart, try await coordinator.policy())
             } catch { throw SessionError(error) }
         }
-        if withSizes, catalogue.sizes.isEmpty { catalogue.sizes = await coordinator.status().views }
+        if withSizes, catalogue.sizes.isEmpty {
+            let status: PipelineStatus = await coordinator.status()
+            catalogue.sizes = status.tables ?? [:]
+            for (name, view) in status.views {
+                catalogue.sizes[name] = ViewShard.Size(rows: view.rows, bytes: view.bytes)
+            }
+        }
         memo.catalogue.withLock { [catalogue] in $0 = catalogue }
         return catalogue
     }

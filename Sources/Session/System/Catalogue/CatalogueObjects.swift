@@ -245,13 +245,17 @@ extension CatalogueObjects.Index {
     var method: String { String(definition.split(separator: " ").dropFirst().first ?? "btree") }
 
     /// The condition of a partial index.
-    var predicate: String? { definition.firstRange(of: ") WHERE ").map { String(definition[$0.upperBound...]) } }
+    var predicate: String? { partition.map { String(definition[$0.upperBound...]) } }
+
+    private var partition: Range<String.Index>? {
+        definition.firstRange(of: ") WHERE ") ?? definition.firstRange(of: ") where ")
+    }
 
     /// What stands in the brackets of an index that has no plain columns.
     var expressions: String? {
         guard keys[0].column < 0 else { return nil }
         let end: String.Index =
-            definition.firstRange(of: ") WHERE ")?.lowerBound ?? definition.lastIndex(of: ")") ?? definition.endIndex
+            partition?.lowerBound ?? definition.lastIndex(of: ")") ?? definition.endIndex
         return String(definition[..<end].drop { $0 != "(" }.dropFirst())
     }
 }

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import SQL
@@ -129,7 +130,7 @@ extension SystemTable {
             }
         }
         return seen.classes.map { own in
-            let size: PipelineStatus.View? = seen.size(of: own)
+            let size: ViewShard.Size? = seen.size(of: own)
             let isStored: Bool = own.kind == .table || own.kind == .materializedView
             let method: Int = own.index.map { accessMethods[$0.method] ?? 403 } ?? (isStored ? 2 : 0)
             let granted: [String: [Right]]? = own.hasRows ? own.relation.flatMap { grants[$0.id.rawValue] } : nil
