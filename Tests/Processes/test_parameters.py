@@ -6,7 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 from beside_postgres import beside, outcome
-from postgres_client import connect
+from postgres_client import address, connect
+from users import User
 
 SHOP = """
     CREATE TABLE orders (id int PRIMARY KEY, customer varchar(20) NOT NULL, amount numeric(10,2), placed timestamptz, tags text[], body jsonb)
@@ -171,6 +172,25 @@ def test_look_ups_find_rows_of_other_nodes(cluster):
         for added in range(3):
             assert [reader.execute("SELECT n FROM t WHERE id = %s", [id]).fetchone() for id in range(21)] == [None] + [(id + added,) for id in range(1, 21)]
             writer.execute("UPDATE t SET n = n + 1")
+
+
+def test_a_kept_plan_ends_with_its_rights(bare):
+    bare.start().sql("CREATE USER ada PASSWORD 'a long secret of hers'")
+    admin = User.keeper(bare)
+    admin.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); GRANT SELECT, INSERT ON t TO ada")
+    statements = ["SELECT id FROM t WHERE id = $1", "SELECT id + 1 FROM t WHERE id >= $1", "INSERT INTO t VALUES ($1) ON CONFLICT DO NOTHING"]
+    with psycopg.connect(address(bare, "ada"), password="a long secret of hers", autocommit=True) as ada:
+        for number, text in enumerate(statements):
+            ada.pgconn.prepare(b"s%d" % number, text.encode())
+
+        def outcomes():
+            return [executed(ada.pgconn, b"s%d" % number, [1]) for number in range(3)]
+
+        assert outcomes() == outcomes() == [[("1",)], [("2",)], "INSERT 0 0"]
+        admin.sql("REVOKE SELECT, INSERT ON t FROM ada")
+        assert outcomes() == outcomes() == ["42501"] * 3
+        admin.sql("GRANT SELECT ON t TO ada")
+        assert outcomes() == [[("1",)], [("2",)], "42501"]
 
 
 def test_random_values_are_drawn_once_for_each_row_and_stored(db, bare):
