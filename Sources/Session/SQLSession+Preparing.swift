@@ -188,8 +188,10 @@ extension SQLSession {
         let found: Parameters = Parameters(kept.parameters, values: values)
         if entry == nil || entry?.bound != nil {
             statement.parameters = found
-            // With the values in their places, the statement may fit after all. If not, that error is the plainer one.
-            general = try? await compile(statement, catalog)
+            do { general = try await compile(statement, catalog) } catch {
+                // With the values in their places, the statement may fit after all. If not, that error is the plainer one.
+                guard !values.isEmpty, error.code != .queryCanceled else { throw error }
+            }
             made = general?.given(values)
         }
         if made == nil {

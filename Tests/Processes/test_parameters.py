@@ -105,7 +105,7 @@ def test_types_descriptions_and_rows_are_those_of_postgresql(db, postgres):
             EXECUTE s0(1)
         """)
         pair.ask("EXECUTE", lambda connection: described(connection, b"e", "EXECUTE find(1, 1)"))
-        assert "Filter: id = 7" in str(db.execute("EXPLAIN EXECUTE find(7, 1)").fetchall())
+        assert "= 7" in str(db.execute("EXPLAIN EXECUTE find(7, 1)").fetchall())
         assert outcome(db.pgconn.exec_(b"PREPARE loop AS EXPLAIN EXECUTE loop; EXECUTE loop")) == "0A000"
         pair.run("DEALLOCATE ALL\nEXECUTE find(1, 1)")
 
@@ -175,11 +175,12 @@ def test_look_ups_find_rows_of_other_nodes(cluster):
 
 
 def test_a_kept_plan_ends_with_its_rights(bare):
-    bare.start().sql("CREATE USER ada PASSWORD 'a long secret of hers'")
+    url = address(bare.start(), "ada")
+    bare.sql("CREATE USER ada PASSWORD 'a long secret of hers'")
     admin = User.keeper(bare)
     admin.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); GRANT SELECT, INSERT ON t TO ada")
     statements = ["SELECT id FROM t WHERE id = $1", "SELECT id + 1 FROM t WHERE id >= $1", "INSERT INTO t VALUES ($1) ON CONFLICT DO NOTHING"]
-    with psycopg.connect(address(bare, "ada"), password="a long secret of hers", autocommit=True) as ada:
+    with psycopg.connect(url, password="a long secret of hers", autocommit=True) as ada:
         for number, text in enumerate(statements):
             ada.pgconn.prepare(b"s%d" % number, text.encode())
 
@@ -212,6 +213,7 @@ def test_random_values_are_drawn_once_for_each_row_and_stored(db, bare):
     assert one("WITH s AS (SELECT id, random() AS x FROM t) SELECT count(*) FROM s a JOIN s b USING (id) WHERE a.x = b.x") == (502,)
     assert one("SELECT count(DISTINCT x) FROM (SELECT random() AS x) AS s, t") == (1,)
     assert one("SELECT count(DISTINCT gen_random_uuid()) FROM t a LEFT JOIN t b USING (id)") == (502,)
+    assert one("SELECT count(*), count(DISTINCT x) FROM (SELECT random() AS x FROM ones WHERE n NOT IN (SELECT 2 * n FROM t)) AS s") == (502, 502)
     assert len({tuple(db.execute("SELECT id FROM t ORDER BY random() LIMIT 10").fetchall()) for _ in range(2)}) == 2
     db.execute("CREATE VIEW sample AS SELECT id, random() AS x FROM t")
     assert one("SELECT count(DISTINCT x) FROM sample") == (502,)

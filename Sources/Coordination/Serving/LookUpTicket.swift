@@ -38,8 +38,10 @@ package final class LookUpTicket: Sendable {
         if let shard: ViewShard = shards[worker] {
             found = await shard.find(asOf: epoch, key: columns)
         } else {
-            found = try? await serving.group.members[placement.member(ofWorker: worker)].rows(
-                of: relation, asOf: epoch, key: RowsRequest.Key(worker: worker, types: types, values: values))
+            do throws(CoordinationError) {
+                found = try await serving.group.members[placement.member(ofWorker: worker)].rows(
+                    of: relation, asOf: epoch, key: RowsRequest.Key(worker: worker, types: types, values: values))
+            } catch { return nil }
         }
         return found.map { LookUp.rows($0, where: key, are: columns) }
     }

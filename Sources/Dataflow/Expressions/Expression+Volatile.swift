@@ -11,30 +11,3 @@ extension Expression {
         return children.contains(where: \.sleeps)
     }
 }
-
-extension Delta {
-    /// Gives each row as often as its weight says, in batches without weights.
-    func singly(_ body: (Delta) -> Void) {
-        var rows: [Int32] = []
-        func flush() {
-            rows.withUnsafeBufferPointer { rows in
-                body(Delta(columns: columns.map { $0.gather(rows) }, count: rows.count))
-            }
-            rows.removeAll(keepingCapacity: true)
-        }
-        for row in 0..<count {
-            for _ in 0..<weight(at: row) {
-                rows.append(Int32(row))
-                guard rows.count == Self.rowsMax else { continue }
-                flush()
-                if LongWork.isOver { return }
-            }
-        }
-        if !rows.isEmpty { flush() }
-    }
-
-    /// Whether a row counts several times, and none is taken back.
-    var repeatsRows: Bool {
-        weights?.withValues(as: Int64.self) { values in (0..<count).allSatisfy { values[$0] >= 0 } } ?? false
-    }
-}

@@ -1,16 +1,12 @@
 /// Rows where the condition is true. Linear: weights pass on.
 final class FilterOperator: Operator {
     private let condition: CompiledExpression
-    /// Whether equal rows must be judged one by one.
-    private let isVolatile: Bool
 
     init(_ expression: Expression) throws(GraphError) {
         condition = try CompiledExpression(expression)
-        isVolatile = expression.isVolatile
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
-        if isVolatile, delta.repeatsRows { return delta.singly { process($0, port: port, emit: emit) } }
         var failures: [RowError] = []
         let isTrue = condition.evaluate(delta.columns, count: delta.count, errors: &failures)
         report(failures, of: delta)

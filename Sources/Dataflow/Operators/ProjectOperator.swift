@@ -2,18 +2,14 @@
 /// errors instead.
 final class ProjectOperator: Operator {
     private let expressions: [CompiledExpression]
-    /// Whether equal rows must get values of their own.
-    private let isVolatile: Bool
 
     init(_ expressions: [Expression]) throws(GraphError) {
         var compiled: [CompiledExpression] = []
         for expression in expressions { compiled.append(try CompiledExpression(expression)) }
         self.expressions = compiled
-        isVolatile = expressions.contains(where: \.isVolatile)
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
-        if isVolatile, delta.repeatsRows { return delta.singly { process($0, port: port, emit: emit) } }
         var failures: [RowError] = []
         let columns = expressions.map { $0.evaluate(delta.columns, count: delta.count, errors: &failures) }
         let result = Delta(columns: columns, weights: delta.weights, count: delta.count)

@@ -133,10 +133,22 @@ package final class Worker {
             case .sink(let sink):
                 let outlet: any Outlet = outlets.outlet(sink: sink, types: spec.types)
                 operation = sink.deadLetters.map { DeadLetterSink(outlet, $0) } ?? OutletOperator(outlet)
+            case let kind where kind.expressions.contains(where: \.isVolatile) && inputs.count == 1:
+                operation = DrawingOperator(
+                    try makeOperator(spec, inputs), types: inputs[0], waits: mayTakeBack(spec.inputs[0]))
             default: operation = try makeOperator(spec, inputs)
             }
             operation.errors = outlets.errorOutlet(owner: spec.owner)
             add(Node(spec, operation, inputs: inputs, stop))
+        }
+    }
+
+    /// Whether a node of a query may emit rows that it takes back before the barrier.
+    private func mayTakeBack(_ id: OperatorID) -> Bool {
+        switch nodes[id]?.spec.kind {
+        case .scan, .values, nil: false
+        case .filter, .project, .expand, .unionAll: nodes[id]?.spec.inputs.contains(where: mayTakeBack) == true
+        default: true
         }
     }
 

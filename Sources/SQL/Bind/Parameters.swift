@@ -89,7 +89,9 @@ package final class Parameters: Sendable {
             state.withLock { $0.isExact = false }
             let type: DataType = expression.type
             if type == .interval { return .literal(.interval(Interval(microseconds: 1_000_000)), type: type) }
-            return .literal(type.isNumeric ? (try? TextFormat.parse("1", as: type)) ?? .null : .null, type: type)
+            guard type.isNumeric else { return .literal(.null, type: type) }
+            return ConstantFolding.fold(
+                .call(Cast.functionName(to: type) + "(text)", [.literal(.text("1"), type: .text)], type: type))
         }
         return expression.rewriting { part in
             guard let index: Int = part.parameterIndex else { return nil }

@@ -103,6 +103,6 @@ struct Setting: Sendable {
     }
 
     static func truth(_ text: String) -> Bool? {
-        if case .boolean(let value)? = try? TextFormat.parse(text, as: .boolean) { value } else { nil }
+        do throws(RowError) { return try TextFormat.parse(text, as: .boolean) == .boolean(true) } catch { return nil }
     }
 }

@@ -55,7 +55,8 @@ package enum TimeZones {
         if upper == "UTC" { return TimeZone(name: upper, offset: 0) }
         var seconds: Double? = Double(text).map { $0 * 3600 }
         if upper.hasPrefix("INTERVAL '"), upper.hasSuffix("'"),
-            case .interval(let length)? = try? TextFormat.parse(String(text.dropFirst(10).dropLast()), as: .interval),
+            let length: Interval = Array(text.utf8.dropFirst(10).dropLast()).withUnsafeBufferPointer(
+                TimeText.parseInterval),
             length.months == 0, length.days == 0
         {
             seconds = Double(length.microseconds) / 1e6

@@ -79,6 +79,24 @@ import Testing
         }
     }
 
+    /// The zone's clocks go forward on 10 January 2024, and back on 20 February.
+    @Test(arguments: [19_732, 19_773] as [Int64])
+    func aZoneIsFollowedOverItsChanges(date: Int64) throws {
+        let zone = try #require(TimeZones.setting("AAA-1BBB,J10,J51/3"))
+        let times = (-16...16).map { date * Self.day + $0 * Self.hour / 2 }
+        #expect(zone.offset(at: times[0] / 1_000_000) != zone.offset(at: times[32] / 1_000_000))
+        let chains: [(steps: [ClockCondition.Step], value: (Int64) -> Int64?)] = [
+            ([.local(zone.name)], zone.local), ([.instant(zone.name)], zone.instant),
+        ]
+        for (steps, value) in chains {
+            for time in times {
+                let spans = try Self.spans(of: time, ClockCondition(symbol: "<=", steps: steps))
+                let shown = times.filter { clock in spans.contains { $0.start <= clock && clock < $0.end } }
+                #expect(shown == times.filter { time <= value($0) ?? .min }, "\(steps) of \(time)")
+            }
+        }
+    }
+
     private static func spans(of time: Int64, _ condition: ClockCondition) throws -> [(start: Int64, end: Int64)] {
         let function = try #require(
             TableFunctionRegistry.function(key: "clock_spans(timestamp without time zone,text)"))

@@ -1,0 +1,51 @@
+/// Feeds a filter or a projection that calls a volatile function. That must see each row of its input once, and equal
+/// rows one by one.
+final class DrawingOperator: Operator {
+    private let inner: Operator
+    private let types: [DataType]
+    /// Whether the input may take back rows that it has given, as an outer join does.
+    private let waits: Bool
+    private var held: [Delta] = []
+    private var heldBytes: Int = 0
+
+    init(_ inner: Operator, types: [DataType], waits: Bool) {
+        (self.inner, self.types, self.waits) = (inner, types, waits)
+    }
+
+    override var stateBytes: Int { heldBytes }
+
+    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        guard waits else { return draw(delta, emit) }
+        held.append(delta)
+        heldBytes += delta.byteCount
+    }
+
+    override func flush(_ emit: (Delta) -> Void) {
+        let all: [Delta] = exchange(&held, with: [])
+        let isNet: Bool = all.allSatisfy { $0.weights == nil }
+        for delta in isNet ? all : Consolidation.consolidate(all, types: types) where stop?.isSet != true {
+            draw(delta, emit)
+        }
+        heldBytes = 0
+    }
+
+    private func draw(_ delta: Delta, _ emit: (Delta) -> Void) {
+        (inner.errors, inner.stop) = (errors, stop)
+        guard delta.weights != nil else { return inner.process(delta, port: 0, emit: emit) }
+        var rows: [Int32] = []
+        func pass() {
+            let columns: [Column] = rows.withUnsafeBufferPointer { rows in delta.columns.map { $0.gather(rows) } }
+            inner.process(Delta(columns: columns, count: rows.count), port: 0, emit: emit)
+            rows.removeAll(keepingCapacity: true)
+        }
+        for row in 0..<delta.count {
+            for _ in 0..<max(delta.weight(at: row), 0) {
+                rows.append(Int32(row))
+                guard rows.count == Delta.rowsMax else { continue }
+                pass()
+                if stop?.endsWork() == true { return }
+            }
+        }
+        if !rows.isEmpty { pass() }
+    }
+}
