@@ -28,9 +28,9 @@ def test_a_node_describes_itself(bare, folder):
     bare.start().sql(SHOP.format(folder))
     written = bare.append("shop.orders", [{"id": 1, "amount": 5}, {"id": 2, "amount": 0}, {"id": "x"}])["token"]
     bare.sql("TABLE shares", after=written)
-    assert rows(bare, "SELECT schema, name, kind, key FROM dataprism.relations WHERE kind <> 'sink'") == [
-        ("shop", "orders", "table", ["id"]), ("public", "shares", "materialized view", ["id"]), ("public", "large", "view", [])]
-    assert rows(bare, "SELECT column_name, type, nullable, in_key, comment FROM dataprism.columns WHERE name = 'orders'") == [
+    assert rows(bare, "SELECT schema, name, kind, key FROM dataprism.relations WHERE kind <> 'sink' ORDER BY kind") == [
+        ("public", "shares", "materialized view", ["id"]), ("shop", "orders", "table", ["id"]), ("public", "large", "view", [])]
+    assert rows(bare, "SELECT column_name, type, nullable, in_key, comment FROM dataprism.columns WHERE name = 'orders' ORDER BY position") == [
         ("id", "integer", False, True, None), ("amount", "integer", False, False, "in cents")]
     assert rows(bare, """WITH RECURSIVE above AS (SELECT 'orders' AS name UNION SELECT d.name FROM dataprism.dependencies d, above a
         WHERE d.input_name = a.name) SELECT * FROM above ORDER BY 1""") == [("large",), ("orders",), ("out",), ("shares",)]
@@ -79,7 +79,7 @@ def test_a_client_sees_what_its_rights_allow(bare, folder):
     assert rows(ada, "SELECT name, definition FROM dataprism.relations") == [("shares", None)]
     assert rows(ada, "SELECT DISTINCT name FROM dataprism.columns") == rows(ada, "SELECT name FROM dataprism.views") == [("shares",)]
     assert [ada.sql(f"TABLE dataprism.{name}") for name in ("dependencies", "sources", "sinks")] == [[], [], []]
-    assert rows(ada, "SELECT name FROM dataprism.roles") == [("ada",), ("public",)]
+    assert rows(ada, "SELECT name FROM dataprism.roles ORDER BY 1") == [("ada",), ("public",)]
     assert "orders" not in json.dumps(ada.sql("TABLE dataprism.grants"))
     for name in ("status", "nodes", "workers", "partitions", "snapshots", "queries", "subscriptions"):
         assert "lacks the role" in ada.refusal(f"TABLE dataprism.{name}")

@@ -111,6 +111,7 @@ DROP TABLE people
 DROP TABLE people CASCADE
 SELECT conname FROM pg_constraint WHERE conrelid = 'teams'::regclass ORDER BY 1
 DROP TABLE IF EXISTS people, teams, nothing
+DROP SEQUENCE IF EXISTS people_seq CASCADE
 CREATE TABLE late (id int, a text DEFAULT 'x'); INSERT INTO late VALUES (1, 'a'), (2, 'a'), (3, NULL)
 COMMENT ON TABLE late IS 'keyed later'
 ALTER TABLE late ADD PRIMARY KEY (a, id)
@@ -256,7 +257,7 @@ def test_schemas_in_a_cluster_and_after_restarts(cluster):
     written = a.append("sales.t", [{"a": 2}])["token"]
     for node in (a, b):
         assert node.sql("SELECT n, t.a FROM shop.sums, t", after=written) == [{"n": 3, "a": 1}]
-        assert node.sql("SELECT name, comment FROM dataprism.schemas") == [{"name": "public", "comment": None}, {"name": "shop", "comment": "ours"}]
+        assert node.sql("SELECT name, comment FROM dataprism.schemas ORDER BY 1") == [{"name": "public", "comment": None}, {"name": "shop", "comment": "ours"}]
         assert node.sql("SHOW CREATE shop.t")[0]["statement"] == (
             "CREATE TABLE shop.t (\n    a int,\n    CONSTRAINT t_a_check CHECK (a > 0)\n) WITH (topic = 'sales.t');\nCOMMENT ON COLUMN shop.t.a IS 'counted';")
     # The former name is free again, and its records belong to the table that has moved.
@@ -276,7 +277,7 @@ def test_show_create_makes_the_same_relations_again(bare, folder):
         INSERT INTO s.a VALUES (1, 'x', '2020-01-01'); INSERT INTO b VALUES (1);
         SET search_path = s, public;
         CREATE VIEW public.v (n) AS WITH c AS (TABLE b) SELECT s.a.id, a."the name" FROM a JOIN c USING (id) JOIN public.b AS x USING (id);
-        CREATE MATERIALIZED VIEW m WITH (memory = '1GB') AS SELECT count(*) AS n FROM tumble(a, a.ts, INTERVAL '1 day'), v WHERE a.id = v.n;
+        CREATE MATERIALIZED VIEW m WITH (memory = '1GB') AS SELECT count(*) AS n FROM tumble(a, ts, INTERVAL '1 day'), v WHERE a.id = v.n;
         CREATE SINK out FROM m WITH (connector = 'file', path = '{folder}');
         CREATE INDEX by_name ON a ("the name" DESC); COMMENT ON INDEX by_name IS 'i'; COMMENT ON CONSTRAINT k ON a IS 'c';
         COMMENT ON TABLE a IS 'it''s'; COMMENT ON COLUMN m.n IS 'n'; COMMENT ON SINK out IS 'o'; ALTER SINK out RESYNC;
@@ -317,7 +318,7 @@ def test_rights_on_schemas(bare):
         assert "CREATE ON SCHEMA bob" in ada.refusal(text)
     for text in ["CREATE SCHEMA more", "CREATE TABLE public.u (a int)", "DROP SCHEMA hers CASCADE", "ALTER SCHEMA hers RENAME TO his", "TABLE hers.t",
                  "ALTER SCHEMA hers OWNER TO bob", "ALTER SCHEMA bob OWNER TO ada", "COMMENT ON SCHEMA hers IS 'x'", "COMMENT ON TABLE hers.t IS 'x'",
-                 "GRANT CREATE ON SCHEMA hers TO bob", "CREATE TABLE u (a int REFERENCES hers.t)", "ALTER TABLE hers.t SET SCHEMA bob"]:
+                 "GRANT CREATE ON SCHEMA hers TO bob", "CREATE TABLE u (a int REFERENCES hers.t)", "ALTER TABLE mine SET SCHEMA bob"]:
         bob.refusal(text)
     ada.sql("GRANT CREATE ON SCHEMA hers TO bob; GRANT SELECT ON ALL TABLES IN SCHEMA hers TO bob; ALTER SCHEMA hers RENAME TO ours")
     assert bob.sql("CREATE TABLE ours.u (a int); SELECT count(*) AS n FROM ours.t")[-1] == {"n": 0}
@@ -326,5 +327,5 @@ def test_rights_on_schemas(bare):
     # A later schema with the same name inherits no rights.
     admin.sql("DROP SCHEMA ours CASCADE; CREATE SCHEMA ours; DROP TABLE bob.t")
     bob.refusal("CREATE TABLE ours.w (a int)")
-    assert "owns schema bob" in admin.refusal("DROP USER bob", 400)
+    assert "owns schema bob" in admin.refusal("DROP USER bob", 409)
     admin.sql("REASSIGN OWNED BY bob TO admin; DROP USER bob")

@@ -147,7 +147,19 @@ extension TreeReader {
         case PG_QUERY__OBJECT_TYPE__OBJECT_TABLE: kind = .table
         case PG_QUERY__OBJECT_TYPE__OBJECT_VIEW: kind = .view
         case PG_QUERY__OBJECT_TYPE__OBJECT_MATVIEW: kind = .materializedView
-        default: throw .unsupported("DROP of this kind of object", at: 0)
+        default:
+            // Tools drop these before they create their tables. There are none here.
+            let absent: [PgQuery__ObjectType] = [
+                PG_QUERY__OBJECT_TYPE__OBJECT_SEQUENCE, PG_QUERY__OBJECT_TYPE__OBJECT_TYPE,
+                PG_QUERY__OBJECT_TYPE__OBJECT_DOMAIN, PG_QUERY__OBJECT_TYPE__OBJECT_FUNCTION,
+                PG_QUERY__OBJECT_TYPE__OBJECT_PROCEDURE, PG_QUERY__OBJECT_TYPE__OBJECT_TRIGGER,
+            ]
+            guard drop.missing_ok != 0, absent.contains(drop.remove_type) else {
+                throw .unsupported(
+                    "DROP of this kind of object", at: 0,
+                    hint: "Tables, views, sinks, indexes, schemas and roles can be dropped.")
+            }
+            return .drop(DropSyntax(kind: .table, names: [], ifExists: true, cascade: false))
         }
         var names: [NameSyntax] = []
         for node in Self.list(drop.objects, drop.n_objects) {

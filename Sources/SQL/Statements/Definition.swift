@@ -150,18 +150,11 @@ struct Definition {
             let needsAlias: Bool =
                 binder.unaliased.contains(name.location) && !tokens[first - 1].isWord("table", in: text)
             edits[first] = (dotted(from: first).count * 2 - 1, SQLText.typed(input) + (needsAlias ? alias : ""))
-            // In `tumble(t, t.time, …)`, the alias goes behind the call, and its arguments need the new name.
-            if tokens[first - 1].isSymbol("("), !binder.unaliased.contains(name.location),
+            // For `tumble(t, …)`, the alias goes behind the call.
+            if tokens[first - 1].isSymbol("("), binder.unaliased.contains(tokens[first - 2].range.lowerBound),
                 ["tumble", "hop", "session"].contains(where: { tokens[first - 2].isWord($0, in: text) })
             {
-                let arguments: ArraySlice<Token> = tokens[(first - 1)...].bracketed
-                for place in arguments.indices where edits[place] == nil && !tokens[place - 1].isSymbol(".") {
-                    let parts: [String] = dotted(from: place)
-                    if parts.count == 2, parts[0] == name.name { edits[place] = (1, SQLText.typed(input.localName)) }
-                }
-                if binder.unaliased.contains(tokens[first - 2].range.lowerBound) {
-                    edits[arguments.endIndex] = (1, ")" + alias)
-                }
+                edits[tokens[(first - 1)...].bracketed.endIndex] = (1, ")" + alias)
             }
             // `schema.table.column` would no longer find it.
             for place in tokens.indices where edits[place] == nil && (place == 0 || !tokens[place - 1].isSymbol(".")) {

@@ -42,6 +42,10 @@ package struct TableAlteration: Sendable {
                 PG_QUERY__ALTER_TABLE_TYPE__AT_SetCompression, PG_QUERY__ALTER_TABLE_TYPE__AT_ClusterOn,
                 PG_QUERY__ALTER_TABLE_TYPE__AT_DropCluster, PG_QUERY__ALTER_TABLE_TYPE__AT_ReplicaIdentity:
                 steps.append(.nothing("settings of PostgreSQL's storage have no effect"))
+            case PG_QUERY__ALTER_TABLE_TYPE__AT_AddColumn, PG_QUERY__ALTER_TABLE_TYPE__AT_DropColumn,
+                PG_QUERY__ALTER_TABLE_TYPE__AT_AlterColumnType, PG_QUERY__ALTER_TABLE_TYPE__AT_ColumnDefault,
+                PG_QUERY__ALTER_TABLE_TYPE__AT_SetNotNull, PG_QUERY__ALTER_TABLE_TYPE__AT_DropNotNull:
+                throw .unsupported("adding, dropping or changing a column", at: 0, hint: refusal.hint)
             default: throw refusal
             }
         }
