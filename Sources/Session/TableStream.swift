@@ -73,7 +73,7 @@ extension TableScan {
     /// ``next()`` for a query's own thread, which waits for it.
     func waitForNext(isCancelled: () -> Bool) throws(QueryError) -> [Delta]? {
         let slot: ResultSlot = ResultSlot()
-        let work: Task<Void, Never> = Task.detached {
+        let work: Task<Void, Never> = Task {
             do throws(QueryError) { slot.put(.success(try await self.next())) } catch { slot.put(.failure(error)) }
         }
         while !isCancelled() {

@@ -208,6 +208,21 @@ def test_an_answer_larger_than_the_memory_of_queries_is_streamed_in_order(bare):
     db.close()
 
 
+def test_virtual_tables_are_read_like_stored_ones(db, folder):
+    (folder / "numbers.csv").write_text("".join(f"{number},{number % 7}\n" for number in range(9000)))
+    for name, key in (("t", ""), ("keyed", "PRIMARY KEY")):
+        db.execute(f"CREATE TABLE {name} (n int {key}, m int) WITH (connector = 'file', path = '{folder}/numbers.csv', storage = 'virtual')")
+        until("all rows", lambda name=name: db.execute(f"SELECT count(*), sum(n) FROM {name}").fetchone() == (9000, sum(range(9000))))
+    assert db.execute("SELECT n FROM t WHERE _offset BETWEEN 5000 AND 5001").fetchall() == [(5000,), (5001,)]
+    db.execute("CREATE TABLE bid WITH (connector = 'generator', kind = 'bid', count = 12000, partitions = 3)")
+    with pytest.raises(psycopg.Error, match="until a view or sink reads it"):
+        db.execute("TABLE bid")
+    db.execute("CREATE MATERIALIZED VIEW v AS SELECT _offset AS o, _partition AS p, price FROM bid")
+    until("all bids", lambda: db.execute("SELECT count(*) FROM v").fetchone()[0] == 12000 * 46 // 50)
+    prices = db.execute("SELECT price FROM v ORDER BY o, p").fetchall()
+    assert (db.execute("SELECT price FROM bid").fetchall(), db.execute("SELECT price FROM bid LIMIT 9").fetchall()) == (prices, prices[:9])
+
+
 def test_indexes_give_way_when_memory_is_short(bare):
     bare.extra = ["--memory", "64MB"]
     with connect(bare.start()) as db:

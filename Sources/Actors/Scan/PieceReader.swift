@@ -6,7 +6,7 @@ final class PieceReader {
     private let memory: MemoryBudget
     private let key: ColumnCache.Key
     private let needed: Set<Int>
-    private let began: ContinuousClock.Instant
+    private let began: Int
     /// nil if the rows come from `cached`.
     private let cursor: RecordCursor?
     private let cached: ColumnCache.Piece?
@@ -19,13 +19,13 @@ final class PieceReader {
     /// Larger pieces are not kept.
     private static let madeBytesMax: Int = 32 << 20
 
-    /// - Parameter began: when the scan began. nil if it has no use for the cache.
+    /// - Parameter began: see ``ColumnCache/beginScan()``. nil if it has no use for the cache.
     init(
         _ part: TableLog.Part, of table: TableLog, needed: Set<Int>?, memory: MemoryBudget,
-        began: ContinuousClock.Instant?
+        began: Int?
     ) {
         let types: [DataType] = table.schema.sourceColumns.map(\.type)
-        (self.part, self.memory, self.needed, self.began) = (part, memory, needed ?? Set(types.indices), began ?? .now)
+        (self.part, self.memory, self.needed, self.began) = (part, memory, needed ?? Set(types.indices), began ?? 0)
         key = ColumnCache.Key(source: table.node, partition: part.partition, offsets: part.offsets)
         let isKept: Bool = began != nil && table.origin.isStored && part.offsets.count >= Delta.rowsMax
         cached = isKept ? memory.columns.piece(key, columns: self.needed) : nil
@@ -55,7 +55,7 @@ final class PieceReader {
         if let rows, rows.count > 0 { made?.append(rows) }
         if made?.byteCount ?? 0 > Self.madeBytesMax { made = nil }
         if cursor.isAtEnd, let whole: ColumnCache.Piece = made.take(), memory.keep(whole, for: key, scanBegan: began) {
-            Task.detached { [weak cache = memory.columns] in
+            Task { [weak cache = memory.columns] in
                 repeat {
                     do { try await Task.sleep(for: .seconds(60)) } catch { return }
                 } while cache?.sweep() == true

@@ -44,7 +44,7 @@ package struct TableLog: Sendable {
             Task.isCancelled
                 ? .cancelled
                 : QueryError(
-                    code: SQLState("58030"), message: "the records of \"\(schema.id.label)\" cannot be read: \(reason)")
+                    code: .ioError, message: "the records of \"\(schema.id.label)\" cannot be read: \(reason)")
         }
         if let reader {
             do throws(ConnectorError) {

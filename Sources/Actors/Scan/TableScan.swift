@@ -19,7 +19,7 @@ package final class TableScan: Sendable {
     private let newestBy: Int?
     fileprivate let access: RowAccess
     /// nil if it has no use for the ``ColumnCache``.
-    fileprivate let began: ContinuousClock.Instant?
+    fileprivate let began: Int?
     private let threadsMax: Int
     private let onEnd: @Sendable () async -> Void
     private let state: Mutex<(waiting: ArraySlice<TableLog.Part>, scanners: [Scanner]?)>
@@ -41,7 +41,7 @@ package final class TableScan: Sendable {
         newestBy = access.order.first.flatMap {
             $0.descending && [place + 1, place + 2].contains($0.column) ? $0.column : nil
         }
-        began = enough == nil && newestBy == nil ? .now : nil
+        began = enough == nil && newestBy == nil ? memory.columns.beginScan() : nil
         state = Mutex((table.parts[...], nil))
     }
 

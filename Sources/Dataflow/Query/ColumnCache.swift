@@ -66,16 +66,21 @@ package final class ColumnCache: Sendable {
     private struct Entry {
         var piece: Piece
         var bytes: Int
-        var used: ContinuousClock.Instant = .now
+        /// The ``State/time`` of its last use.
+        var used: Int
     }
 
     private struct State {
         var entries: [Name: Entry] = [:]
         var bytes: Int = 0
         var isSwept: Bool = false
+        /// It goes up with each scan and each sweep.
+        var time: Int = 0
+        /// The times of the last sweeps.
+        var sweeps: [Int] = []
 
         /// Drops the entries that were used longest ago, but none that was used since `time`.
-        mutating func shrink(to limit: Int, usedBefore time: ContinuousClock.Instant) {
+        mutating func shrink(to limit: Int, usedBefore time: Int) {
             guard bytes > limit else { return }
             for (name, entry) in entries.filter({ $0.value.used < time }).sorted(by: { $0.value.used < $1.value.used })
             {
@@ -86,22 +91,29 @@ package final class ColumnCache: Sendable {
     }
 
     private let state: Mutex<State> = Mutex(State())
-    /// What nobody has read for so long goes.
-    private static let life: Duration = .seconds(300)
+    /// What nobody has read for so many sweeps goes.
+    private static let life: Int = 5
     /// About what an entry takes besides its values.
     private static let entryBytes: Int = 256
 
-    package var byteCount: Int { state.withLock { $0.bytes } }
+    /// Tells when a scan begins, by the cache's own count.
+    package func beginScan() -> Int {
+        state.withLock { state in
+            state.time += 1
+            return state.time
+        }
+    }
 
     /// What it has of these columns. nil if the records were not scanned lately: then it is not worth keeping any.
     package func piece(_ key: Key, columns: Set<Int>) -> Piece? {
         state.withLock { state in
             guard var piece: Piece = state.entries[Name(key: key, column: nil)]?.piece else { return nil }
-            state.entries[Name(key: key, column: nil)]?.used = .now
+            let time: Int = state.time
+            state.entries[Name(key: key, column: nil)]?.used = time
             for column in columns {
                 let name: Name = Name(key: key, column: column)
                 piece.stores[column] = state.entries[name]?.piece.stores[column]
-                state.entries[name]?.used = .now
+                state.entries[name]?.used = time
             }
             return piece
         }
@@ -109,7 +121,7 @@ package final class ColumnCache: Sendable {
 
     /// Keeps a complete piece, if it then has at most `limit` bytes. What was used since `began` stays: so a scan that is
     /// too large keeps a part, instead of pushing out its own pieces.
-    fileprivate func keep(_ piece: Piece, for key: Key, limit: Int, began: ContinuousClock.Instant) -> Bool {
+    fileprivate func keep(_ piece: Piece, for key: Key, limit: Int, began: Int) -> Bool {
         state.withLock { state in
             for column in [nil] + piece.stores.keys.map(Optional.some) {
                 var part: Piece = piece
@@ -118,7 +130,7 @@ package final class ColumnCache: Sendable {
                 guard state.entries[name] == nil else { continue }
                 state.shrink(to: limit - bytes, usedBefore: began)
                 guard state.bytes + bytes <= limit else { break }
-                state.entries[name] = Entry(piece: part, bytes: bytes)
+                state.entries[name] = Entry(piece: part, bytes: bytes, used: state.time)
                 state.bytes += bytes
             }
             return !exchange(&state.isSwept, with: true)
@@ -128,23 +140,24 @@ package final class ColumnCache: Sendable {
     /// Drops what is old. Returns whether anything is left.
     package func sweep() -> Bool {
         state.withLock { state in
-            state.shrink(to: 0, usedBefore: .now - Self.life)
+            state.time += 1
+            state.sweeps.append(state.time)
+            if state.sweeps.count > Self.life { state.shrink(to: 0, usedBefore: state.sweeps.removeFirst()) }
             state.isSwept = !state.entries.isEmpty
             return state.isSwept
         }
     }
 
     func shrink(to limit: Int) {
-        state.withLock { if $0.bytes > max(limit, 0) { $0.shrink(to: limit, usedBefore: .now) } }
+        state.withLock { if $0.bytes > max(limit, 0) { $0.shrink(to: limit, usedBefore: .max) } }
     }
 }
 
 extension MemoryBudget {
     /// Keeps the columns that a scan has made of some records, in at most half of the room of queries.
     ///
-    /// If it returns true, call ``ColumnCache/sweep()`` now and then, for as long as that returns true.
-    package func keep(_ piece: ColumnCache.Piece, for key: ColumnCache.Key, scanBegan: ContinuousClock.Instant) -> Bool
-    {
+    /// If it returns true, call ``ColumnCache/sweep()`` once a minute, for as long as that returns true.
+    package func keep(_ piece: ColumnCache.Piece, for key: ColumnCache.Key, scanBegan: Int) -> Bool {
         let free: Int = Kind.allCases.reduce(others) { $0 - held($1) }
         return columns.keep(piece, for: key, limit: min(others / 2, free), began: scanBegan)
     }
