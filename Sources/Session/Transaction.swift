@@ -25,7 +25,7 @@ final class Transaction {
     var hasBegunWork: Bool = false
     var work: TransactionWork = TransactionWork()
     /// Its right to change tables. nil until it asks for one.
-    var turn: Turn?
+    var turn: TableTurn?
     /// What it has found out from ``work``, by table.
     var ownTables: [RelationID: OwnTable] = [:]
     var room: MemoryBudget.Share?

@@ -95,7 +95,7 @@ extension Coordinator {
     /// - Parameter judge: gets the tables of each topic in which records can be late, each part of it, and where that is.
     /// - Throws: as ``append(topic:records:requests:idempotency:)`` does, and `conflict` if a turn was lost.
     @concurrent package nonisolated func append(
-        _ writes: [String: TopicRecords], in turn: Turn?, judge: ([TableSchema], RecordSet, AppendReceipt) -> Void
+        _ writes: [String: TopicRecords], in turn: TableTurn?, judge: ([TableSchema], RecordSet, AppendReceipt) -> Void
     ) async throws(CoordinationError) -> Frontier {
         let start: Int64 = MonotonicClock.nanoseconds
         var all: [PartitionAppend] = []

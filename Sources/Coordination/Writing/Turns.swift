@@ -5,7 +5,7 @@ package import Log
 internal import Synchronization
 
 /// One transaction's right to change topics while no other does. It ends at the latest with its last reference.
-package final class Turn: Sendable {
+package final class TableTurn: Sendable {
     package enum Outcome: Sendable {
         /// The frontier covers all that earlier transactions have written to the topic.
         case taken(Frontier)
@@ -24,7 +24,7 @@ package final class Turn: Sendable {
     fileprivate let state: Mutex<State> = Mutex(State())
     private let turns: Turns
 
-    package init(_ coordinator: Coordinator) { turns = coordinator.turns }
+    fileprivate init(_ turns: Turns) { self.turns = turns }
 
     deinit {
         let (turns, number, state): (Turns, UInt64, State) = (turns, number, state.withLock { $0 })
@@ -158,12 +158,12 @@ package final class Turn: Sendable {
     }
 
     fileprivate func take(
-        _ topic: String, for turn: Turn, since: Int64?, until deadline: ContinuousClock.Instant
-    ) async throws(CoordinationError) -> Turn.Outcome {
+        _ topic: String, for turn: TableTurn, since: Int64?, until deadline: ContinuousClock.Instant
+    ) async throws(CoordinationError) -> TableTurn.Outcome {
         try served.check()
         open.insert(turn.number)
         while true {
-            var state: Turn.State = turn.state.withLock { $0 }
+            var state: TableTurn.State = turn.state.withLock { $0 }
             do throws(CoordinationError) {
                 if state.tickets.isEmpty { state.keeper = try driver() }
                 state.isOpen = true
@@ -189,7 +189,7 @@ package final class Turn: Sendable {
     }
 
     fileprivate func commit(
-        _ appends: [PartitionAppend], _ number: UInt64, _ turn: Turn.State
+        _ appends: [PartitionAppend], _ number: UInt64, _ turn: TableTurn.State
     ) async throws(CoordinationError) -> AppendResult {
         guard let node: NodeID = turn.keeper else {
             let holder: TurnKeeper.Holder = TurnKeeper.Holder(node: nil, number: number)
@@ -280,6 +280,9 @@ package final class Turn: Sendable {
 }
 
 extension Coordinator {
+    /// It has no topic yet.
+    package nonisolated func makeTurn() -> TableTurn { TableTurn(turns) }
+
     /// The first of a column's next numbers. nil if none was drawn before, and the request has no start.
     package func draw(_ draw: NumberDraw, until end: ContinuousClock.Instant) async throws(CoordinationError) -> Int64?
     {

@@ -1,7 +1,7 @@
 package import Dataflow
 package import Log
 
-/// What nodes ask each other for the transactions of their sessions. `holder` is the number of a ``Turn``.
+/// What nodes ask each other for the transactions of their sessions. `holder` is the number of a ``TableTurn``.
 package enum WriteRequest: Sendable, Equatable, Codable {
     /// The ticket of each topic whose turn a transaction has.
     package typealias Tickets = [String: UInt64]

@@ -117,7 +117,7 @@ extension SQLSession {
     }
 
     /// A cancel does not end the append, because nobody would know its outcome then.
-    private func append(_ work: TransactionWork, in turn: Turn?) async throws(SessionError) -> (
+    private func append(_ work: TransactionWork, in turn: TableTurn?) async throws(SessionError) -> (
         Frontier, Verdict.Lateness
     ) {
         let (coordinator, writes): (Coordinator, [String: TopicRecords]) = (

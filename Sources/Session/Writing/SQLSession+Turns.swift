@@ -69,14 +69,14 @@ extension SQLSession {
     func takeTurn(
         ofTopic topic: String, named name: String, in open: Transaction, waits: Bool = true
     ) async throws(SessionError) -> Frontier {
-        let turn: Turn = open.turn ?? Turn(platform.coordinator)
+        let turn: TableTurn = open.turn ?? platform.coordinator.makeTurn()
         if let frontier: Frontier = turn.frontier(of: topic) { return frontier }
         if open.turn == nil {
             open.turn = turn
             open.endings.append { session, _ in session.transaction?.turn = nil }
         }
         let (end, lockEnd): (ContinuousClock.Instant, ContinuousClock.Instant) = (deadline, .now + settings.lockLimit)
-        let outcome: Turn.Outcome
+        let outcome: TableTurn.Outcome
         do throws(CoordinationError) {
             outcome = try await turn.take(topic, waits: waits, until: min(end, lockEnd))
         } catch { throw Task.isCancelled ? .cancelled : SessionError(error) }
