@@ -233,6 +233,9 @@ def test_views_follow_the_watermark_through_kills_and_sinks_get_each_row_once(no
             until("a snapshot", lambda: node.command("snapshot", "create"))
         if step in (12, 27, 36):
             restart(node, {12: 2, 27: 4, 36: 3}[step])
+        if step == 30:
+            model.check(node)
+            epoch, then = node.request("POST", "/sql", b"TABLE closed")[1]["dataprism-epoch"], model.views()
         if step == 40:
             node.sql(views("_late"))
         if step < 6 or step % 2 == 0:
@@ -241,6 +244,10 @@ def test_views_follow_the_watermark_through_kills_and_sinks_get_each_row_once(no
             model.check(node, "_late")
     assert all(model.views().values())
     check_sinks(folder, model)
+    # A replay cuts the log into other steps.
+    for name in ("priced", "recently_closed", "revenue"):
+        status, _, body = node.request("POST", f"/sql?as_of={epoch}", f"TABLE {name}".encode())
+        assert status == 200 and Counter(tuple(json.loads(line).values()) for line in body.splitlines()) == Counter(then[name])
 
     # A version that comes too late changes no result.
     late = push(node, "rates", [{"id": 999, "k": key, "at": time(40)} for key in range(5)])
