@@ -208,6 +208,14 @@ def test_an_answer_larger_than_the_memory_of_queries_is_streamed_in_order(bare):
     db.close()
 
 
+def test_many_rows_of_few_texts_are_grouped_exactly(bare, db):
+    texts = [None, "", "é", "a" * 7, "a" * 8, "a" * 9, "a" * 15, "a" * 16, "a" * 14 + "b", "a" * 15 + "b", *map(str, range(40))]
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, name text)")
+    write(bare, "t", [{"id": number, "name": texts[number % 50]} for number in range(100000)])
+    assert dict(db.execute("SELECT name, sum(id) FROM t GROUP BY name").fetchall()) == {
+        text: sum(range(place, 100000, 50)) for place, text in enumerate(texts)}
+
+
 def test_virtual_tables_are_read_like_stored_ones(db, folder):
     (folder / "numbers.csv").write_text("".join(f"{number},{number % 7}\n" for number in range(9000)))
     for name, key in (("t", ""), ("keyed", "PRIMARY KEY")):

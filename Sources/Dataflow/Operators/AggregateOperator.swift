@@ -24,6 +24,10 @@ final class AggregateOperator: Operator {
     private let keepsGlobalRow: Bool
     private var globalRowDue: Bool
     private var pace = ExpiryPace()
+    /// For the rest of an epoch that has had many rows, if the key is one text.
+    private var texts: ShortTextSlots?
+    private var rowsInEpoch: Int = 0
+    private static let rowsBeforeTexts: Int = 1 << 15
     /// What the groups keep, apart from distinct values; first the hidden minima. The operator holds them, so no
     /// references are counted for each group.
     private var heldStates: [Unmanaged<AggregateState>] = []
@@ -104,11 +108,8 @@ final class AggregateOperator: Operator {
         if let apart, let columns = spec.apart {
             keyColumns.append(VNode.column(apart.encode(columns.map { delta.columns[$0] }, count: delta.count)))
         }
-        // Without a key, the first row has the slot of all.
-        keys.encoder.encode(keyColumns, count: keyColumns.isEmpty ? min(delta.count, 1) : delta.count, into: encoded)
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count) { memory in
-            keys.findOrInsert(encoded, memory.baseAddress.unsafelyUnwrapped)
-            if keyColumns.isEmpty, let slot: Int32 = memory.first { memory.update(repeating: slot) }
+            findSlots(of: keyColumns, memory)
             update(UnsafeBufferPointer(memory), delta)
         }
         if let expiry = spec.expiry {
@@ -116,6 +117,24 @@ final class AggregateOperator: Operator {
         } else if let expiry = spec.resultExpiry, let argument = spec.calls[expiry.column].argument {
             pace.note(delta.columns[argument])
         }
+    }
+
+    private func findSlots(of columns: [Column], _ slots: UnsafeMutableBufferPointer<Int32>) {
+        guard let base: UnsafeMutablePointer<Int32> = slots.baseAddress, !slots.isEmpty else { return }
+        func find(_ columns: [Column], count: Int, _ slots: UnsafeMutablePointer<Int32>) {
+            keys.encoder.encode(columns, count: count, into: encoded)
+            keys.findOrInsert(encoded, slots)
+        }
+        guard !columns.isEmpty else {
+            find([], count: 1, base)
+            return slots.update(repeating: base[0])
+        }
+        rowsInEpoch += slots.count
+        if texts == nil, rowsInEpoch > Self.rowsBeforeTexts, columns.count == 1, columns[0].type == .text {
+            texts = ShortTextSlots()
+        }
+        guard let texts, texts.isUseful else { return find(columns, count: slots.count, base) }
+        texts.slots(of: columns[0], into: base) { find([$0], count: $0.count, $1) }
     }
 
     private func update(_ slots: UnsafeBufferPointer<Int32>, _ delta: Delta) {
@@ -268,6 +287,7 @@ final class AggregateOperator: Operator {
     }
 
     override func flush(_ emit: (Delta) -> Void) {
+        (texts, rowsInEpoch) = (nil, 0)
         if globalRowDue, touched.isEmpty {
             // The one row that an empty input gives.
             keys.encoder.encode([], count: 1, into: encoded)
@@ -297,7 +317,7 @@ final class AggregateOperator: Operator {
 
     /// Groups may have seen retractions before their insertions, so they have no results.
     override func abandonEpoch() {
-        (touched, before) = ([], [])
+        (touched, before, texts, rowsInEpoch) = ([], [], nil, 0)
         epoch += 1
     }
 
