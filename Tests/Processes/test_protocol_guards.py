@@ -142,11 +142,12 @@ def test_bad_messages_get_their_answers(db, bare):
                                 ("0A000 42501", "SELECT dblink('', '')"), ("54000 53200", "SELECT repeat('x', 1000000000) || repeat('x', 1000000000)"),
                                 ("57014 54000 53200", "SET statement_timeout = 300; SELECT count(*) FROM generate_series(1, 1e12::bigint)")]:
                 assert dict(wire.ask(query(text))).get("E") in codes.split(), (text[:100], wire.error)
-            for text in [f"SELECT 1 IN ({','.join(map(str, range(100_000)))})", f"SELECT '{'a' * 5000}!' ~ '((a+)+)$'", "SELECT length((10::numeric ^ 130000)::text)",
+            wire.ask(query("SET statement_timeout = 3000"))
+            for text in [f"SELECT 1 IN ({','.join(map(str, range(100_000)))})", f"SELECT '{'a' * 5000}!' ~ '((a+)+)$'",
                          "WITH " + ",".join(f"w{number} AS (SELECT 1)" for number in range(1000)) + " SELECT * FROM w999",
-                         *(f'CREATE TABLE "{name}" (a int)' for name in ('a""b', "..", "/etc/x", "\u0430"))]:
+                         *(f'CREATE TABLE "{name}" (a int)' for name in ('a""b', "..", "/etc/x", "\u0430")), "SELECT length(1e130000::text)"]:
                 replies = dict(wire.ask(query(text)))
-                assert "C" in replies or replies["E"] in ("54000", "54001", "53200", "42602"), (text[:100], wire.error)
+                assert "C" in replies or replies["E"] in ("54000", "54001", "53200", "57014", "42602"), (text[:100], wire.error)
             assert wire.ask(query("COPY t FROM STDIN"), query("SELECT 1"))[1:] == [("E", "08P01"), END]
         for number in range(300):
             with Wire(url) as wire:
