@@ -66,9 +66,9 @@ class Subscribers:
             except (OSError, Refused) as error:
                 if is_too_old(error):
                     self.history.add("too old", node=member.name, error=str(error))
-                else:
-                    # A node that is cut off says that the epoch is still to come.
-                    self.history.add("past", "fail", node=member.name, error=str(error))
+                # A node that is behind the others says that the epoch is still to come.
+                elif "still to come" not in str(error):
+                    self.history.add("past", "fail", node=member.name, **trouble(error))
 
     def finish(self) -> None:
         """Lets the writers end, and waits until each subscriber has all records."""
