@@ -21,7 +21,15 @@ package final class KeptPlan: Sendable {
             keyQuery = KeyQuery(plan, of: relation, parameter: \.parameterIndex)
         }
 
-        package func fits(_ values: [Datum]) -> Bool { fixed.allSatisfy { values[$0.key] == $0.value } }
+        /// Values are compared by their bytes, because `==` takes some texts and numbers for others.
+        package func fits(_ values: [Datum]) -> Bool {
+            fixed.allSatisfy { index, known in
+                if known.isNull || values[index].isNull { return known.isNull && values[index].isNull }
+                return ValueBytes.withRaw(of: known) { raw in
+                    ValueBytes.withRaw(of: values[index]) { raw.elementsEqual($0) }
+                }
+            }
+        }
     }
 
     package let parameters: [ColumnSchema]

@@ -44,7 +44,7 @@ STATEMENTS = {
     "SELECT percentile_disc($1::float8) WITHIN GROUP (ORDER BY id) FROM orders": [[0.5], [1]],
     "SELECT string_agg(customer, $1 ORDER BY id) FROM orders": [[","], ["-"]],
     "SELECT id FROM orders WHERE id = 1 UNION ALL SELECT $1 ORDER BY 1": [[7], [0]],
-    "SELECT * FROM (VALUES (1, $1), ($2, 'b')) AS v ORDER BY 1": [["a", 2], ["c", 0]],
+    "SELECT * FROM (VALUES (1, $1), ($2, 'b')) AS v ORDER BY 1": [["a", 2], ["c", 0], ["\u00e9", 0], ["e\u0301", 0], [None, 0]],
     "SELECT a.id FROM orders a LEFT JOIN orders b ON b.id = a.id + $1 WHERE b.id IS NULL ORDER BY 1": [[1], [3]],
     "SELECT id FROM orders o WHERE EXISTS (SELECT FROM orders WHERE customer = o.customer AND id > $1) ORDER BY 1": [[2], [3]],
     "SELECT * FROM generate_series(1, $1), unnest($2::text[]) ORDER BY 1, 2": [[2, "{a}"], [1, "{a,b}"]],
