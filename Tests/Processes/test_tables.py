@@ -208,10 +208,18 @@ def test_an_answer_larger_than_the_memory_of_queries_is_streamed_in_order(bare):
     db.close()
 
 
-def test_many_rows_of_few_texts_are_grouped_exactly(bare, db):
+def test_the_quick_ways_for_many_rows_are_exact(bare, db):
     texts = [None, "", "é", "a" * 7, "a" * 8, "a" * 9, "a" * 15, "a" * 16, "a" * 14 + "b", "a" * 15 + "b", *map(str, range(40))]
-    db.execute("CREATE TABLE t (id int PRIMARY KEY, name text)")
-    write(bare, "t", [{"id": number, "name": texts[number % 50]} for number in range(100000)])
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, name text, small int, price numeric)")
+    odd = {0: None, 50000: "-0.5", 60000: None}
+    write(bare, "t", [{"id": number, "name": texts[number % 50], "small": number % 5000, "price": odd.get(number, f"{number / 100:.2f}")}
+                      for number in range(100000)])
+    # Whole pages of rows, which are sifted where they lie.
+    for rest, expected in (("WHERE small = 77 AND id < 9000", [77, 5077]), ("WHERE id BETWEEN 70000 AND 70001", [70000, 70001]),
+                           ("WHERE price >= 999.98", [99998, 99999]), ("WHERE price < 0.02", [1, 50000]),
+                           ("ORDER BY price DESC, id LIMIT 3", [0, 60000, 99999]), ("ORDER BY small, id DESC LIMIT 2", [95000, 90000])):
+        assert sorted(number for number, in db.execute(f"SELECT id FROM t {rest}")) == sorted(expected), rest
+    assert db.execute("SELECT sum(price) FROM t").fetchone() == (Decimal(sum(range(100000)) - 110000) / 100 - Decimal("0.5"),)
     assert dict(db.execute("SELECT name, sum(id) FROM t GROUP BY name").fetchall()) == {
         text: sum(range(place, 100000, 50)) for place, text in enumerate(texts)}
 

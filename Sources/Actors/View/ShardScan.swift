@@ -3,8 +3,8 @@ internal import Glibc
 package import Log
 
 extension ViewShard {
-    /// How many slots are read before the worker checks for other work: about a millisecond.
-    private static let slotsPerPart: Int32 = 1 << 14
+    /// How many slots are read before the worker checks for other work. Their columns fit into the processor's cache.
+    private static let slotsPerPart: Int32 = 1 << 13
     /// Nanoseconds after which a part that takes longer gives the dataflow a turn.
     private static let turnLength: Int64 = 4_000_000
     /// A query whose part takes more turns leaves the worker's thread. Turns are counted instead of time, so that a

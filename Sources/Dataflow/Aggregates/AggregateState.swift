@@ -318,14 +318,18 @@ final class NumericSumState: AggregateState {
         parts.withElements { parts in
             var row: Int = first
             while row < slots.count {
-                let (slot, value): (Int, Decimal) = (Int(slots[row]), values[row])
-                guard parts[slot].scale == value.scale else { break }
-                let (sum, carry): (UInt128, Bool) = parts[slot].low.addingReportingOverflow(
-                    UInt128(bitPattern: value.mantissa))
-                parts[slot].low = sum
-                parts[slot].high &+= (carry ? 1 : 0) &- (value.mantissa < 0 ? 1 : 0)
-                parts[slot].count &+= 1
-                row &+= 1
+                let (slot, start): (Int32, Int) = (slots[row], row)
+                let scale: Int32 = parts[Int(slot)].scale
+                var (low, high): (UInt128, Int64) = (parts[Int(slot)].low, parts[Int(slot)].high)
+                // The sum stays in registers while rows have the same slot.
+                while row < slots.count, slots[row] == slot, values[row].scale == scale {
+                    let value: Int128 = values[row].mantissa
+                    let (sum, carry): (UInt128, Bool) = low.addingReportingOverflow(UInt128(bitPattern: value))
+                    (low, high, row) = (sum, high &+ (carry ? 1 : 0) &- (value < 0 ? 1 : 0), row &+ 1)
+                }
+                guard row > start else { break }
+                (parts[Int(slot)].low, parts[Int(slot)].high) = (low, high)
+                parts[Int(slot)].count &+= Int64(row &- start)
             }
             end = row
         }

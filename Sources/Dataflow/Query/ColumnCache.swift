@@ -47,7 +47,8 @@ package final class ColumnCache: Sendable {
                 guard let store: RowStore = stores[column] else { preconditionFailure("no column \(column) is kept") }
                 return store.gather(column: 0, rows)
             }
-            return sieve.narrow(RowSieve.all(Int32(places.lowerBound)..<Int32(places.upperBound)), read)
+            let range: Range<Int32> = Int32(places.lowerBound)..<Int32(places.upperBound)
+            return sieve.narrow(sieve.candidates(range) { stores[$0].map { ($0, 0) } }, read)
                 .withUnsafeBufferPointer { rows in
                     let columns: [Column] = unread.indices.map {
                         needed.contains($0) ? read($0, rows) : unread[$0].column(count: rows.count)

@@ -60,7 +60,7 @@ package final class FragmentRunner {
     /// What the rows that are still to come must be like to count.
     package func sieve(_ access: RowAccess) -> RowSieve {
         guard fragment.isAnalyzed != true else { return RowSieve() }
-        var sieve: RowSieve = RowSieve(access.ranges, types: nodes[0].types)
+        var sieve: RowSieve = access.sieve
         sieve.last = zip(access.order, firstRows.last).map { ($0, $1.value) }
         return sieve
     }

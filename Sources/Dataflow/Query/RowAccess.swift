@@ -15,6 +15,8 @@ package struct RowAccess: Sendable {
     package let order: [SortKey]
     /// How many rows of that order count.
     package let limit: Int?
+    /// Of the ranges alone.
+    let sieve: RowSieve
     package private(set) var path: Path = .all
 
     /// The most keys that are looked up one by one.
@@ -34,6 +36,7 @@ package struct RowAccess: Sendable {
             finder.limit(column, to: wanted[0])
         }
         (ranges, limit) = (finder.ranges, fragment.top?.limit)
+        sieve = RowSieve(finder.ranges, types: fragment.nodes[0].types)
         order = finder.sources(of: fragment.top?.orderBy ?? [])
         if finder.isEmpty || limit == 0 {
             path = .nothing

@@ -22,6 +22,18 @@ package struct RowSieve: Sendable {
         }
     }
 
+    /// A first choice among neighbouring rows, by one column. `place` says where a column is kept.
+    func candidates(_ rows: Range<Int32>, _ place: (Int) -> (store: RowStore, column: Int)?) -> [Int32] {
+        var found: [Int32]?
+        if let (key, value) = last.first, !value.isNull(0), let (store, column) = place(key.column) {
+            found = store.rows(
+                rows, column: column, from: key.descending ? value : nil, through: key.descending ? nil : value)
+        } else if let (index, range) = ranges.first, let (store, column) = place(index) {
+            found = store.rows(rows, column: column, from: range.low?.value, through: range.high?.value)
+        }
+        return found ?? Self.all(rows)
+    }
+
     /// Those of the rows that may count. `read` gives a column of some rows.
     package func narrow(_ rows: [Int32], _ read: (Int, UnsafeBufferPointer<Int32>) -> Column) -> [Int32] {
         var rows: [Int32] = rows

@@ -339,6 +339,70 @@ package final class RowStore {
         }
     }
 
+    /// Those of some neighbouring rows whose values may lie between two values, given as columns of one row. It looks at
+    /// the values where they lie. nil if it cannot do that for this type.
+    func rows(_ range: Range<Int32>, column index: Int, from low: Column?, through high: Column?) -> [Int32]? {
+        let (values, valid) = (columns[index].values, columns[index].mayHaveNulls ? columns[index].valid : nil)
+        func ends<Value: FixedWidthValue>(_ number: (Value) -> Int64) -> (low: Int64, high: Int64) {
+            (
+                low?.withValues(as: Value.self) { number($0[0]) } ?? .min,
+                high?.withValues(as: Value.self) { number($0[0]) } ?? .max
+            )
+        }
+        switch columns[index].type.storage {
+        case .int32:
+            let (from, through): (Int64, Int64) = ends { (value: Int32) in Int64(value) }
+            let (least, most): (Int32, Int32) = (Int32(clamping: from), Int32(clamping: through))
+            return Self.select(range, values, valid) { (value: Int32) in
+                (value < least ? 0 : 1) & (value > most ? 0 : 1)
+            }
+        case .int64:
+            let (least, most): (Int64, Int64) = ends { (value: Int64) in value }
+            let width: UInt64 = UInt64(bitPattern: most &- least)
+            return Self.select(range, values, valid) { (value: Int64) in
+                UInt64(bitPattern: value &- least) <= width ? 1 : 0
+            }
+        case .decimal where columns[index].isShort:
+            let bounds: [Decimal] = [low, high].compactMap { $0?.withValues(as: Decimal.self) { $0[0] } }
+            guard let scale: Int32 = bounds.first?.scale,
+                bounds.allSatisfy({ $0.isNarrow && $0.scale == scale && Int64(exactly: $0.mantissa) != nil })
+            else { return nil }
+            let (least, most): (Int64, Int64) = ends { (value: Decimal) in Int64(value.mantissa) }
+            let (width, own): (UInt64, Int64) = (UInt64(bitPattern: most &- least), Int64(scale))
+            // The bits of a ShortDecimal. One with another scale may be anywhere.
+            return Self.select(range, values, valid) { (bits: Int64) in
+                (UInt64(bitPattern: bits >> 8 &- least) <= width ? 1 : 0) | (bits & 0x3F != own ? 1 : 0)
+            }
+        default: return nil
+        }
+    }
+
+    /// The rows that are NULL, or for whose value `isKept` gives 1.
+    @inline(__always)
+    private static func select<Value: BitwiseCopyable>(
+        _ range: Range<Int32>, _ memory: UnsafeMutableRawPointer, _ valid: UnsafeMutablePointer<UInt8>?,
+        _ isKept: (Value) -> UInt32
+    ) -> [Int32] {
+        let values: UnsafeMutablePointer<Value> = memory.assumingMemoryBound(to: Value.self)
+        return [Int32](unsafeUninitializedCapacity: range.count) { kept, total in
+            var (count, start): (Int, Int) = (0, Int(range.lowerBound))
+            while start < Int(range.upperBound) {
+                let end: Int = min(start &+ 128, Int(range.upperBound))
+                defer { start = end }
+                // Most blocks have no such row, and a loop without a store is much quicker.
+                var found: UInt32 = 0
+                for row in start..<end { found |= isKept(values[row]) }
+                if let valid { for row in start..<end { found |= UInt32(valid[row] ^ 1) } }
+                guard found != 0 else { continue }
+                for row in start..<end {
+                    kept[count] = Int32(truncatingIfNeeded: row)
+                    count &+= Int(isKept(values[row]) | UInt32((valid?[row] ?? 1) ^ 1))
+                }
+            }
+            total = count
+        }
+    }
+
     package func isNull(column index: Int, row number: Int32) -> Bool { columns[index].isNull(number) }
 
     /// A timestamp of a row; for NULL the largest one, which never expires.

@@ -129,7 +129,7 @@ package final class TableRows: ShardRows {
             start = range.upperBound
             let seen: [Int32] =
                 pages[number].rows == Delta.rowsMax && pages[number].changed <= epoch
-                ? RowSieve.all(range) : KeyTable.select(range) { lives[Int($0)].covers(epoch) }
+                ? sieve.candidates(range) { (store, $0) } : KeyTable.select(range) { lives[Int($0)].covers(epoch) }
             found += batches(sieve.narrow(seen) { store.gather(column: $0, $1) }, needed)
         }
         return found
