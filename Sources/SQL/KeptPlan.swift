@@ -41,6 +41,18 @@ package final class KeptPlan: Sendable {
         (self.parameters, self.columns) = (parameters, columns)
     }
 
+    package var keyQuery: KeyQuery? { kept.withLock { $0?.keyQuery } }
+
+    /// nil unless the plan is a look-up, also with these values.
+    package func keyQuery(for values: [Datum]) -> (query: KeyQuery, generation: Int)? {
+        kept.withLock { entry in
+            guard let query: KeyQuery = entry?.keyQuery, let generation: Int = entry?.generation,
+                entry?.fits(values) == true
+            else { return nil }
+            return (query, generation)
+        }
+    }
+
     package var entry: Entry? {
         get { kept.withLock { $0 } }
         set { kept.withLock { $0 = newValue } }

@@ -165,6 +165,17 @@ def test_look_ups_see_every_write_while_others_write(db, bare):
         db.execute("SELECT n FROM v WHERE a = %s", [1], prepare=True)
 
 
+def test_repeated_look_ups_answer_as_in_postgresql(db, postgres):
+    """From the second time on, the connection answers at once."""
+    with beside(db, postgres) as pair:
+        pair.run("CREATE TABLE t (id int PRIMARY KEY, at timestamptz, v text); INSERT INTO t VALUES (1, '2026-01-01', 'a'), (2, NULL, repeat('b', 300000))")
+        pair.ask("find", lambda connection: described(connection, b"find", "SELECT * FROM t WHERE id = $1"))
+        for step in ["SELECT", "SET TimeZone = 'Asia/Tokyo'", "BEGIN", "DELETE FROM t WHERE id = 1", "SELECT 1 / 0", "ROLLBACK", "DEALLOCATE find"]:
+            pair.run(step)
+            for values in [[1], [1], [2], [3], [None], [1]] * 3 + [["x"], [1, 2]] * (step == "SELECT"):
+                pair.ask((step, values), lambda connection, values=values: (executed(connection, b"find", values), connection.transaction_status))
+
+
 def test_look_ups_find_rows_of_other_nodes(cluster):
     first, second = cluster.start(2)
     with connect(first) as writer, connect(second, prepare_threshold=0) as reader:

@@ -29,11 +29,22 @@ package final class LookUpTicket: Sendable {
 
     fileprivate var isValid: Bool { MonotonicClock.nanoseconds < end }
 
+    /// The rows with this key, if they are on this node and their worker has nothing to do.
+    package func rowsAtOnce(_ values: [Datum]) -> [Delta]? {
+        let (columns, worker): ([Column], Int) = place(of: values)
+        guard let found: [Delta] = shards[worker]?.findAtOnce(asOf: epoch, key: columns), isValid else { return nil }
+        return LookUp.rows(found, where: key, are: columns)
+    }
+
+    private func place(of values: [Datum]) -> (key: [Column], worker: Int) {
+        let columns: [Column] = zip(values, types).map { Column.repeating($0, type: $1, count: 1) }
+        return (columns, Int(serving.group.placement.owners[ViewPlaces.vnode(route.map { columns[$0] })]))
+    }
+
     /// The rows with this key. nil if they cannot be read.
     fileprivate func rows(_ values: [Datum]) async -> [Delta]? {
-        let columns: [Column] = zip(values, types).map { Column.repeating($0, type: $1, count: 1) }
+        let (columns, worker): ([Column], Int) = place(of: values)
         let placement: Placement = serving.group.placement
-        let worker: Int = Int(placement.owners[ViewPlaces.vnode(route.map { columns[$0] })])
         let found: [Delta]?
         if let shard: ViewShard = shards[worker] {
             found = await shard.find(asOf: epoch, key: columns)
@@ -70,6 +81,11 @@ extension Coordinator {
     package nonisolated func currentCatalog() async -> Catalog {
         if let catalog: Catalog = served.tickets.current?.catalog { return catalog }
         return await served.renewTickets().catalog
+    }
+
+    /// nil unless one was given out a moment ago.
+    package nonisolated func knownTicket(for relation: RelationID) -> LookUpTicket? {
+        served.tickets.state.withLock { $0.tickets[relation] ?? nil }.flatMap { $0.isValid ? $0 : nil }
     }
 
     /// nil if there is anything to wait for or to explain. Then ask by a query.

@@ -1,5 +1,5 @@
 /// A prepared query that shows columns of the row with a key, and does nothing else. It needs no dataflow.
-package struct KeyQuery: Sendable {
+package final class KeyQuery: Sendable {
     /// Where a part of the key comes from.
     private enum Source {
         case literal(Datum)
@@ -31,17 +31,20 @@ package struct KeyQuery: Sendable {
             case .filter(let condition):
                 let all: [Expression] = if case .and(let parts) = condition { parts } else { [condition] }
                 for part in all {
-                    guard let (column, source) = Self.equality(part, parameter),
+                    guard let (column, source) = KeyQuery.equality(part, parameter),
                         sources.updateValue(source, forKey: origins[column]) == nil
                     else { return nil }
                 }
             default: return nil
             }
         }
-        key = relation.key.compactMap { column in sources[column].map { ($0, scan.types[column]) } }
+        let key: [(source: Source, type: DataType)] = relation.key.compactMap { column in
+            sources[column].map { ($0, scan.types[column]) }
+        }
         guard key.count == relation.key.count, sources.count == key.count,
             !key.contains(where: \.type.hasSeveralEncodings)
         else { return nil }
+        self.key = key
         (self.relation, columns, types, shown) = (
             relation.id, plan.columns, scan.types, Array(origins.prefix(plan.columns.count))
         )

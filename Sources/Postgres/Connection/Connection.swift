@@ -60,7 +60,7 @@ actor Connection {
             self?.assumeIsolated { $0.conversation?.close(scope: scope, isCommitted: isCommitted) }
         }
         conversation = talk
-        await talk.greet(pid: pid, secret: secret)
+        talk.greet(pid: pid, secret: secret)
         await withCheckedContinuation { continuation in
             finished = continuation
             link.whenWoken = { self.work() }
@@ -77,6 +77,7 @@ actor Connection {
         hasNews = worker != nil
         guard worker == nil else { return }
         guard link.ending == nil else { return exchange(&finished, with: nil)?.resume() ?? () }
+        if conversation?.lookUpAtOnce() == true { return }
         worker = Task {
             await conversation?.serve()
             worker = nil

@@ -44,7 +44,7 @@ extension Conversation {
         link.out.signal(.parseComplete)
     }
 
-    private func description(of statement: PreparedStatement) -> Described {
+    func description(of statement: PreparedStatement) -> Described {
         if let known: Described = described[ObjectIdentifier(statement)] { return known }
         if described.count >= Self.describedMax { described = [:] }
         let made: Described = Described(statement)
@@ -93,7 +93,7 @@ extension Conversation {
         link.out.signal(.bindComplete)
     }
 
-    private func arguments(_ message: FrontendMessage.Bind, _ types: [WireType]) throws(SessionError) -> [Datum] {
+    func arguments(_ message: FrontendMessage.Bind, _ types: [WireType]) throws(SessionError) -> [Datum] {
         var arguments: [Datum] = []
         arguments.reserveCapacity(types.count)
         for (index, type) in types.enumerated() {

@@ -10,12 +10,12 @@ final class Conversation {
     let link: Link
     let session: SQLSession
     let memory: MemoryBudget
-    private let open: OpenSession
+    let open: OpenSession
     private let entry: Entry
     /// Whether a message is being handled. Only then does a cancel count.
     private(set) var isBusy: Bool = false
     /// After an error, the extended protocol skips all until Sync.
-    private var isSkipping: Bool = false
+    private(set) var isSkipping: Bool = false
     /// Ends a connection that is idle for longer than its settings allow.
     private var idleTimer: Scheduled<Void>?
     /// Whoever has made the first user of an open node may finish that work.
@@ -43,10 +43,10 @@ final class Conversation {
 
     deinit { idleTimer?.cancel() }
 
-    func greet(pid: Int32, secret: Int32) async {
-        await reportSettings()
+    func greet(pid: Int32, secret: Int32) {
+        reportSettings()
         link.out.backendKey(pid: pid, secret: secret)
-        await ready()
+        ready()
     }
 
     /// Handles the messages that have come, until this task is cancelled.
@@ -93,12 +93,13 @@ final class Conversation {
             isSkipping = !isOwedReady
             if isSkipping { link.flush() }
         }
-        if isOwedReady { await ready() }
+        if isOwedReady { ready() }
     }
 
-    private func ready() async {
-        await reportSettings()
-        let (status, limit): (TransactionStatus, Duration?) = await session.rest()
+    func ready() {
+        exchange(&idleTimer, with: nil)?.cancel()
+        reportSettings()
+        let (status, limit): (TransactionStatus, Duration?) = session.assumeIsolated { $0.rest() }
         if status == .idle { unnamedPortal = nil }
         link.out.ready(status)
         link.flush()
@@ -110,8 +111,8 @@ final class Conversation {
             after: limit, SessionError(.execution, code, "terminating connection due to \(name) timeout"))
     }
 
-    private func reportSettings() async {
-        for (name, value) in await session.reportedSettings() {
+    private func reportSettings() {
+        for (name, value) in session.assumeIsolated({ $0.reportedSettings() }) {
             link.out.parameterStatus(name, value)
             if name == "application_name" { open.name(application: value) }
         }

@@ -28,6 +28,9 @@ package struct MessageDecoder {
 
     package var heldBytes: Int { buffer.readableBytes }
 
+    /// The type of the message that begins next, if one does.
+    var nextType: UInt8? { passing == 0 ? buffer.getInteger(at: buffer.readerIndex) : nil }
+
     package mutating func append(_ bytes: ByteBuffer) {
         if buffer.readableBytes == 0 {
             buffer = bytes

@@ -24,6 +24,14 @@ package struct Caller: Sendable {
         return rights
     }
 
+    /// Whether ``rights()`` would give these again. It does not wait.
+    func stillHas(_ known: Rights?) -> Bool {
+        switch client.identity {
+        case .node, .anyone, .keeper: true
+        default: known.map { $0.policy === coordinator.currentPolicy && WallClock.microseconds < $0.expires } ?? false
+        }
+    }
+
     /// `action` names the attempt in the audit log.
     package func require(
         _ demands: [Demand], _ rights: Rights?, in catalog: Catalog? = nil, for action: @autoclosure () -> String
