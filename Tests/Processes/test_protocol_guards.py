@@ -13,7 +13,24 @@ import pytest
 from postgres_client import address, connect
 from secure import Certificate, patient, write_private
 from support import until
-from wire import COPY_DONE, GSS_REQUEST, SYNC, TERMINATE, TLS_REQUEST, Wire, bind, cancel, close, describe, execute, message, parse, query, shorts, start_up
+from wire import (
+    COPY_DONE,
+    GSS_REQUEST,
+    SYNC,
+    TERMINATE,
+    TLS_REQUEST,
+    Wire,
+    bind,
+    cancel,
+    close,
+    describe,
+    execute,
+    message,
+    parse,
+    query,
+    shorts,
+    start_up,
+)
 
 pytestmark = pytest.mark.seconds(20)
 END = ("", None)

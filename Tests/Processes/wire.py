@@ -7,6 +7,7 @@ import socket
 import ssl
 import struct
 from collections.abc import Sequence
+from typing import Self
 from urllib.parse import urlsplit
 
 from support import PATIENCE_SECONDS
@@ -91,7 +92,7 @@ class Wire:
         # The whole of the last error.
         self.error = ""
 
-    def __enter__(self) -> "Wire":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
