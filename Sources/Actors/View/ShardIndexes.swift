@@ -37,12 +37,16 @@ extension ViewShard {
         indexing.whenReleased()
     }
 
+    /// A query waits for an index that lacks no more. Otherwise it is quicker to read all rows.
+    private static let awaitedSlots: Int = 1 << 17
+
     /// The rows that an index names: see ``IndexScan/slots(of:first:)`` and ``ShardRows/rows(asOf:indexed:needed:)``.
     /// nil if the query must read all rows.
     func rows(
         asOf epoch: Epoch, _ scan: IndexScan, first count: Int, needed: Set<Int>?
     ) async -> (found: [Delta], others: [Delta], isAll: Bool)? {
-        while indexing.hasRoom, keeps(epoch), !Task.isCancelled {
+        while indexing.hasRoom, keeps(epoch), !Task.isCancelled, source.slotsMissing(in: scan.keys) <= Self.awaitedSlots
+        {
             guard let index: RowIndex = source.index(scan.keys) else {
                 await Task.yield()
                 continue
