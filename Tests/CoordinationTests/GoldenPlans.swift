@@ -88,6 +88,8 @@ enum GoldenPlans {
             .init(
                 leftKeys: [0], rightKeys: [0], leftTime: 1, rightTime: 1, comparison: .atOrAfter, isOuter: true,
                 waits: true)),
+        .records(table: "t"),
+        .versions(.init(key: [0], newestBy: 1, time: .init(column: 2, lateness: 3, skew: 4), width: 5)),
         .watermark(tables: ["t"]), .gate(.init(kind: .closes, moments: [.init(column: 1, offset: 5)])),
     ]
 
@@ -179,7 +181,7 @@ enum GoldenPlans {
     /// fails before it has a sample.
     private enum Name: String, CaseIterable {
         case source, scan, values, filter, project, unionAll, upsert, join, aggregate, topN, expand, session, over,
-            temporal, asOf, watermark, gate, exchange, broadcast, repeated, view, sink
+            temporal, asOf, records, versions, watermark, gate, exchange, broadcast, repeated, view, sink
         case table, materializedView, inlinedView, sinkRelation
         case numericModifier, length, fraction, fields
         case column, literal, call, and, or, not, isNull, branches, coalesce
@@ -206,6 +208,8 @@ enum GoldenPlans {
                 case .over: .over
                 case .temporal: .temporal
                 case .asOf: .asOf
+                case .records: .records
+                case .versions: .versions
                 case .watermark: .watermark
                 case .gate: .gate
                 case .exchange: .exchange

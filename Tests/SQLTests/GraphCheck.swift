@@ -114,6 +114,10 @@ struct GraphCheck {
             expect(input + inputs[1])
             expectColumns(join.leftKeys + [join.leftTime], of: input)
             expectColumns(join.rightKeys + [join.rightTime] + join.tieBy.map(\.column), of: inputs[1])
+        case .records: expect(input + [.bigint])
+        case .versions(let versions):
+            expect(input.dropLast() + [input[versions.time.column], .boolean])
+            expectColumns(versions.key, of: input)
         case .watermark(let tables): expect(tables.map { _ in .bigint })
         case .gate(let gate):
             expect(input)

@@ -29,6 +29,7 @@ final class StoredFeed: SourceFeed {
 
         func decode(_ records: RawRecords, into worker: Worker) {
             decoder.needs = worker.needs(of: table.node)
+            decoder.addsWatermarks = !decoder.schema.primaryKey.isEmpty && worker.readsRecords(of: table.node)
             let batch = decoder.decode(records)
             counters.read += Int64(batch.read)
             counters.applied += Int64(batch.applied)
@@ -36,7 +37,9 @@ final class StoredFeed: SourceFeed {
             counters.skewed += Int64(batch.skewed)
             counters.malformed += Int64(batch.malformed)
             counters.skipped += Int64(batch.skipped)
-            if let parts = batch.parts {
+            if decoder.addsWatermarks {
+                for part in batch.parts ?? [batch.rows] { worker.push(records: part, source: table.node) }
+            } else if let parts = batch.parts {
                 for part in parts { worker.push(part, source: table.node) }
             } else if decoder.needs == nil {
                 worker.push(batch.rows, source: table.node)

@@ -51,6 +51,24 @@ private struct IdleClock {
     }
 }
 
+/// Lets the quiet partitions of a table follow the others, if their records name no origins.
+///
+/// A sender does not choose these partitions, and a few requests or keys leave some of them empty.
+private struct QuietPartitions {
+    /// Each partition's watermark at the last look, and for how many looks its own records have not moved it.
+    private var seen: [(watermark: Int64, looks: Int64)] = []
+
+    /// - Parameter patience: after so many looks, a partition is quiet.
+    /// - Returns: the time that all others have reached, and the partitions that are behind it.
+    mutating func look(at watermarks: [Int64], patience: Int64) -> (time: Int64, partitions: [Int]) {
+        if seen.count != watermarks.count { seen = watermarks.map { _ in (.min, 0) } }
+        seen = zip(seen, watermarks).map { $1 > $0.watermark ? ($1, 0) : ($0.watermark, $0.looks + 1) }
+        let time: Int64 = seen.filter { $0.looks < patience }.map(\.watermark).min() ?? watermarks.max() ?? .min
+        for partition in seen.indices { seen[partition].watermark = max(seen[partition].watermark, time) }
+        return (time, watermarks.indices.filter { watermarks[$0] < time })
+    }
+}
+
 /// Appends the floors that are due, on the node that drives the epochs.
 @NodeActor final class Floors {
     private let context: NodeContext
@@ -59,6 +77,7 @@ private struct IdleClock {
     private let appends: Appends
     /// For each table, also its last floor. That stays due until the workers have read it.
     private var known: [RelationID: (clock: IdleClock, appended: Floor?)] = [:]
+    private var quiet: [RelationID: QuietPartitions] = [:]
 
     private static let interval: Duration = .seconds(1)
 
@@ -75,7 +94,12 @@ private struct IdleClock {
                 return
             }
             known = known.filter { control.state.catalog[$0.key] != nil }
+            var watched: Set<RelationID> = []
+            for node in control.state.nodes { if case .watermark(let ids) = node.kind { watched.formUnion(ids) } }
+            quiet = quiet.filter { watched.contains($0.key) }
             for topic in control.state.orderedTopics where topic.plan.origin.isStored {
+                // That can make records late. So it is only done where a view waits for it.
+                for table in topic.tables where watched.contains(table.schema.id) { await level(table.schema, topic) }
                 // Tables with the same column share their floors, so the one that is furthest behind chooses.
                 let tables: [TableSchema] = topic.tables.map(\.schema).filter { $0.lateTime != nil }
                 for same in Dictionary(grouping: tables, by: RecordMark.column).values { await raise(same, topic) }
@@ -96,13 +120,33 @@ private struct IdleClock {
             passesIdle || floor != known[id]?.appended
         else { return }
         let mark: RecordMark = .floor(column: RecordMark.column(of: tables[0]), time: floor.time)
+        if await append(mark, to: floor.partitions, of: topic) { known[id]?.appended = floor }
+    }
+
+    private func level(_ table: TableSchema, _ topic: ControlState.Topic) async {
+        let progress: EpochProgress = generation.progress
+        let read: [Origins] = topic.partitions.map { progress.reports[table.id, $0]?.times ?? Origins() }
+        guard progress.isCaughtUp, table.rules >= ReadingRules.origins, !read.contains(where: \.hasMarks) else {
+            return quiet[table.id] = nil
+        }
+        // There is a look each second.
+        let patience: Int64 = table.options["idle_timeout"] == nil ? 1 : max(1, table.idleTimeout / 1_000_000)
+        let (time, behind): (Int64, [Int]) = quiet[table.id, default: QuietPartitions()].look(
+            at: read.map { $0.watermark ?? .min }, patience: patience)
+        guard !behind.isEmpty else { return }
+        _ = await append(.reach(column: RecordMark.column(of: table), time: time), to: behind, of: topic)
+    }
+
+    /// Returns whether it was appended.
+    private func append(_ mark: RecordMark, to partitions: [Int], of topic: ControlState.Topic) async -> Bool {
         do throws(CoordinationError) {
-            try await appends.append(mark, to: floor.partitions.map { TopicPartition(topic.plan.name, $0) })
-            known[id]?.appended = floor
+            try await appends.append(mark, to: partitions.map { TopicPartition(topic.plan.name, $0) })
+            return true
         } catch {
             // The watermark only waits. Whatever is wrong with the log shows elsewhere.
             context.logger.debug(
                 "a floor was not appended", metadata: ["topic": "\(topic.plan.name)", "error": "\(error)"])
+            return false
         }
     }
 }

@@ -46,6 +46,8 @@ extension ControlState {
     /// The same for operators, whose inputs are in `catalog`.
     func cutTable(neededBy nodes: [GraphNode], _ catalog: Catalog) -> RelationID? {
         guard orderedTopics.contains(where: { !$0.trimmed.isEmpty }) else { return nil }
+        // A snapshot has the rows of an upsert table, but not its versions.
+        for node in nodes { if case .records(let table) = node.kind, isCut(table) { return table } }
         let tables = EpochDriver.Inputs(of: nodes, catalog).tables
         let keyed = cutUpsertTables(among: tables)
         if !keyed.isEmpty, snapshots(withRowsOf: keyed).isEmpty { return keyed.min() }
@@ -76,7 +78,8 @@ extension ControlState {
     func cutReason(_ table: RelationID) -> String {
         let remedy =
             cutUpsertTables(among: [table]).isEmpty
-            ? "drop the view and create it again" : "no snapshot has its rows, so create another table over its topic"
+            ? "drop the view and create it again"
+            : "no snapshot has its \(snapshots(withRowsOf: [table]).isEmpty ? "rows" : "versions"), so create another table over its topic"
         return
             "the first records of \"\(catalog.name(of: table))\" were deleted; \(remedy): it begins with the records that are left"
     }

@@ -45,7 +45,7 @@ struct RowPlaces {
     private func output(_ kind: OperatorKind, _ inputs: [Output], leftWidth: Int) -> Output {
         var output = inputs.first ?? Output(isAppendOnly: true)
         switch kind {
-        case .source, .scan, .values, .filter, .expand, .view, .sink, .watermark: return output
+        case .source, .scan, .values, .filter, .expand, .view, .sink, .watermark, .records: return output
         case .project(let expressions):
             var places: [Int: Int] = [:]
             for (place, expression) in expressions.enumerated() {
@@ -66,6 +66,7 @@ struct RowPlaces {
             if temporal.bounds.contains(where: { $0.kind == .before || $0.kind == .until }) {
                 output.isAppendOnly = false
             }
+        case .versions: output.isAppendOnly = true
         case .asOf(let join): output.isAppendOnly = output.isAppendOnly && join.waits
         case .gate(let gate): output.isAppendOnly = gate.kind == .closes || gate.kind == .waits && output.isAppendOnly
         case .exchange(let key, _): (output.lists, output.isEverywhere) = ([key], false)

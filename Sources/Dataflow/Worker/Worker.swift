@@ -193,6 +193,8 @@ package final class Worker {
         case .asOf(let join):
             guard inputs.count == 2 else { throw GraphError("a join has two inputs, not \(inputs.count)") }
             return try AsOfOperator(join, left: inputs[0], right: inputs[1])
+        case .records: return RecordsOperator()
+        case .versions(let versions): return VersionsOperator(versions, types: spec.types.dropLast(2))
         case .watermark(let tables): return WatermarkOperator(tables)
         case .gate(let gate): return TemporalOperator(gate, types: inputs.first ?? [])
         case .view, .sink: preconditionFailure("outlets are made when they are installed")

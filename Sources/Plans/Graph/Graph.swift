@@ -70,6 +70,11 @@ package enum OperatorKind: Hashable, Sendable, Codable {
     /// Rows that are visible at the time of the clock.
     case temporal(Temporal)
     case asOf(AsOf)
+    /// The rows of its input, which is the source of an upsert table, with a last bigint: the watermark of the record's
+    /// partition just before it.
+    case records(table: RelationID)
+    /// The versions that ``records(table:)`` make of their keys.
+    case versions(Versions)
     /// In every epoch, how far the worker has read these tables: a row with a bigint for each. Only for a gate.
     case watermark(tables: [RelationID])
     /// Rows that are visible at the watermark of some tables.

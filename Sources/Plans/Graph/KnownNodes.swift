@@ -34,7 +34,7 @@ package struct KnownNodes: Sendable {
         let inputs = node.inputs.compactMap { shareable[$0] }
         var isShareable = inputs.contains(true)
         switch node.kind {
-        case .view, .sink, .scan, .watermark: return
+        case .view, .sink, .scan, .watermark, .records: return
         case .aggregate, .join, .topN, .session, .over, .temporal, .asOf: isShareable = true
         default: break
         }

@@ -25,6 +25,8 @@ extension OperatorKind {
         case .over: "over"
         case .temporal: "temporal filter"
         case .asOf: "asof join"
+        case .records: "records"
+        case .versions: "versions"
         case .watermark: "watermark"
         case .gate: "gate"
         case .exchange: "exchange"

@@ -39,6 +39,22 @@ extension OperatorKind {
         }
     }
 
+    /// Makes a version of each record of an upsert table, and of each row that a record deletes.
+    ///
+    /// Output: the source's columns, the time from which the version counts, and a boolean that is false for a deletion.
+    /// That time is never more than the lateness behind the watermark, and no row is taken back.
+    package struct Versions: Hashable, Sendable, Codable {
+        package var key: [Int]
+        package var newestBy: Int?
+        package var time: TableSchema.EventTime
+        /// The number of the table's declared columns.
+        package var width: Int
+
+        package init(key: [Int], newestBy: Int?, time: TableSchema.EventTime, width: Int) {
+            (self.key, self.newestBy, self.time, self.width) = (key, newestBy, time, width)
+        }
+    }
+
     /// A filter by the least watermark of some tables, as it is at the epoch's frontier.
     ///
     /// Input 0 has the rows. Input 1 has the rows of a ``OperatorKind/watermark(tables:)`` of all workers. A row's

@@ -2,7 +2,7 @@
 ///
 /// A record is judged by the highest time of its origin, or by the floor if that is higher. So the floor is the
 /// partition's watermark. It follows the least of the origins that were announced, and the marks that name a floor.
-/// Until the first mark, all records are of the unnamed origin, and its highest time is the watermark.
+/// Until the first such mark, all records are of the unnamed origin, and its highest time is the watermark.
 ///
 /// No verdict depends on where batches begin and end. `Int64.min` stands for no time.
 package struct Origins: Hashable, Sendable {
@@ -87,6 +87,10 @@ package struct Origins: Hashable, Sendable {
     }
 
     package mutating func apply(_ mark: RecordMark) {
+        if case .reach(_, let time) = mark {
+            if !hasMarks { current.highest = max(current.highest, time) }
+            return
+        }
         if !hasMarks { (hasMarks, floor) = (true, current.highest) }
         switch mark {
         case .from(let origin): turn(to: origin, isRun: true)
@@ -110,7 +114,7 @@ package struct Origins: Hashable, Sendable {
         case .floor(_, let time):
             (floor, recent) = (max(floor, time), nil)
             entries.removeAll { [floor] in !$0.isAnnounced && $0.highest <= floor }
-        case .truncate: break
+        case .reach, .truncate: break
         }
     }
 

@@ -33,6 +33,8 @@ package enum RecordMark: Equatable, Sendable {
     case end(Origin)
     /// The watermark goes on to this time. It is for the tables whose event time is in a column with this name.
     case floor(column: UInt64, time: Int64)
+    /// As if a record of this time had come. It is for the same tables, in a partition whose records name no origins.
+    case reach(column: UInt64, time: Int64)
     /// The rows that came from this partition go.
     case truncate
 
@@ -62,6 +64,7 @@ package enum RecordMark: Equatable, Sendable {
             case .idle(let origin): add("i", origin.id)
             case .end(let origin): add("e", origin.id)
             case .floor(let column, let time): add("l", column, UInt64(bitPattern: time))
+            case .reach(let column, let time): add("r", column, UInt64(bitPattern: time))
             case .truncate: add("t")
             }
         }
@@ -79,6 +82,7 @@ package enum RecordMark: Equatable, Sendable {
             case .idle(let origin): words.append("idle \(origin.id)")
             case .end(let origin): words.append("end \(origin.id)")
             case .floor(_, let time): words.append("floor \(time)")
+            case .reach(_, let time): words.append("reach \(time)")
             case .truncate: words.append("truncate")
             }
         }
@@ -104,6 +108,8 @@ package enum RecordMark: Equatable, Sendable {
                 case "e": number().map { .end(Origin(id: $0)) }
                 case "l":
                     number().flatMap { column in number().map { .floor(column: column, time: Int64(bitPattern: $0)) } }
+                case "r":
+                    number().flatMap { column in number().map { .reach(column: column, time: Int64(bitPattern: $0)) } }
                 case "t": .truncate
                 default: nil
                 }

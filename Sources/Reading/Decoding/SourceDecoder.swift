@@ -42,6 +42,11 @@ package final class SourceDecoder {
     /// False for a reader that begins in the middle of a partition. It must know the late records by other means.
     package var judgesLateness: Bool = true
 
+    /// Whether rows get a last column for ``OperatorKind/records(table:)``.
+    package var addsWatermarks: Bool = false
+    /// Its values for the rows from the parser, and for the records with marks by their numbers.
+    private var watermarks: (rows: [Int64], marks: [Int: Int64]) = ([], [:])
+
     /// Whether ordinary records take the quick way. Tests compare the two ways.
     package var isQuick: Bool = true
     /// How many records have taken it.
@@ -147,8 +152,10 @@ package final class SourceDecoder {
         var columns = parser.finish()
         let parsed = numbers.count
         let malformed = records.count - markCount - parsed
+        if addsWatermarks { watermarks = (Array(repeating: .min, count: parsed), [:]) }
         let kept = judge(columns, records, dead)
         addMetadata(records, &columns)
+        if addsWatermarks { columns.append(Column.bigints(watermarks.rows)) }
         var rows = Delta(columns: columns, count: parsed)
         if hasTombstones || !keeping.isEmpty {
             rows.weights = Column(type: .bigint, count: parsed) { (out: UnsafeMutableBufferPointer<Int64>) in
@@ -183,6 +190,7 @@ package final class SourceDecoder {
             var columns: [Column] = schema.columns.map { Column(nulls: 1, of: $0.type) }
             numbers = [Int32(index)]
             addMetadata(records, &columns)
+            if addsWatermarks { columns.append(Column.bigints([watermarks.marks[index] ?? .min])) }
             var truncation: Delta = Delta(columns: columns, count: 1)
             truncation.weights = Column(type: .bigint, count: 1) { (out: UnsafeMutableBufferPointer<Int64>) in
                 out[0] = UpsertWeight.truncation
@@ -206,7 +214,7 @@ package final class SourceDecoder {
             total &+= Int(max(records.lengths.load(fromByteOffset: index &* 8 &+ 4, as: Int32.self), 0))
         }
         total += keyBytes
-        guard readsMarks, schema.lateTime != nil else { return total }
+        guard readsMarks, schema.eventTime != nil else { return total }
         var (index, position): (Int, Int) = (0, 0)
         while keyBytes > 0 {
             let length: Int = Int(max(records.lengths.load(fromByteOffset: index &* 8, as: Int32.self), 0))
@@ -248,6 +256,7 @@ package final class SourceDecoder {
         }
         for mark in marks {
             judgeRecords(below: mark.records.lowerBound, areMarked: false)
+            if addsWatermarks { watermarks.marks[mark.records.lowerBound] = origins.highest }
             RecordMark.forEach(in: mark.key) { apply($0, records.appendTime) }
             origins.settle()
             judgeRecords(below: mark.records.upperBound, areMarked: true)
@@ -259,7 +268,11 @@ package final class SourceDecoder {
 
     private func apply(_ mark: RecordMark, _ appendTime: Int64) {
         switch mark {
+        case .reach(let column, let time):
+            guard column == RecordMark.column(of: schema) else { break }
+            origins.apply(.reach(column: column, time: min(time, schema.highestTimeMax(at: appendTime))))
         case .truncate: break
+        case _ where !schema.primaryKey.isEmpty: break
         case .floor(let column, let time):
             guard column == RecordMark.column(of: schema) else { break }
             origins.apply(.floor(column: column, time: min(time, schema.highestTimeMax(at: appendTime))))
@@ -281,8 +294,10 @@ package final class SourceDecoder {
         let seenMax: Int64 = schema.highestTimeMax(at: records.appendTime)
         var highest: Int64 = origins.highest
         var least: Int64?
+        let addsWatermarks: Bool = addsWatermarks
         times.withValues(as: Int64.self) { values in
             for row in rows {
+                if addsWatermarks { watermarks.rows[row] = highest }
                 if tombstones[row] { continue }
                 if times.isNull(row) {
                     refuse(row, .malformed, "the event time is null", records, dead)

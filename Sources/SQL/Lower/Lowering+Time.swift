@@ -44,6 +44,18 @@ extension Lowering {
             "Asof \(join.isOuter ? "left " : "")join on \(on.joined(separator: " AND ")); left \(kept), right \(versions)"
     }
 
+    func versions(_ leaf: Plan.Leaf, _ spec: OperatorKind.Versions, source: OperatorID) -> Lowered {
+        var rows: Lowered = Lowered(
+            id: source, types: leaf.types.dropLast(2) + [.bigint], names: leaf.names, isNullable: leaf.isNullable,
+            isAppendOnly: true, eventTimes: leaf.eventTimes, keys: [])
+        rows.id = node(.records(table: leaf.id), [source], rows.types, "Records with their watermarks")
+        rows = exchange(rows, spec.key)
+        let key: String = spec.key.map { leaf.names[$0] }.joined(separator: ", ")
+        rows.id = node(.versions(spec), [rows.id], leaf.types, "Versions of (\(key)); the last of a key kept")
+        rows.types = leaf.types
+        return rows
+    }
+
     /// Holds each row back until the other side is final at the row's time.
     private func waiting(_ input: Lowered, _ time: Int, for final: EventTimeColumn, keepsNulls: Bool) -> Lowered {
         let columns: [Expression] = input.types.enumerated().map { .column($0, type: $1) }

@@ -128,6 +128,7 @@ final class Lowering {
             guard let existing = leaf.node else { throw .unsupported("a view over \"\(leaf.name)\"", at: nil) }
             id = existing
             titles[id] = "Read \(leaf.name)"
+            if let spec: OperatorKind.Versions = leaf.versions { return versions(leaf, spec, source: id) }
         }
         return Lowered(
             id: id, types: leaf.types, names: leaf.names, isNullable: leaf.isNullable,

@@ -40,6 +40,8 @@ indirect enum Plan: Hashable {
         var arrival: [Int] = []
         /// Whether each row is on the worker that owns its key. This is true for upsert tables.
         var isPlacedByKey = false
+        /// Set for the versions of an upsert table. `node` is then its source.
+        var versions: OperatorKind.Versions?
     }
 
     /// A join like ``OperatorKind/Join``, before it is known how long its state is kept. Until the join rules have run,

@@ -58,12 +58,14 @@ extension QueryBinder {
     private static let asOfHint: String =
         "Write equalities and one comparison: ON t.symbol = q.symbol AND t.ts >= q.ts."
 
-    func asOf(_ first: Source, _ second: Source, _ syntax: AsOfSyntax) throws(Failure) -> Source {
+    func asOf(_ first: Source, _ written: Source, _ syntax: AsOfSyntax) throws(Failure) -> Source {
         let location: Int = syntax.right.location
         guard syntax.kind == .inner || syntax.kind == .left else {
             throw .unsupported("a RIGHT or FULL join as of a time", at: location, hint: "Use JOIN or LEFT JOIN.")
         }
         let isOuter: Bool = syntax.kind == .left
+        let keyed: Versions? = syntax.time == nil ? nil : try versions(of: written, at: location)
+        let second: Source = keyed?.source ?? written
         let marked: Source = isOuter ? Self.marked(second) : second
         var scope: Scope = try Self.combine(first.scope, marked.scope)
         var (left, right): (Side, Side) = (Side(first, from: 0), Side(marked, from: first.scope.columns.count))
@@ -92,7 +94,32 @@ extension QueryBinder {
                 .syntaxError, "ASOF JOIN needs a comparison of the times of both sides", at: location,
                 hint: Self.asOfHint)
         }
-        if syntax.time == nil {
+        if let keyed {
+            // Only the primary key says of what a row is a version. All else is checked on the version that is found.
+            let shift: Int = right.own.lowerBound
+            var open: Set<Int> = Set(keyed.key)
+            keys = []
+            rest = [.column(shift + second.scope.columns.count - 1, type: .boolean)]
+            for condition in conditions {
+                if let found: Comparison = Comparison(condition, left, right), found.symbol == "=",
+                    let column: Int = keyed.keyColumn(right.moved(found.right))
+                {
+                    keys.append(found)
+                    open.remove(column)
+                } else if right.reads(condition), let column: Int = keyed.fixedColumn(right.moved(condition)) {
+                    right.plan = .filtered(right.plan, [right.moved(condition)])
+                    open.remove(column)
+                } else {
+                    rest.append(condition)
+                }
+            }
+            if let missing: Int = open.min() {
+                throw Failure(
+                    .invalidColumnReference,
+                    "FOR SYSTEM_TIME AS OF needs an equality for column \"\(keyed.names[missing])\" of the primary key",
+                    at: location, hint: "Each key has its own versions. Compare the whole key in ON.")
+            }
+        } else if syntax.time == nil {
             // These choose the rows among which the nearest is found. All others are checked on that row.
             right.plan = .filtered(right.plan, rest.filter(right.reads).map(right.moved))
             rest.removeAll(where: right.reads)
@@ -140,11 +167,8 @@ extension QueryBinder {
         // Of a window's bounds, this is its end.
         guard let column: Int = versions.eventTimes.min(by: { $0.offset < $1.offset })?.column else {
             throw Failure(
-                .wrongObjectType, "FOR SYSTEM_TIME AS OF needs a table with an event_time and without a primary key",
-                at: location,
-                hint:
-                    "A table with a key forgets its versions. Create another table over its records, WITH (topic = '…', event_time = '…'), or use ASOF JOIN."
-            )
+                .wrongObjectType, "FOR SYSTEM_TIME AS OF needs a table with an event_time", at: location,
+                hint: "Name the table itself, and create it WITH (event_time = '…'). Or use ASOF JOIN.")
         }
         let type: DataType = versions.types[column]
         let bound: Bound = try ExpressionBinder(scope: left, clause: "FOR SYSTEM_TIME AS OF").bind(moment)

@@ -53,11 +53,12 @@ enum TableBinder {
                     .invalidParameterValue, "option \"\(option.name)\" needs all nodes to be upgraded",
                     at: option.location)
             }
-            guard option.name == "idle_timeout", schema.options["storage"] == "virtual" || schema.lateTime == nil else {
+            guard option.name == "idle_timeout", schema.options["storage"] == "virtual" || schema.eventTime == nil
+            else {
                 continue
             }
             throw Failure(
-                .invalidParameterValue, "option \"idle_timeout\" is for stored tables without a primary key",
+                .invalidParameterValue, "option \"idle_timeout\" is for stored tables with an event_time",
                 at: option.location, hint: "Leave it out.")
         }
     }

@@ -64,10 +64,9 @@ extension Deployment {
     func watermarkNotice(_ catalog: Catalog) -> String? {
         for node in graph.nodes {
             guard case .watermark(let tables) = node.kind else { continue }
-            for schema in tables.compactMap({ catalog[$0]?.schema })
-            where schema.connector == "http" && schema.options["partitions"] != "1" {
+            for schema in tables.compactMap({ catalog[$0]?.schema }) where schema.connector == "http" {
                 return
-                    "\"\(relation.name)\" follows the watermark of \"\(catalog.name(of: schema.id))\": the time that all its partitions have reached. Pushes and INSERTs take turns among them"
+                    "\"\(relation.name)\" follows the watermark of \"\(catalog.name(of: schema.id))\": only records with later event times move it"
             }
         }
         return nil

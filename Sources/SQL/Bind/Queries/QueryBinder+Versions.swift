@@ -1,0 +1,76 @@
+internal import Dataflow
+
+/// A table with a key as the right side of `FOR SYSTEM_TIME AS OF`.
+extension QueryBinder {
+    struct Versions {
+        /// The written columns, and two hidden ones: see ``OperatorKind/Versions``.
+        var source: Source
+        /// The written columns, over those of the table.
+        var values: [Expression]
+        /// Of the table.
+        var key: [Int]
+        var names: [String]
+
+        /// The column of the primary key that a value is, perhaps in another type.
+        func keyColumn(_ value: Expression) -> Int? {
+            if case .call(let name, let operands, let type) = value, operands.count == 1,
+                FunctionRegistry.cast(from: operands[0].type, to: type)?.functionKey == name
+            {
+                return keyColumn(operands[0])
+            }
+            guard let place: Int = value.columnIndex, place < values.count else { return nil }
+            return key.first { $0 == values[place].columnIndex }
+        }
+
+        /// The column of the primary key that a condition compares with a constant.
+        func fixedColumn(_ condition: Expression) -> Int? {
+            guard let (first, second, _) = JoinSides.equality(condition), !condition.readsClock else { return nil }
+            return second.isConstant ? keyColumn(first) : first.isConstant ? keyColumn(second) : nil
+        }
+    }
+
+    /// nil unless the rows are all those of a table with a key and an event time.
+    func versions(of written: Source, at location: Int) throws(Failure) -> Versions? {
+        var plan: Plan = Self.shown(written)
+        var values: [Expression] = plan.columns
+        while case .project(let input, let inner) = plan {
+            (plan, values) = (input, values.map { $0.substituting(inner) })
+        }
+        guard case .leaf(var leaf) = plan, leaf.isPlacedByKey, let schema: TableSchema = catalog[leaf.id]?.schema,
+            let time: TableSchema.EventTime = schema.eventTime
+        else { return nil }
+        guard mode == .maintained else {
+            throw .unsupported(
+                "FOR SYSTEM_TIME AS OF over a table with a primary key, outside a materialized view,", at: location,
+                hint: "The table keeps only its last rows. CREATE MATERIALIZED VIEW … AS this query keeps the versions."
+            )
+        }
+        guard schema.connector != "generator" || schema.options["storage"] == "stored" else {
+            throw .unsupported("FOR SYSTEM_TIME AS OF over a virtual generator table with a key", at: location)
+        }
+        var newestBy: Int?
+        for node in catalog.nodes where node.owner == leaf.id {
+            if case .source = node.kind { leaf.node = node.id }
+            if case .upsert(_, let column) = node.kind { newestBy = column }
+        }
+        let (width, type): (Int, DataType) = (leaf.types.count, leaf.types[time.column])
+        leaf.versions = OperatorKind.Versions(
+            key: schema.primaryKey, newestBy: newestBy, time: time, width: schema.columns.count)
+        leaf.names += ["valid_from", "is_valid"]
+        leaf.types += [type, .boolean]
+        leaf.isNullable += [false, false]
+        // A key's records are in one partition, so their offsets give their order.
+        leaf.arrival = [schema.columns.count + 1] + schema.primaryKey
+        (leaf.key, leaf.isPlacedByKey, leaf.isAppendOnly) = ([], false, true)
+        leaf.eventTimes = [
+            EventTimeColumn(column: width, offset: EventTimeProof.offset(lateness: time.lateness), sources: [leaf.id])
+        ]
+        var scope: Scope = written.scope
+        for place in scope.columns.indices { scope.columns[place].isKey = false }
+        let added: [Expression] = [.column(width, type: type), .column(width + 1, type: .boolean)]
+        scope.columns += added.map { Scope.Column(name: "", type: $0.type, isNullable: false, isHidden: true) }
+        return Versions(
+            source: (.project(.leaf(leaf), values + added), scope), values: values, key: schema.primaryKey,
+            names: leaf.names)
+    }
+}
