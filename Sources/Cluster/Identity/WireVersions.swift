@@ -12,7 +12,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     }
 
     /// The versions that this build writes and reads.
-    package static let current = WireVersions(lowest: 1, highest: 7)
+    package static let current = WireVersions(lowest: 1, highest: 8)
 
     /// The version that a node must speak to read new relations in full. Earlier builds skip what they do not know.
     package static let relations = 2
@@ -46,6 +46,9 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
 
     /// What a node must speak to read tables by the third and the fourth reading rules.
     package static let messageRules: Int = 7
+
+    /// What a node must speak to tell the rows of a table with a key, and the changes of a view, from its shards.
+    package static let shardReads: Int = 8
 
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.

@@ -10,11 +10,11 @@ extension Catalog {
 }
 
 extension [CatalogOperation] {
-    /// Whether a build without schemas, comments and constraints could not read them.
+    /// Whether a build without schemas, comments, constraints and indexes could not read them.
     var needSchemas: Bool {
         contains { operation in
             switch operation {
-            case .move, .setSchema, .dropSchema, .comment, .addConstraint, .dropConstraint: true
+            case .move, .setSchema, .dropSchema, .comment, .addConstraint, .dropConstraint, .index: true
             default: false
             }
         }

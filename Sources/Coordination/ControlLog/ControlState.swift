@@ -151,7 +151,7 @@ package struct ControlState: Sendable {
     }
 
     /// A member that would skip a change of this version. While there is one, the change does not count.
-    private func member(below version: Int) -> NodeID? {
+    func member(below version: Int) -> NodeID? {
         cluster.lives.first { $0.description.wire.highest < version }?.node
     }
 

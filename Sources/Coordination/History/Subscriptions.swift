@@ -290,11 +290,7 @@ extension Coordinator {
     {
         guard let serving: Serving = served.serving, epoch < end, serving.hasSeen(epoch, of: view) else { return nil }
         // A node of an earlier release would answer that nothing has changed.
-        if let own = context.cluster?.description,
-            state.cluster.lives.contains(where: { $0.description.build != own.build })
-        {
-            return nil
-        }
+        if context.cluster != nil, state.member(below: WireVersions.shardReads) != nil { return nil }
         do throws(CoordinationError) {
             return try await serving.group.changes(ofView: view, after: epoch, upTo: end)
         } catch {

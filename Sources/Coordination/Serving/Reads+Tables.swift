@@ -6,11 +6,9 @@ internal import Reading
 
 /// Queries of tables. One with a key is in shards, and one without is scanned in the log.
 extension Reads {
-    /// Whether the shards of all nodes have the table's rows. Nodes of another build may keep none.
+    /// Whether the shards of all nodes have the table's rows. Nodes of an earlier build keep none.
     func isInShards(_ table: Relation) -> Bool {
-        guard table.hasShards else { return false }
-        guard let own = context.cluster?.description else { return true }
-        return control.state.cluster.lives.allSatisfy { $0.description.build == own.build }
+        table.hasShards && (context.cluster == nil || control.state.member(below: WireVersions.shardReads) == nil)
     }
 
     /// Nothing computes the records of a virtual topic before they are needed.
