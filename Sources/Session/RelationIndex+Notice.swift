@@ -1,10 +1,16 @@
 internal import Dataflow
+internal import SQL
 
 extension RelationIndex {
     /// What it does not do, although PostgreSQL's would. nil if there is nothing.
     var notice: String? {
         var parts: [String] = []
-        if isUnique, !coversKey { parts.append("does not refuse equal values: only a primary key keeps rows unique") }
+        if isUnique, !coversKey {
+            parts.append(
+                isCheckedUnique
+                    ? "refuses equal values only in the rows that statements write to a table from now on"
+                    : "does not refuse equal values: that needs plain columns, and neither WHERE nor NULLS NOT DISTINCT")
+        }
         if !isKept {
             parts.append(
                 keys.isEmpty

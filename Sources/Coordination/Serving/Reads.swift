@@ -167,7 +167,7 @@ package struct ViewRead: Sendable {
         let replayed: [RelationID] = tables.filter { !scansLogs || state.catalog[$0]?.hasShards == true }
         let split = query?.at(clock: serving.clock).split { !replayed.contains($0) && sink(withDeadLetters: $0) == nil }
         var fragments: [RelationID: QueryFragment] = split?.fragments ?? [:]
-        for id in relations where state.catalog[id]?.indexes != nil {
+        for id in relations where state.catalog[id]?.keptIndexes.isEmpty == false {
             fragments[id]?.indexes = state.catalog[id]?.keptIndexes.map(\.keys)
         }
         var failure: QueryError?

@@ -1,4 +1,4 @@
-/// An index of a table or a materialized view. It never changes an answer, and checks nothing.
+/// An index of a table or a materialized view. It never changes an answer.
 package struct RelationIndex: Hashable, Sendable, Codable {
     /// Without a schema: it is in that of its relation.
     package var name: String
@@ -27,8 +27,17 @@ extension Relation {
     /// Whether shards have its rows: it is a materialized view, or a table with a key.
     package var hasShards: Bool { isQueryable || schema?.primaryKey.isEmpty == false }
 
-    /// The indexes that shards keep.
-    package var keptIndexes: [RelationIndex] { indexes?.filter(\.isKept) ?? [] }
+    /// The indexes that shards keep. A UNIQUE constraint has one, too.
+    package var keptIndexes: [RelationIndex] {
+        var kept: [RelationIndex] = indexes?.filter(\.isKept) ?? []
+        for constraint in constraints ?? [] where constraint.kind == .unique && hasShards {
+            let keys: [SortKey] = constraint.columns.map { SortKey(column: $0, descending: false, nullsFirst: false) }
+            kept.append(
+                RelationIndex(
+                    name: constraint.name, keys: keys, isUnique: true, coversKey: false, isKept: true, definition: ""))
+        }
+        return kept
+    }
 
     /// Puts an index in the place of the one with this name. nil only removes that.
     mutating func setIndex(named name: String, to index: RelationIndex?) {

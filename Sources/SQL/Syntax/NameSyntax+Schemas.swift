@@ -101,14 +101,14 @@ extension Constraint {
 extension [Constraint] {
     /// Names those that are not enforced for all rows. nil if all are.
     package var notice: String? {
-        func about(_ kinds: [Constraint.Kind], _ remark: String) -> [String] {
-            let named: [String] = filter { kinds.contains($0.kind) }.map { "\($0.kind.rawValue) \"\($0.name)\"" }
+        func about(_ remark: String, where holds: (Constraint) -> Bool) -> [String] {
+            let named: [String] = filter(holds).map { "\($0.kind.rawValue) \"\($0.name)\"" }
             return named.isEmpty
                 ? [] : ["\(named.joined(separator: ", ")) \(named.count == 1 ? "is" : "are") \(remark)"]
         }
         let parts: [String] =
-            about([.unique, .foreignKey], "recorded, but not enforced")
-            + about([.check], "enforced for the rows that statements write from now on, but not for pushes")
+            about("recorded, but not enforced") { $0.kind == .foreignKey || $0.kind == .unique && !$0.isCheckedUnique }
+            + about("enforced for the rows that statements write from now on, but not for pushes") { $0.kind == .check || $0.isCheckedUnique }
         return parts.isEmpty ? nil : parts.joined(separator: "; ")
     }
 }

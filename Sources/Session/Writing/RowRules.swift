@@ -65,10 +65,10 @@ struct RowRules {
         for (column, declared) in zip(rows.columns, target.schema.columns) {
             if !declared.isNullable, column.validity != nil, let row: Int = (0..<rows.count).first(where: column.isNull)
             {
-                var error: SessionError = violation(
+                var error: SessionError = target.violation(
                     .notNullViolation,
                     "null value in column \"\(declared.name)\" of relation \"\(name)\" violates not-null constraint",
-                    "Failing row contains (\(Self.text(rows.columns, row))).")
+                    "Failing row contains (\(WriteTarget.text(rows.columns, row))).")
                 error.column = declared.name
                 throw error
             }
@@ -86,9 +86,9 @@ struct RowRules {
                 (0..<rows.count).first { values[$0] == 0 && !holds.isNull($0) }
             }
             guard let failed else { continue }
-            var error: SessionError = violation(
+            var error: SessionError = target.violation(
                 .checkViolation, "new row for relation \"\(name)\" violates check constraint \"\(constraint)\"",
-                "Failing row contains (\(Self.text(rows.columns, failed))).")
+                "Failing row contains (\(WriteTarget.text(rows.columns, failed))).")
             error.constraint = constraint
             throw error
         }
@@ -96,23 +96,30 @@ struct RowRules {
 
     /// The error for a row whose key is there already.
     func duplicate(_ rows: Delta, _ row: Int) -> SessionError {
-        let (key, constraint): ([Int], String) = (target.schema.primaryKey, target.relation.primaryKeyName ?? "")
-        let names: String = key.map { target.schema.columns[$0].name }.joined(separator: ", ")
+        let key: [Int] = target.schema.primaryKey
+        return target.duplicate(of: target.relation.primaryKeyName ?? "", key, key.map { rows.columns[$0] }, row)
+    }
+}
+
+extension WriteTarget {
+    /// The error for a row of `values`, which another row has in these columns of a constraint.
+    func duplicate(of constraint: String, _ columns: [Int], _ values: [Column], _ row: Int) -> SessionError {
+        let names: String = columns.map { schema.columns[$0].name }.joined(separator: ", ")
         var error: SessionError = violation(
             .uniqueViolation, "duplicate key value violates unique constraint \"\(constraint)\"",
-            "Key (\(names))=(\(Self.text(key.map { rows.columns[$0] }, row))) already exists.")
+            "Key (\(names))=(\(Self.text(values, row))) already exists.")
         error.constraint = constraint
         return error
     }
 
-    private func violation(_ code: SQLState, _ message: String, _ detail: String) -> SessionError {
+    fileprivate func violation(_ code: SQLState, _ message: String, _ detail: String) -> SessionError {
         var error: SessionError = SessionError(.statement, code, message)
-        (error.detail, error.schema, error.table) = (detail, target.relation.schemaName, target.relation.localName)
+        (error.detail, error.schema, error.table) = (detail, relation.schemaName, relation.localName)
         return error
     }
 
     /// As in PostgreSQL, long values are cut.
-    private static func text(_ columns: [Column], _ row: Int) -> String {
+    fileprivate static func text(_ columns: [Column], _ row: Int) -> String {
         columns.map { column in
             let text: String = column.isNull(row) ? "null" : TextFormat.string(column.datum(at: row))
             return text.count > 64 ? text.prefix(64) + "..." : text

@@ -31,6 +31,9 @@ final class RunningWrite {
     let isPush: Bool
     /// nil if it need not know which keys are there.
     var keys: OwnTable?
+    /// The unique keys whose values it may change, and those in which ON CONFLICT looks.
+    let uniques: [UniqueValues]
+    let arbiters: [UniqueValues]
     /// How many rows of its source it has seen, and how many it has written.
     var seenCount: Int = 0
     var count: Int = 0
@@ -51,6 +54,13 @@ final class RunningWrite {
         open.writeCount = open.writeCount % (OwnTable.Mark.written - 1) + 1
         (self.plan, self.target, self.open, number) = (plan, target, open, open.writeCount)
         isPush = replaces && plan.verb == .insert && plan.conflict == nil && plan.returning == nil
+        func changes(_ index: Int) -> Bool {
+            guard plan.verb == .update, case .column(index, _)? = plan.rewrite?.row[index] else { return true }
+            return false
+        }
+        let changed: [UniqueKey] = target.uniques.filter { $0.columns.contains(where: changes) }
+        uniques = plan.verb == .delete || plan.verb == .truncate ? [] : changed.map { UniqueValues($0, of: target.schema) }
+        arbiters = plan.arbiters.map { UniqueValues($0, of: target.schema) }
     }
 
     var table: TableSchema { target.schema }

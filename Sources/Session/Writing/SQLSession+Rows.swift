@@ -16,6 +16,15 @@ extension SQLSession {
         if write.plan.returning != nil || write.plan.conflict != nil {
             rows.columns.append(Self.places(source.count, write))
         }
+        if !write.arbiters.isEmpty {
+            let updates: Bool = if case .update? = write.plan.conflict { true } else { false }
+            let (new, old, present): ([Int32], [Int32], Delta?) = try await arbitrate(rows, updates: updates, write)
+            let added: Delta = rows.gather(new)
+            if let keys: OwnTable = write.keys, added.count > 0 { try await claim(added, rules, keys, write) }
+            try await add(added, rules.rewrite.written, write)
+            if let present { try await update(present, with: rows.gather(old), write) }
+            return
+        }
         guard let keys: OwnTable = write.keys else { return try await add(rows, rules.rewrite.written, write) }
         guard let conflict: WritePlan.Conflict = write.plan.conflict else {
             try await claim(rows, rules, keys, write)
@@ -30,23 +39,22 @@ extension SQLSession {
                 new.append(Int32(row))
             } else if case .update = conflict {
                 guard keys.marks[Int(slot)] != write.number, met.insert(slot).inserted else {
-                    throw SessionError(
-                        .statement, .cardinalityViolation,
-                        "ON CONFLICT DO UPDATE command cannot affect row a second time",
-                        hint:
-                            "Ensure that no rows proposed for insertion within the same command have duplicate constrained values."
-                    )
+                    throw Self.affectedTwice
                 }
                 old.append(Int32(row))
             }
         }
         try await add(rows.gather(new), rules.rewrite.written, write)
-        guard case .update(let update) = conflict, let query: WritePlan.Query = update.query, !old.isEmpty else {
-            return
-        }
+        guard !old.isEmpty else { return }
         let excluded: Delta = rows.gather(old)
-        let present: Delta = try await presentRows(of: excluded, keys, write)
-        let pairs: Delta = Delta(columns: present.columns + excluded.columns, count: old.count)
+        try await update(try await presentRows(of: excluded, keys, write), with: excluded, write)
+    }
+
+    /// DO UPDATE, for pairs of rows.
+    private func update(_ present: Delta, with excluded: Delta, _ write: RunningWrite) async throws(SessionError) {
+        guard case .update(let update)? = write.plan.conflict, let query: WritePlan.Query = update.query else { return }
+        guard present.count == excluded.count else { throw Self.deletedMeanwhile }
+        let pairs: Delta = Delta(columns: present.columns + excluded.columns, count: excluded.count)
         try await change(
             try await self.rows(of: query, given: [pairs]), try RowRules(update, write.target, clock: write.open.clock),
             write)
@@ -62,6 +70,10 @@ extension SQLSession {
         async throws(SessionError)
     {
         guard rows.count > 0 else { return }
+        for unique in write.uniques {
+            guard let row: Int = unique.note(rows) else { continue }
+            throw write.target.duplicate(of: unique.key.name, unique.key.columns, unique.values(of: rows).columns, row)
+        }
         write.add(rows, written: written, deletes: deletes)
         write.count += rows.count
         if write.plan.returning != nil {
@@ -130,14 +142,12 @@ extension SQLSession {
         let all: Delta = found.isEmpty ? rows.gather([]) : Delta(joining: found)
         // Of a key's own changes, the last one counts.
         let places: [Int32: Int32] = Dictionary(zip(keys.slots(of: all), 0...)) { $1 }
-        let picked: [Int32] = slots.compactMap { places[$0] }
-        guard picked.count == rows.count else {
-            throw SessionError(
-                .node(.conflict), .serializationFailure, "could not serialize access due to concurrent delete",
-                hint: "A push has deleted the row. Run the transaction again.")
-        }
-        return all.gather(picked)
+        return all.gather(slots.compactMap { places[$0] })
     }
+
+    private static let deletedMeanwhile: SessionError = SessionError(
+        .node(.conflict), .serializationFailure, "could not serialize access due to concurrent delete",
+        hint: "A push has deleted the row. Run the transaction again.")
 
     // MARK: UPDATE and DELETE
 

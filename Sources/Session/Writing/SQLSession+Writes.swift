@@ -47,6 +47,7 @@ extension SQLSession {
         }
         let write: RunningWrite = RunningWrite(plan, target, in: open, replaces: settings.replacesRows)
         if !write.isPush { open.work.awaitsReaders = true }
+        if !write.uniques.isEmpty || !write.arbiters.isEmpty { try await takeTurn(on: target.schema, in: open) }
         guard !target.schema.primaryKey.isEmpty else { return write }
         let onlyAdds: Bool = [.insert, .copy, .create].contains(plan.verb) && plan.conflict == nil
         // What it writes may depend on the rows that are there.
@@ -66,7 +67,8 @@ extension SQLSession {
         }
         if isEnding { try write.take(write.encodeRest()) }
         if Task.isCancelled { throw .cancelled }
-        try holdMemory(of: write.open, besides: write.returnedBytes)
+        let bytes: Int = (write.uniques + write.arbiters).reduce(write.returnedBytes) { $0 + $1.byteCount }
+        try holdMemory(of: write.open, besides: bytes)
     }
 
     private func end(_ write: RunningWrite) async throws(SessionError) -> StatementResult {
@@ -77,6 +79,7 @@ extension SQLSession {
         }
         try await settle(write, isEnding: true)
         write.keys?.indexedCount = write.open.work.topics[write.table.topic]?.records.count ?? 0
+        try await checkUniqueKeys(of: write)
         let (verb, count): (WritePlan.Verb, Int) = (write.plan.verb, write.count - write.refused.count)
         var result: StatementResult = StatementResult(
             verb == .insert ? .inserted(count) : .wrote(verb == .create ? "SELECT" : verb.rawValue, count),

@@ -50,6 +50,12 @@ struct ConstraintBinder {
         } else {
             new.columns = try Self.places(syntax.columns, in: table, syntax)
         }
+        let types: [DataType] = new.columns.map { table.columns[$0].type }
+        if new.kind == .unique, let type: DataType = types.first(where: { ($0.element ?? $0) == .json }) {
+            throw Failure(
+                .undefinedObject, "data type \(type.name) has no default operator class for access method \"btree\"",
+                at: syntax.location, hint: "Use jsonb.")
+        }
         if let name: NameSyntax = syntax.target { try refer(&new, to: name, syntax) }
         if new.name.isEmpty {
             let shown: [Int] = new.kind == .check && new.columns.count != 1 ? [] : new.columns

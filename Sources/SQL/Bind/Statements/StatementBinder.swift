@@ -155,13 +155,17 @@ package struct StatementBinder {
     }
 
     private func explain(_ syntax: StatementSyntax, _ options: ExplainOptions) throws(Failure) -> BoundStatement {
+        var explaining = self
+        (explaining.isExplained, explaining.catalog) = (true, catalog.forPlans)
         switch syntax {
         case .query, .createTable, .createView, .own:
-            var explaining = self
-            (explaining.isExplained, explaining.catalog) = (true, catalog.forPlans)
             explaining.showsCosts = options.showsCosts == true
             if case .explain(let lines) = try explaining.bind(syntax) { return .explain(options.rows(lines)) }
-        case .drop, .write, .explain, .show, .session: break
+        case .write(let write):
+            if let lines: [String] = try WriteBinder(statement: explaining).explain(write) {
+                return .explain(options.rows(lines))
+            }
+        case .drop, .explain, .show, .session: break
         }
         throw .unsupported("EXPLAIN of this statement", at: 0)
     }

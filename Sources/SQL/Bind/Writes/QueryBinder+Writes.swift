@@ -98,6 +98,13 @@ extension QuerySyntax {
         self.init(with: target?.with ?? [], recursive: target?.recursive, body: .select(select), orderBy: [])
     }
 
+    /// With the tables of a write's WITH before its own.
+    func within(_ target: TargetSyntax) -> QuerySyntax {
+        var query: QuerySyntax = self
+        (query.with, query.recursive) = (target.with + with, recursive ?? target.recursive)
+        return query
+    }
+
     func ordered(by expression: ExpressionSyntax) -> QuerySyntax {
         var query: QuerySyntax = self
         query.orderBy = [SortSyntax(expression: expression, descending: false)]

@@ -5,9 +5,8 @@ extension WriteBinder {
     func insert(_ syntax: InsertSyntax) throws(Failure) -> WritePlan {
         let target: WriteTarget = try target(syntax.target.name, for: .insert)
         let named: [Int] = try indices(of: syntax.columns, in: target)
-        var source: QuerySyntax = syntax.source ?? QuerySyntax(with: [], body: .values([[]]), orderBy: [])
-        source.with = syntax.target.with + source.with
-        source.recursive = source.recursive ?? syntax.target.recursive
+        let source: QuerySyntax = (syntax.source ?? QuerySyntax(with: [], body: .values([[]]), orderBy: []))
+            .within(syntax.target)
         var rewrite: WritePlan.Rewrite
         var given: [Int]
         if case .values(let rows) = source.body, source.orderBy.isEmpty, source.limit == nil, source.offset == nil {
@@ -28,7 +27,9 @@ extension WriteBinder {
         }
         var plan: WritePlan = WritePlan(verb: .insert, targets: [target], rewrite: rewrite)
         if let conflict: ConflictSyntax = syntax.conflict {
-            plan.conflict = try self.conflict(conflict, syntax.target, target)
+            let arbiters: [UniqueKey] = try Self.arbiters(conflict, target.relation)
+            if !arbiters.isEmpty { plan.conflict = try self.conflict(conflict, syntax.target, target) }
+            if arbiters.contains(where: { $0.columns != target.relation.key }) { plan.arbiters = arbiters }
         }
         plan.returning = try returning(syntax.target, target)
         return plan
@@ -160,11 +161,8 @@ extension WriteBinder {
         return (rewrite, Array(named.prefix(values.count)))
     }
 
-    /// nil if the table has no key, so that nothing can conflict.
-    private func conflict(
-        _ syntax: ConflictSyntax, _ table: TargetSyntax, _ target: WriteTarget
-    ) throws(Failure) -> WritePlan.Conflict? {
-        let relation: Relation = target.relation
+    /// The keys that the clause means. Empty if the table has none, so that nothing can conflict.
+    private static func arbiters(_ syntax: ConflictSyntax, _ relation: Relation) throws(Failure) -> [UniqueKey] {
         var columns: Set<Int>?
         if let name: String = syntax.constraint {
             guard let constraint: Constraint = relation.allConstraints.first(where: { $0.name == name }) else {
@@ -181,13 +179,21 @@ extension WriteBinder {
             }
             columns = (columns ?? []).union([index ?? -1])
         }
-        if let columns, columns != Set(relation.key) {
+        guard let columns else { return relation.uniqueKeys }
+        guard let key: UniqueKey = relation.uniqueKeys.first(where: { Set($0.columns) == columns }) else {
             throw Failure(
                 .invalidColumnReference,
                 "there is no unique or exclusion constraint matching the ON CONFLICT specification",
-                hint: "Only the primary key is enforced. Name its columns.")
+                hint: "Name the columns of the primary key, or of a UNIQUE constraint or index that is enforced.")
         }
-        guard !syntax.assignments.isEmpty else { return relation.key.isEmpty ? nil : .nothing }
+        return [key]
+    }
+
+    private func conflict(
+        _ syntax: ConflictSyntax, _ table: TargetSyntax, _ target: WriteTarget
+    ) throws(Failure) -> WritePlan.Conflict {
+        let relation: Relation = target.relation
+        guard !syntax.assignments.isEmpty else { return .nothing }
         try catalog.check(.read, relation.id, at: table.name.location)
         try checkChangeable(target, by: .update, at: table.name.location)
         let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)

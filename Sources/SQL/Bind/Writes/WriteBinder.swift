@@ -19,6 +19,37 @@ struct WriteBinder {
         }
     }
 
+    /// The lines of EXPLAIN: what is written, and below it how the rows are found.
+    func explain(_ syntax: WriteSyntax) throws(Failure) -> [String]? {
+        var (verb, source): (String, QuerySyntax?) = ("Insert", nil)
+        switch syntax {
+        case .insert(let insert):
+            if case .values? = insert.source?.body { break }
+            source = insert.source.map { $0.within(insert.target) }
+        case .update(let target, _): (verb, source) = ("Update", try found(by: target))
+        case .delete(let target): (verb, source) = ("Delete", try found(by: target))
+        case .copy, .create, .truncate: return nil
+        }
+        guard case .write(let plan) = try bind(syntax) else { return nil }
+        let head: String = "\(verb) on \(plan.targets[0].relation.name)"
+        guard let source, case .explain(let lines) = try statement.query(source) else { return [head] }
+        return [head] + lines.map { "  " + $0 }
+    }
+
+    /// The query for the rows that an UPDATE or DELETE changes.
+    private func found(
+        by syntax: TargetSyntax, items: [(expression: ExpressionSyntax, alias: String?)]? = nil
+    ) throws(Failure) -> QuerySyntax {
+        let relation: Relation = try statement.relation(syntax.name)
+        // A table of WITH does not hide the one that is changed.
+        let name: NameSyntax = NameSyntax(
+            qualifier: relation.schemaName, name: relation.localName, location: syntax.name.location)
+        return QuerySyntax(
+            items: items ?? [(ExpressionSyntax(.star(qualifier: syntax.tableName)), nil)],
+            from: [.relation(name, AliasSyntax(name: syntax.tableName, columns: []))] + syntax.clauses.from,
+            where: syntax.clauses.condition, within: syntax)
+    }
+
     // MARK: The table
 
     func target(_ name: NameSyntax, for verb: WritePlan.Verb) throws(Failure) -> WriteTarget {
@@ -101,19 +132,11 @@ struct WriteBinder {
     ) throws(Failure) -> WritePlan {
         let target: WriteTarget = try target(syntax.name, for: verb)
         try checkChangeable(target, by: verb, at: syntax.name.location)
-        // A table of WITH does not hide the one that is changed.
-        let name: NameSyntax = NameSyntax(
-            qualifier: target.relation.schemaName, name: target.relation.localName, location: syntax.name.location)
         let carries: Bool = !syntax.clauses.items.isEmpty && !syntax.clauses.from.isEmpty
         let all: ExpressionSyntax = ExpressionSyntax(.star(qualifier: carries ? nil : syntax.tableName))
         let (rewrite, scope): (WritePlan.Rewrite, Scope) = try rewrite(
             target, assignments, beside: [all], QueryBinder(catalog: catalog, mode: .adHoc)
-        ) { items in
-            QuerySyntax(
-                items: items,
-                from: [.relation(name, AliasSyntax(name: syntax.tableName, columns: []))] + syntax.clauses.from,
-                where: syntax.clauses.condition, within: syntax)
-        }
+        ) { items throws(Failure) in try found(by: syntax, items: items) }
         let carried: [Scope.Column] =
             carries ? try scope.star(nil, at: -1)[rewrite.carried].map { scope.columns[$0] } : []
         return WritePlan(
@@ -124,7 +147,7 @@ struct WriteBinder {
     func rewrite(
         _ target: WriteTarget, _ assignments: [AssignmentSyntax], beside first: [ExpressionSyntax],
         _ binder: QueryBinder,
-        _ query: ([(expression: ExpressionSyntax, alias: String?)]) -> QuerySyntax
+        _ query: ([(expression: ExpressionSyntax, alias: String?)]) throws(Failure) -> QuerySyntax
     ) throws(Failure) -> (WritePlan.Rewrite, Scope) {
         let columns: [ColumnSchema] = target.schema.columns
         var rewrite: WritePlan.Rewrite = WritePlan.Rewrite(
@@ -145,7 +168,7 @@ struct WriteBinder {
             let value: ExpressionSyntax = ExpressionSyntax(.assigned(assignment.value, columns[index]))
             items.append(ExpressionSyntax(.ofOneRow(value, clause: "UPDATE"), at: assignment.value.location))
         }
-        let (source, scope): (WritePlan.Query, Scope) = try binder.query(query(items.map { ($0, nil) }))
+        let (source, scope): (WritePlan.Query, Scope) = try binder.query(try query(items.map { ($0, nil) }))
         let start: Int = source.plan.columns.count - assigned.count
         for (place, index) in assigned.enumerated() {
             rewrite.row[index] = .column(start + place, type: columns[index].type)

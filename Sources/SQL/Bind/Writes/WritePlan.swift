@@ -48,6 +48,8 @@ package struct WritePlan: Sendable {
     package var rewrite: Rewrite?
     /// nil without ON CONFLICT.
     package var conflict: Conflict?
+    /// The keys in which ON CONFLICT looks for a row. Empty if that is only the primary key.
+    package var arbiters: [UniqueKey] = []
     /// It is given the written rows, what is carried, and the place of each.
     package var returning: Query?
     /// What it first does to the catalog: CREATE TABLE AS, or TRUNCATE of tables without a key.
@@ -85,6 +87,11 @@ package struct WriteTarget: Sendable {
     package let tables: [TableSchema]
     /// Whether it has the option `newest_by`.
     package let keepsNewest: Bool
+
+    /// Its unique keys, but for those that follow from the primary key.
+    package var uniques: [UniqueKey] {
+        relation.uniqueKeys.filter { relation.key.isEmpty || !Set($0.columns).isSuperset(of: relation.key) }
+    }
 
     /// Its rows, or the first ones.
     package func rows(_ catalog: Catalog, limit: Int32? = nil) throws(SQLError) -> WritePlan.Query {
