@@ -9,7 +9,8 @@ extension RelationIndex {
             parts.append(
                 isCheckedUnique
                     ? "refuses equal values only in the rows that statements write to a table from now on"
-                    : "does not refuse equal values: that needs plain columns, and neither WHERE nor NULLS NOT DISTINCT")
+                    : "does not refuse equal values: that needs plain columns, and neither WHERE nor NULLS NOT DISTINCT"
+            )
         }
         if !isKept {
             parts.append(

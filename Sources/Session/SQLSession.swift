@@ -62,6 +62,7 @@ package actor SQLSession {
     var copying: (write: RunningWrite, rules: RowRules)?
     /// What `set_config` is asked to do in the running query.
     var configured: SettingChanges?
+    var drawn: DrawnNumbers = DrawnNumbers()
     /// Whether a statement outside of a transaction begins an implicit one.
     var beginsImplicitly: Bool = false
     var prepared: Preparations = Preparations()

@@ -72,7 +72,7 @@ actor TableStream {
 extension TableScan {
     /// ``next()`` for a query's own thread, which waits for it.
     func waitForNext(isCancelled: () -> Bool) throws(QueryError) -> [Delta]? {
-        let slot: ResultSlot = ResultSlot()
+        let slot: ResultSlot<Result<[Delta]?, QueryError>> = ResultSlot()
         let work: Task<Void, Never> = Task {
             do throws(QueryError) { slot.put(.success(try await self.next())) } catch { slot.put(.failure(error)) }
         }
@@ -86,8 +86,8 @@ extension TableScan {
 
 /// Hands one result from a task to a thread.
 // SAFETY: the semaphore is made for several threads, and the mutex guards the rest.
-private final class ResultSlot: @unchecked Sendable {
-    private let result: Mutex<Result<[Delta]?, QueryError>?> = Mutex(nil)
+final class ResultSlot<Value: Sendable>: @unchecked Sendable {
+    private let result: Mutex<Value?> = Mutex(nil)
     private let isThere: UnsafeMutablePointer<sem_t> = .allocate(capacity: 1)
 
     init() { sem_init(isThere, 0, 0) }
@@ -97,13 +97,13 @@ private final class ResultSlot: @unchecked Sendable {
         isThere.deallocate()
     }
 
-    func put(_ made: Result<[Delta]?, QueryError>) {
+    func put(_ made: Value) {
         result.withLock { $0 = made }
         sem_post(isThere)
     }
 
     /// nil if it has not come within 20 ms.
-    func wait() -> Result<[Delta]?, QueryError>? {
+    func wait() -> Value? {
         var end: timespec = timespec()
         clock_gettime(CLOCK_REALTIME, &end)
         let nanoseconds: Int = end.tv_nsec + 20_000_000

@@ -161,7 +161,7 @@ def test_what_is_not_enforced_is_told(db):
         db.execute("CREATE UNLOGGED TABLE t (a int UNIQUE CHECK (a > 0)) WITH (fillfactor = 50)")
         db.execute("ALTER TABLE t ADD FOREIGN KEY (a) REFERENCES plain")
     assert notices == [
-        'UNIQUE "t_a_key" is recorded, but not enforced; CHECK "t_a_check" is enforced for the rows that statements write from now on, '
+        'UNIQUE "t_a_key", CHECK "t_a_check" are enforced for the rows that statements write from now on, '
         "but not for pushes; PostgreSQL's storage parameters have no effect: fillfactor; "
         "UNLOGGED has no effect: the records of every table are in the log",
         'FOREIGN KEY "t_a_fkey" is recorded, but not enforced']

@@ -1,7 +1,8 @@
 extension Expression {
-    /// Whether it calls one of ``VolatileFunctions``. It must then be computed exactly once for each row.
+    /// Whether it calls `nextval`, or one of ``VolatileFunctions``. It must then be computed exactly once for each row.
     package var isVolatile: Bool {
         if case .call(let key, _, _) = self, VolatileFunctions.isVolatile(key: key) { return true }
+        if case .call(let key, _, .bigint) = self, key.hasPrefix(SystemSignature.keyPrefix + "nextval(") { return true }
         return children.contains(where: \.isVolatile)
     }
 

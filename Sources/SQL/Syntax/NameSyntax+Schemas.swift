@@ -108,7 +108,9 @@ extension [Constraint] {
         }
         let parts: [String] =
             about("recorded, but not enforced") { $0.kind == .foreignKey || $0.kind == .unique && !$0.isCheckedUnique }
-            + about("enforced for the rows that statements write from now on, but not for pushes") { $0.kind == .check || $0.isCheckedUnique }
+            + about("enforced for the rows that statements write from now on, but not for pushes") {
+                $0.kind == .check || $0.isCheckedUnique
+            }
         return parts.isEmpty ? nil : parts.joined(separator: "; ")
     }
 }

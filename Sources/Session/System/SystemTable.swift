@@ -50,6 +50,7 @@ struct SystemContext: Sendable {
     let own: OpenSession?
     let prepared: [String: PreparedStatement]
     let changes: SettingChanges
+    let session: SQLSession
     var memo: CatalogueMemo = CatalogueMemo()
 
     func allows(_ demand: Demand) -> Bool { rights?.allows(demand, in: catalog) ?? true }

@@ -59,7 +59,8 @@ final class RunningWrite {
             return false
         }
         let changed: [UniqueKey] = target.uniques.filter { $0.columns.contains(where: changes) }
-        uniques = plan.verb == .delete || plan.verb == .truncate ? [] : changed.map { UniqueValues($0, of: target.schema) }
+        uniques =
+            plan.verb == .delete || plan.verb == .truncate ? [] : changed.map { UniqueValues($0, of: target.schema) }
         arbiters = plan.arbiters.map { UniqueValues($0, of: target.schema) }
     }
 

@@ -188,8 +188,6 @@ extension SQLSession {
         }
     }
 
-    // MARK: Numbers
-
     private func rows(from source: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) -> Delta
     {
         var rows: Delta = try rules.rows(from: source)
@@ -198,84 +196,5 @@ extension SQLSession {
         }
         try rules.check(rows)
         return rows
-    }
-
-    /// The column with the next numbers in place of its NULLs.
-    private func numbered(_ column: Column, _ index: Int, _ write: RunningWrite) async throws(SessionError) -> Column {
-        let (declared, missing): (ColumnSchema, Int) = (
-            write.table.columns[index], (0..<column.count).count(where: column.isNull)
-        )
-        guard let identity: ColumnSchema.Identity = declared.identity, missing > 0 else { return column }
-        let span: Int128 = Int128(missing) * Int128(identity.step)
-        let first: Int64 = try await draw(Int64(clamping: span), index, identity, write)
-        let most: Int64 =
-            switch column.type {
-            case .smallint: Int64(Int16.max)
-            case .integer: Int64(Int32.max)
-            default: Int64.max - 1
-            }
-        let last: Int128 = Int128(first) + span - Int128(identity.step)
-        guard first >= ~most, last <= Int128(most) else {
-            throw SessionError(
-                .statement, .sequenceGeneratorLimitExceeded,
-                "nextval: reached maximum value of sequence \"\(write.target.relation.localName)_\(declared.name)_seq\" (\(most))"
-            )
-        }
-        func filled<Value: FixedWidthInteger & FixedWidthValue>(_: Value.Type) -> Column {
-            Column(type: column.type, count: column.count) { (out: UnsafeMutableBufferPointer<Value>) in
-                column.withValues(as: Value.self) { given in
-                    var next: Int64 = first
-                    for row in 0..<column.count {
-                        out[row] = column.isNull(row) ? Value(truncatingIfNeeded: next) : given[row]
-                        if column.isNull(row) { next &+= identity.step }
-                    }
-                }
-            }
-        }
-        return column.type == .smallint
-            ? filled(Int16.self) : column.type == .integer ? filled(Int32.self) : filled(Int64.self)
-    }
-
-    /// A table that takes the place of another one goes on with its numbers.
-    func continueNumbers(in new: Deployment, _ open: Transaction) async throws(SessionError) {
-        guard let old: RelationID = new.succeeds else { return }
-        var numbers: [String: Int64] = open.work.numbers[old] ?? [:]
-        for column in new.relation.columns where column.identity != nil && open.work.numbers[old] == nil {
-            numbers[column.name] = try await draw(NumberDraw(table: old, column: column.name, span: 0))
-        }
-        open.work.numbers[new.relation.id] = numbers
-    }
-
-    func draw(_ draw: NumberDraw) async throws(SessionError) -> Int64? {
-        do throws(CoordinationError) {
-            return try await platform.coordinator.draw(draw, until: min(deadline, .now + settings.waitLimit))
-        } catch { throw SessionError(error) }
-    }
-
-    private func draw(
-        _ span: Int64, _ index: Int, _ identity: ColumnSchema.Identity, _ write: RunningWrite
-    ) async throws(SessionError) -> Int64 {
-        let (table, name, open): (TableSchema, String, Transaction) = (
-            write.table, write.table.columns[index].name, write.open
-        )
-        if let own: [String: Int64] = open.work.numbers[table.id] {
-            // This refuses a new table whose former records come back, since they have numbers.
-            _ = try await ownTable(table, in: open)
-            let first: Int64 = own[name] ?? identity.start
-            open.work.numbers[table.id]?[name] = Int64(clamping: Int128(first) + Int128(span))
-            return first
-        }
-        var draw: NumberDraw = NumberDraw(table: table.id, column: name, span: span)
-        while true {
-            if let first: Int64 = try await self.draw(draw) { return first }
-            // The very first number is above those that the table has got in other ways.
-            draw.start = identity.start
-            let target: WriteTarget = write.target
-            let found: Rows = try await rows { catalog throws(SQLError) in try target.greatest(index, catalog) }
-            if case .bigint(let greatest)? = try await found.pull()?.columns[0].datum(at: 0), greatest >= identity.start
-            {
-                draw.start = Int64(clamping: Int128(greatest) + Int128(identity.step))
-            }
-        }
     }
 }

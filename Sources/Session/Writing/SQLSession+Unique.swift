@@ -102,7 +102,9 @@ extension SQLSession {
         }
         guard !old.isEmpty else { return (new, old, nil) }
         // DO UPDATE has one arbiter.
-        let (all, arbiter): (Delta, UniqueValues) = (present.isEmpty ? rows.gather([]) : Delta(joining: present), write.arbiters[0])
+        let (all, arbiter): (Delta, UniqueValues) = (
+            present.isEmpty ? rows.gather([]) : Delta(joining: present), write.arbiters[0]
+        )
         let places: [Int32: Int32] = Dictionary(zip(arbiter.slots(of: arbiter.values(of: all)), 0...)) { $1 }
         return (new, old, all.gather(old.compactMap { places[slots[0][Int($0)]] }))
     }

@@ -9,8 +9,6 @@ extension ExpressionBinder {
     ]
     static func isClock(_ call: CallSyntax) -> Bool { clocks.contains(call.name) && call.arguments.isEmpty }
 
-    private static let volatile: Set<String> = ["nextval", "setseed"]
-
     private static let otherClocks: Set<String> = [
         "clock_timestamp", "timeofday",
     ]
@@ -47,10 +45,12 @@ extension ExpressionBinder {
             return Bound(expression: .literal(.text(name ?? operand.typeName), type: .text), location: location)
         }
         if let drawn: Bound = try volatileCall(call, location) { return drawn }
-        if Self.volatile.contains(call.name) {
+        if call.name == "setseed" || call.name == "nextval" && queries == nil {
             throw .unsupported(
                 "function \(call.name)()", at: location,
-                hint: "Views are functions of the log: what is random comes with the records.")
+                hint: call.name == "nextval"
+                    ? "Give the column the type serial or bigserial."
+                    : "Views are functions of the log: what is random comes with the records.")
         }
         if Self.otherClocks.contains(call.name) {
             throw .unsupported(

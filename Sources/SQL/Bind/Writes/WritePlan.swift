@@ -125,6 +125,15 @@ package struct WriteTarget: Sendable {
     }
 }
 
+extension WriteTarget {
+    /// A table of which only numbers are drawn.
+    package init(numbering relation: Relation) {
+        guard var schema: TableSchema = relation.schema else { preconditionFailure("\(relation.name) is no table") }
+        (schema.name, schema.id) = (relation.name, relation.id)
+        self.init(relation: relation, schema: schema, checks: [], tables: [schema], keepsNewest: false)
+    }
+}
+
 extension ParsedStatement {
     /// The statement that writes the rows of `COPY table (columns) FROM`.
     package init(copyInto table: NameSyntax, columns: [String]) {

@@ -1,0 +1,152 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+/// The numbers that a session has drawn last.
+struct DrawnNumbers {
+    /// By table, and by the column's place.
+    fileprivate var current: [RelationID: [Int: Int64]] = [:]
+    fileprivate var last: (table: RelationID, column: Int)?
+}
+
+/// The numbers of serial and identity columns.
+extension SQLSession {
+    /// The column with the next numbers in place of its NULLs.
+    func numbered(_ column: Column, _ index: Int, _ write: RunningWrite) async throws(SessionError) -> Column {
+        let missing: Int = (0..<column.count).count(where: column.isNull)
+        guard let identity: ColumnSchema.Identity = write.table.columns[index].identity, missing > 0 else {
+            return column
+        }
+        let first: Int64 = try await draw(missing, of: index, in: write.target, write.open)
+        func filled<Value: FixedWidthInteger & FixedWidthValue>(_: Value.Type) -> Column {
+            Column(type: column.type, count: column.count) { (out: UnsafeMutableBufferPointer<Value>) in
+                column.withValues(as: Value.self) { given in
+                    var next: Int64 = first
+                    for row in 0..<column.count {
+                        out[row] = column.isNull(row) ? Value(truncatingIfNeeded: next) : given[row]
+                        if column.isNull(row) { next &+= identity.step }
+                    }
+                }
+            }
+        }
+        return column.type == .smallint
+            ? filled(Int16.self) : column.type == .integer ? filled(Int32.self) : filled(Int64.self)
+    }
+
+    /// A table that takes the place of another one goes on with its numbers.
+    func continueNumbers(in new: Deployment, _ open: Transaction) async throws(SessionError) {
+        guard let old: RelationID = new.succeeds else { return }
+        var numbers: [String: Int64] = open.work.numbers[old] ?? [:]
+        for column in new.relation.columns where column.identity != nil && open.work.numbers[old] == nil {
+            numbers[column.name] = try await draw(NumberDraw(table: old, column: column.name, span: 0))
+        }
+        open.work.numbers[new.relation.id] = numbers
+    }
+
+    func draw(_ draw: NumberDraw) async throws(SessionError) -> Int64? {
+        do throws(CoordinationError) {
+            return try await platform.coordinator.draw(draw, until: min(deadline, .now + settings.waitLimit))
+        } catch { throw SessionError(error) }
+    }
+
+    /// The first of a column's next `count` numbers.
+    private func draw(_ count: Int, of index: Int, in target: WriteTarget, _ open: Transaction)
+        async throws(SessionError) -> Int64
+    {
+        let sequence: ColumnSequence = ColumnSequence(index, of: target.relation)
+        let span: Int128 = Int128(count) * Int128(sequence.identity.step)
+        let first: Int64 = try await draw(span: Int64(clamping: span), index, sequence.identity, target, open)
+        let last: Int128 = Int128(first) + span - Int128(sequence.identity.step)
+        guard first >= ~sequence.most, last <= Int128(sequence.most) else {
+            throw SessionError(
+                .statement, .sequenceGeneratorLimitExceeded,
+                "nextval: reached maximum value of sequence \"\(sequence.name)\" (\(sequence.most))")
+        }
+        drawn.current[target.relation.id, default: [:]][index] = Int64(last)
+        drawn.last = (target.relation.id, index)
+        return first
+    }
+
+    private func draw(
+        span: Int64, _ index: Int, _ identity: ColumnSchema.Identity, _ target: WriteTarget, _ open: Transaction
+    ) async throws(SessionError) -> Int64 {
+        let (table, name): (TableSchema, String) = (target.schema, target.schema.columns[index].name)
+        if let own: [String: Int64] = open.work.numbers[table.id] {
+            // This refuses a new table whose former records come back, since they have numbers.
+            _ = try await ownTable(table, in: open)
+            let first: Int64 = own[name] ?? identity.start
+            open.work.numbers[table.id]?[name] = Int64(clamping: Int128(first) + Int128(span))
+            return first
+        }
+        var draw: NumberDraw = NumberDraw(table: table.id, column: name, span: span)
+        while true {
+            if let first: Int64 = try await self.draw(draw) { return first }
+            // The very first number is above those that the table has got in other ways.
+            draw.start = identity.start
+            let outer: SettingChanges? = configured
+            defer { configured = outer }
+            let found: Rows = try await rows { catalog throws(SQLError) in try target.greatest(index, catalog) }
+            if case .bigint(let greatest)? = try await found.pull()?.columns[0].datum(at: 0), greatest >= identity.start
+            {
+                draw.start = Int64(clamping: Int128(greatest) + Int128(identity.step))
+            }
+        }
+    }
+}
+
+/// What `nextval`, `setval`, `currval` and `lastval` do.
+extension SQLSession {
+    func nextNumber(of index: Int, in table: Relation) async throws(SessionError) -> Int64 {
+        let open: Transaction = transaction ?? Transaction(settings.transactionModes, isImplicit: true)
+        try refuseIfReadOnly("nextval()", in: open)
+        return try await draw(1, of: index, in: WriteTarget(numbering: table), open)
+    }
+
+    func setNumber(of index: Int, in table: Relation, to value: Int64, isUsed: Bool) async throws(SessionError) {
+        let open: Transaction = transaction ?? Transaction(settings.transactionModes, isImplicit: true)
+        try refuseIfReadOnly("setval()", in: open)
+        let sequence: ColumnSequence = ColumnSequence(index, of: table)
+        let least: Int64 = min(sequence.identity.start, 1)
+        guard value >= least, value <= sequence.most else {
+            throw SessionError(
+                .statement, .numericValueOutOfRange,
+                "setval: value \(value) is out of bounds for sequence \"\(sequence.name)\" (\(least)..\(sequence.most))"
+            )
+        }
+        let (name, next): (String, Int64) = (
+            table.columns[index].name, Int64(clamping: Int128(value) + Int128(isUsed ? sequence.identity.step : 0))
+        )
+        if open.work.numbers[table.id] != nil {
+            open.work.numbers[table.id]?[name] = next
+        } else {
+            var restart: NumberDraw = NumberDraw(table: table.id, column: name, span: 0)
+            (restart.start, restart.restarts) = (next, true)
+            _ = try await draw(restart)
+        }
+        if isUsed { drawn.current[table.id, default: [:]][index] = value }
+    }
+
+    func currentNumber(of index: Int, in table: Relation) throws(SessionError) -> Int64 {
+        if let number: Int64 = drawn.current[table.id]?[index] { return number }
+        throw SessionError(
+            .statement, .objectNotInPrerequisiteState,
+            "currval of sequence \"\(ColumnSequence(index, of: table).name)\" is not yet defined in this session")
+    }
+
+    func lastNumber() throws(SessionError) -> Int64 {
+        if let (table, index) = drawn.last, let number: Int64 = drawn.current[table]?[index] { return number }
+        throw SessionError(.statement, .objectNotInPrerequisiteState, "lastval is not yet defined in this session")
+    }
+}
+
+private struct ColumnSequence {
+    let name: String
+    let identity: ColumnSchema.Identity
+    let most: Int64
+
+    init(_ index: Int, of table: Relation) {
+        let column: ColumnSchema = table.columns[index]
+        (name, identity) = ("\(table.localName)_\(column.name)_seq", column.identity ?? ColumnSchema.Identity(.serial))
+        most = column.type == .smallint ? Int64(Int16.max) : column.type == .integer ? Int64(Int32.max) : Int64.max - 1
+    }
+}
