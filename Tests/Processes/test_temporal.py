@@ -95,7 +95,8 @@ def test_asof_joins_are_what_lateral_gives_while_rows_change(node: Single, postg
 
 
 LATENESS, SIZE, GAP, KEEP = 5, 10, 3, 20
-TIMES: str = f"event_time = 'at', lateness = '{LATENESS} seconds', skew = 'none'"
+# No partition counts as quiet, so the records alone say where the watermark is.
+TIMES: str = f"event_time = 'at', lateness = '{LATENESS} seconds', skew = 'none', idle_timeout = '1 day'"
 TABLES: str = f"""
     CREATE TABLE orders (id int, k int, at timestamp, wished timestamp) WITH ({TIMES}, partitions = 3);
     CREATE TABLE rates (id int, k int, at timestamp) WITH ({TIMES}, partitions = 2);
@@ -115,6 +116,7 @@ VIEWS: dict[str, str] = {
     "recent": f"WITH (keep = '{KEEP} seconds') AS {WINDOWS}",
     "recently_closed": f"WITH (keep = '{KEEP} seconds') AS {WINDOWS} EMIT ON WINDOW CLOSE",
     "minutes": "AS SELECT date_trunc('minute', at), count(*) FROM orders GROUP BY 1 EMIT ON WINDOW CLOSE",
+    "bins": "AS SELECT date_bin('7 s', at, '2026-03-01 00:00:02'), count(*) FROM orders GROUP BY 1 EMIT ON WINDOW CLOSE",
     "hops": f"AS SELECT window_end, max(id) FROM hop(orders, at, INTERVAL '{SIZE} s', INTERVAL '{2 * SIZE} s') GROUP BY 1 EMIT ON WINDOW CLOSE",
     "visits": f"""AS SELECT k, window_end, count(*) FROM session(orders PARTITION BY k, at, INTERVAL '{GAP} s')
         GROUP BY k, window_start, window_end EMIT ON WINDOW CLOSE""",
@@ -195,6 +197,7 @@ class Model:
             "recent": windows(final - KEEP, 1e9), "recently_closed": windows(final - KEEP, final),
             "minutes": [(time(60 * minute), count) for minute, count in Counter(row["at"] // 60 for row in orders).items()
                         if 60 * minute + 60 <= final],
+            "bins": [(time(start), count) for start, count in Counter((row["at"] - 2) // 7 * 7 + 2 for row in orders).items() if start + 7 <= final],
             "hops": [(time(second), max(ids)) for second, ids in hops.items() if second <= final],
             "visits": [(key, time(second), count) for key, second, count in self.sessions() if second < final],
             "revenue": [(time(second), max(rates)) for second, rates in revenue.items() if second <= min(final, final_rates)],
@@ -281,6 +284,136 @@ def test_the_nodes_of_a_cluster_agree_on_the_watermark(cluster: Cluster, folder:
     check_sinks(folder, model)
 
 
+class Versions:
+    """The versions that the records of a table with a key make. Times are seconds, and a thousandth stands for "just after"."""
+
+    def __init__(self, partitions: dict[int, int]) -> None:
+        self.partitions = partitions
+        self.highest: list[float] = [-1e9] * 2
+        self.versions: dict[int, list[tuple[float, int | None]]] = defaultdict(list)
+        self.rows: dict[int, tuple[int, int]] = {}
+
+    def write(self, key: int, second: int, rate: int) -> None:
+        partition = self.partitions[key]
+        deletions = [since for since, value in self.versions[key] if value is None]
+        self.versions[key].append((max(second, self.highest[partition] - LATENESS, *deletions), rate))
+        self.highest[partition] = max(self.highest[partition], second)
+        self.rows[key] = (second, rate)
+
+    def delete(self, key: int) -> None:
+        if self.rows.pop(key, None):
+            self.versions[key].append((max(self.highest[self.partitions[key]], *(since for since, _ in self.versions[key])) + 0.001, None))
+
+    def joined(self, orders: list[Row]) -> list[tuple]:
+        def rate(key: int, second: int) -> int | None:
+            return max([(since, place, value) for place, (since, value) in enumerate(self.versions[key]) if since <= second], default=[None])[-1]
+
+        return [(row["id"], rate(row["k"], row["at"])) for row in orders if row["at"] < min(self.highest) - LATENESS]
+
+
+def test_a_table_with_a_key_has_versions_that_change_no_result(node: Single) -> None:
+    chance = random.Random(5)
+    join = "FROM orders o LEFT JOIN rates FOR SYSTEM_TIME AS OF o.at r"
+    queries = {"priced": f"SELECT o.id, r.rate {join} USING (k)", "even": f"SELECT o.id, r.rate {join} ON o.k = r.k AND r.rate % 2 = o.id % 2",
+               "third": f"SELECT o.id, r.rate {join.replace('LEFT ', '')} ON r.k = 3"}
+
+    def create(ending: str) -> str:
+        return "".join(f"CREATE MATERIALIZED VIEW {name}{ending} AS {query};" for name, query in queries.items())
+
+    node.workers = 1
+    node.deploy(f"""CREATE TABLE orders (id int, k bigint, at timestamp) WITH ({TIMES}, partitions = 1);
+        CREATE TABLE rates (k int PRIMARY KEY, rate int, at timestamp) WITH ({TIMES}, partitions = 2);""" + create(""))
+    receipts = [push(node, "rates", [{"k": key, "rate": key, "at": time(1)}]) for key in range(8)]
+    model = Versions({key: receipt["offsets"][0]["partition"] for key, receipt in enumerate(receipts)})
+    for key in range(8):
+        model.write(key, 1, key)
+    orders: list[Row] = []
+    shown: Counter = Counter()
+
+    def check(ending: str, after: list[str]) -> None:
+        priced = model.joined(orders)
+        third = [pair for pair in model.joined([row | {"k": 3} for row in orders]) if pair[1] is not None]
+        even = [(order, rate if rate is not None and rate % 2 == order % 2 else None) for order, rate in priced]
+        for name, expected in [("priced", priced), ("even", even), ("third", third)]:
+            assert rows(node, f"SELECT * FROM {name}{ending}", after) == Counter(expected), name + ending
+
+    for step in range(1, 41):
+        now, records = 3 * step, []
+        for _ in range(chance.choice([1, 4, 12])):
+            key, second, rate = chance.randrange(8), now - chance.choice([0, 1, 4, 9, 30]), chance.randrange(1000)
+            if chance.random() < 0.2:
+                records.append({"k": key, "_deleted": True})
+                model.delete(key)
+            else:
+                records.append({"k": key, "rate": rate, "at": time(second)})
+                model.write(key, second, rate)
+        new = [{"id": len(orders) + place, "k": chance.randrange(9), "at": now - chance.randrange(4)} for place in range(6)]
+        orders += new
+        after = [push(node, "rates", records)["token"], push(node, "orders", [row | {"at": time(row["at"])} for row in new])["token"]]
+        if step % 7 == 0:
+            key = min(model.rows)
+            node.sql(f"UPDATE rates SET rate = {step} WHERE k = {key}", after)
+            model.write(key, model.rows[key][0], step)
+        if step == 17:
+            node.sql("TRUNCATE rates", after)
+            for key in range(8):
+                model.delete(key)
+        if step in (10, 18, 19, 30):
+            until("a snapshot", lambda: node.command("snapshot", "create"))
+        if step in (13, 19, 33):
+            restart(node, {13: 3, 19: 2, 33: 4}[step])
+        if step == 25:
+            node.sql(create("_late"))
+        if step % 2 == 0:
+            check("", after)
+            before, shown = shown, rows(node, "TABLE priced", after)
+            assert before <= shown
+        if step in (26, 40):
+            check("_late", after)
+    assert {rate is None for _, rate in shown} == {False, True} and shown.total() > 150
+
+    # Without the records, only the views that saw them have the versions.
+    until("the trim", lambda: node.command("snapshot", "create") and node.command("admin", "trim", "rates", "--below", "20"))
+    restart(node, 2)
+    check("", after)
+    with pytest.raises(Refused, match="no snapshot has its versions"):
+        node.sql(create("_last"))
+
+
+def test_debezium_and_newest_by_make_versions(bare: Bare) -> None:
+    columns = f"(k int PRIMARY KEY, rate int, note text, at timestamp) WITH ({TIMES}, partitions = 1"
+    bare.start().sql(f"""CREATE TABLE orders (k int, at timestamp) WITH ({TIMES});
+        CREATE TABLE changes {columns}, format = 'debezium'); CREATE TABLE newest {columns}, newest_by = 'at');""" + "".join(
+        f"""CREATE MATERIALIZED VIEW by_{table} AS SELECT o.at, rate, note FROM orders o JOIN {table} FOR SYSTEM_TIME AS OF o.at USING (k);"""
+        for table in ("changes", "newest")))
+
+    def row(second: int, note: str = "long", key: int = 1) -> Row:
+        return {"k": key, "rate": second, "note": note, "at": time(second)}
+
+    changes = [{"op": "c", "after": row(10)}, {"op": "u", "after": row(20, "__debezium_unavailable_value")},
+               {"op": "c", "after": row(30, key=2)}, {"op": "d", "before": {"k": 1}}, {"op": "c", "after": row(40)},
+               {"op": "c", "after": row(50, key=2)}, {"op": "t"}, {"op": "c", "after": row(99, key=2)}]
+    after = [push(bare, table, records)["token"] for table, records in [
+        ("changes", changes), ("newest", [row(10), row(21), row(19), row(35, key=2), row(11), row(99, key=2)]),
+        ("orders", [{"k": 1, "at": time(second)} for second in (5, 15, 20, 35, 45, 55)])]]
+    for view, expected in [("by_changes", {15: 10, 20: 20, 45: 40}), ("by_newest", {15: 10, 20: 19, 35: 21, 45: 21, 55: 21})]:
+        assert rows(bare, f"TABLE {view}", after) == Counter((time(second), rate, "long") for second, rate in expected.items())
+
+
+def test_a_few_inserts_close_windows_and_join_rows_with_default_options(db: psycopg.Connection) -> None:
+    db.execute("""CREATE TABLE orders (id int, currency text, ts timestamp) WITH (event_time = 'ts');
+        CREATE TABLE rates (currency text PRIMARY KEY, rate int, ts timestamp) WITH (event_time = 'ts');
+        CREATE MATERIALIZED VIEW converted AS SELECT id, rate FROM orders o JOIN rates FOR SYSTEM_TIME AS OF o.ts USING (currency);
+        CREATE MATERIALIZED VIEW hours AS SELECT window_end, count(*) FROM tumble(orders, ts, INTERVAL '1 hour') GROUP BY 1 EMIT ON WINDOW CLOSE""")
+    for statement in ["INSERT INTO rates VALUES ('EUR', 2, '2020-01-01 09:00')", "INSERT INTO orders VALUES (1, 'EUR', '2020-01-01 09:30')",
+                      "UPDATE rates SET rate = 3, ts = '2020-01-01 10:00'", "INSERT INTO orders VALUES (2, 'EUR', '2020-01-01 10:30')"]:
+        db.execute(statement)
+    until("the first order", lambda: db.execute("TABLE converted").fetchall() == [(1, 2)])
+    until("the first hour", lambda: db.execute("SELECT window_end::text, count FROM hours").fetchall() == [("2020-01-01 10:00:00", 1)])
+    db.execute("INSERT INTO rates VALUES ('USD', 1, '2020-01-01 11:00')")
+    until("the second order", lambda: db.execute("TABLE converted ORDER BY id").fetchall() == [(1, 2), (2, 3)])
+
+
 def test_what_cannot_be_done_is_refused_and_asof_stays_a_name(bare: Bare) -> None:
     bare.start().sql(f"""CREATE TABLE a (k int, at timestamp, asof int) WITH ({TIMES}); CREATE TABLE b (k int, at timestamp) WITH ({TIMES});
         CREATE TABLE keyed (k int PRIMARY KEY, at timestamp) WITH (event_time = 'at')""")
@@ -291,7 +424,9 @@ def test_what_cannot_be_done_is_refused_and_asof_stays_a_name(bare: Bare) -> Non
         ("SELECT * FROM a ASOF FULL JOIN b USING (at)", "a RIGHT or FULL join as of a time"),
         ("SELECT * FROM a ASOF JOIN b ON a.at >= b.at AND a.k IN (SELECT 1)", "a sub-query in the condition"),
         ("SELECT * FROM a ASOF JOIN b", "syntax error at end of input"),
-        ("SELECT * FROM a JOIN keyed FOR SYSTEM_TIME AS OF a.at USING (k)", "without a primary key.*topic = "),
+        ("SELECT * FROM a JOIN keyed FOR SYSTEM_TIME AS OF a.at USING (k)", "outside a materialized view"),
+        (f"{view} AS SELECT a.k FROM a JOIN keyed FOR SYSTEM_TIME AS OF a.at ON a.k > keyed.k", "equality for column .{1,2}k.{1,2} of the primary key"),
+        (f"{view} AS SELECT r.at FROM a JOIN keyed FOR SYSTEM_TIME AS OF a.at r USING (k) GROUP BY r.k", "must appear in the GROUP BY"),
         ("SELECT * FROM a JOIN b FOR SYSTEM_TIME AS OF a.k USING (k)", "must be type timestamp without time zone, not type integer"),
         ("SELECT * FROM a JOIN b FOR SYSTEM_TIME AS OF b.at USING (k)", "missing FROM-clause entry"),
         ("SELECT * FROM a JOIN (SELECT * FROM b) FOR SYSTEM_TIME AS OF a.at USING (k)", "follows the name of a JOIN's right table"),

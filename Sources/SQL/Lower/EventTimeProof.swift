@@ -11,14 +11,25 @@ enum EventTimeProof {
         "second": 1, "minute": 60, "hour": 3_600, "day": 86_400, "week": 7 * 86_400,
     ]
 
-    /// The proof for `date_trunc` in UTC, as the start of a window.
+    /// The proof for `date_trunc` in UTC, or for `date_bin`, as the start of a window.
     static func truncation(_ expression: Expression, from input: Lowered) -> (proof: EventTimeColumn, isWindow: Bool)? {
-        guard case .call(let key, let operands, _) = expression, key.hasPrefix("date_trunc("), operands.count == 2,
-            case .text(let unit) = operands[0].literalValue, let seconds: Int64 = units[unit.lowercased()],
+        guard case .call(let key, let operands, _) = expression, let size: Int64 = size(key, operands),
             var proof: EventTimeColumn = derive(operands[1], from: input)?.proof, proof.offset < 1 << 62
         else { return nil }
-        proof.offset += seconds * 1_000_000 - 1
+        proof.offset += size - 1
         return (proof, true)
+    }
+
+    /// The length of the windows that a call makes, in microseconds.
+    private static func size(_ key: String, _ operands: [Expression]) -> Int64? {
+        switch operands.first?.literalValue {
+        case .text(let unit) where key.hasPrefix("date_trunc(") && operands.count == 2:
+            return units[unit.lowercased()].map { $0 * 1_000_000 }
+        case .interval(let step) where key.hasPrefix("date_bin(") && step.months == 0 && operands[2].isConstant:
+            let size: Int128 = Int128(step.days) * Int128(Timestamp.microsecondsPerDay) + Int128(step.microseconds)
+            return size > 0 && size < 1 << 61 ? Int64(size) : nil
+        default: return nil
+        }
     }
 
     /// The proof for an expression over `input`. Ignore the column number in the result.

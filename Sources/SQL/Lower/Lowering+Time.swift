@@ -82,7 +82,7 @@ extension Lowering {
                 .invalidTableDefinition, "\(clause) needs a column that tells when a row's window is closed",
                 at: location,
                 hint:
-                    "Select window_end of a tumble, hop or session over the event_time of a table without a primary key."
+                    "The table needs an event_time and no primary key. Select window_end of a tumble, hop or session over that column, its date_bin, or its date_trunc in UTC."
             )
         }
         return bounds.isEmpty ? input.eventTimes : bounds

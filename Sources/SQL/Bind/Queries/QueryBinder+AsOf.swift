@@ -176,7 +176,7 @@ extension QueryBinder {
             throw Failure(
                 .datatypeMismatch,
                 "the time of FOR SYSTEM_TIME AS OF must be type \(type.name), not type \(bound.typeName)",
-                at: moment.location)
+                at: moment.location, hint: "Cast it to the type of the table's event_time.")
         }
         return Comparison(">=", time, .column(shift + column, type: type))
     }
