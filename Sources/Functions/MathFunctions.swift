@@ -112,9 +112,9 @@ enum MathFunctions {
             if number < 0 { throw RowFailure(.numericValueOutOfRange, "factorial of a negative number is undefined") }
             // As in PostgreSQL: the next factorial has more digits than a numeric can hold.
             if number > 32_177 { throw .numericOverflow }
+            try LongWork.check()
             var product = BigInteger(Int64(1))
             for factor in stride(from: 2, through: number, by: 1) { product = product.multiplied(by: UInt32(factor)) }
-            try LongWork.check()
             return try checked(Decimal(WideDecimal(product, scale: 0)))
         },
     ]

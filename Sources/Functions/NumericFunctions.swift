@@ -8,11 +8,14 @@ enum NumericFunctions {
             (a: Decimal, b: Decimal) throws(RowFailure) -> Decimal in try checked(Decimal.add(a, b.negated))
         },
         Kernels.rowBinary("*", .numeric, .numeric, .numeric, "Product, at the sum of the scales.") {
-            (a: Decimal, b: Decimal) throws(RowFailure) -> Decimal in try checked(Decimal.multiply(a, b))
+            (a: Decimal, b: Decimal) throws(RowFailure) -> Decimal in
+            if a.isWide { try LongWork.check() }
+            return try checked(Decimal.multiply(a, b))
         },
         Kernels.rowBinary("/", .numeric, .numeric, .numeric, "Quotient, to at least 16 significant digits.") {
             (a: Decimal, b: Decimal) throws(RowFailure) -> Decimal in
             if b.mantissa == 0, !a.isNaN { throw .divisionByZero }
+            if a.isWide { try LongWork.check() }
             return try checked(Decimal.divide(a, b))
         },
         remainder("%"), remainder("mod"),
@@ -47,6 +50,7 @@ enum NumericFunctions {
             if a.mantissa < 0 {
                 throw RowFailure(.invalidArgumentForPowerFunction, "cannot take square root of a negative number")
             }
+            if a.isWide { try LongWork.check() }
             return try checked(a.squareRoot)
         },
         numericScale,

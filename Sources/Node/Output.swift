@@ -1,4 +1,3 @@
-internal import Coordination
 internal import Foundation
 
 /// Prints text that may come from others. On a terminal, its control characters have no effect
@@ -25,17 +24,6 @@ func writeError(_ text: String) {
         let count: Int = rest.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
         guard count > 0 || errno == EINTR else { return }
         rest = rest.dropFirst(max(count, 0))
-    }
-}
-
-extension String {
-    /// Whether these statements may have a password or a token, and so must be neither shown nor kept.
-    var mayHoldSecret: Bool {
-        let words: [Substring] = lowercased().split { !$0.isLetter }
-        return contains(Token.prefix) && words.contains("token")
-            || zip(words, words.dropFirst()).contains {
-                ["create", "alter"].contains($0) && ["user", "role", "group"].contains($1)
-            }
     }
 }
 

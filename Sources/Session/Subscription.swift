@@ -67,7 +67,7 @@ package final class Subscription: Sendable {
         if last.withLock({ $0.policy === policy && ($0.until == .max || $0.until > WallClock.microseconds) }) { return }
         let identity: Identity = caller.client.identity
         guard identity != .anyone || !policy.hasUsers,
-            let rights: Rights = policy.rights(of: identity, now: WallClock.microseconds)
+            let rights: Rights = policy.rights(ofClient: caller.client, now: WallClock.microseconds)
         else {
             let reason: String =
                 identity == .anyone ? "the node now asks for a log-in" : "this log-in has expired or was revoked"

@@ -302,6 +302,29 @@ def test_clients_see_only_what_their_rights_allow(bare):
             bob.execute("SELECT 1")
 
 
+def test_statements_and_definitions_are_shown_only_to_owners_and_operators(bare):
+    url = address(bare.start(), "ada")
+    bare.sql("CREATE USER ada PASSWORD 'secret'; CREATE USER eye PASSWORD 'secret' IN ROLE monitor")
+    admin = User.keeper(bare)
+    admin.sql("""CREATE TABLE t (a int PRIMARY KEY); CREATE VIEW v AS SELECT a FROM t WHERE a <> 4711;
+                 CREATE MATERIALIZED VIEW m AS TABLE v; GRANT SELECT ON v, m TO ada; GRANT UPDATE ON t TO ada""")
+    definitions = """SELECT pg_get_viewdef('v') AS text UNION ALL SELECT definition FROM pg_views WHERE viewname = 'v' UNION ALL
+        SELECT definition FROM pg_matviews UNION ALL SELECT view_definition FROM information_schema.views WHERE table_name = 'v'"""
+    statements = "SELECT query FROM pg_stat_activity WHERE usename = 'ada'"
+    with (psycopg.connect(url, password="secret", autocommit=True) as ada,
+          psycopg.connect(url, user="eye", password="secret", autocommit=True) as eye):
+        assert ada.execute(definitions).fetchall() == [(None,)] * 4
+        assert [bool(row["text"]) for row in admin.sql(definitions)] == [True] * 4
+        assert ada.execute("SELECT has_table_privilege('t', 'UPDATE'), has_table_privilege('t', 'INSERT')").fetchone() == (True, False)
+        ada.execute("BEGIN; LOCK t; COMMIT")
+        with pytest.raises(psycopg.errors.InsufficientPrivilege, match="lacks UPDATE, DELETE and INSERT ON t"):
+            eye.execute("DELETE FROM t")
+        assert ada.execute(statements).fetchall() == [(statements,)]
+        assert eye.execute(statements).fetchall() == [("<insufficient privilege>",)]
+        ada.execute("SELECT 1; ALTER USER ada PASSWORD 'another secret'")
+        assert admin.sql(statements) == [{"query": "<a statement that may hold a secret>"}]
+
+
 @pytest.mark.long
 def test_a_thousand_relations_are_listed(db, bare):
     db.execute("CREATE TABLE t (a int PRIMARY KEY, b text, c date);" + "".join(f"CREATE VIEW v{number} AS SELECT * FROM t;" for number in range(1000)))

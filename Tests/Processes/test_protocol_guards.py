@@ -13,6 +13,7 @@ import pytest
 from postgres_client import address, connect
 from secure import Certificate, patient, write_private
 from support import until
+from users import User
 from wire import (
     COPY_DONE,
     GSS_REQUEST,
@@ -117,6 +118,41 @@ def test_first_user_ends_the_other_open_sessions(db, bare):
             other.execute("SELECT 1")
     with psycopg.connect(host="127.0.0.1", port=db.info.port, user="ada", password="password of ada") as ada:
         assert ada.execute("SELECT current_user").fetchone() == ("ada",)
+
+
+def test_a_session_does_not_pass_to_a_new_user_of_its_name(db, bare):
+    db.execute("CREATE TABLE t (a int PRIMARY KEY)")
+    url = address(bare, "ada")
+    db.execute("CREATE USER ada PASSWORD 'the first' IN ROLE reader")
+    admin = User.keeper(bare)
+    with psycopg.connect(url, password="the first", autocommit=True) as old:
+        admin.sql("ALTER USER ada PASSWORD 'the second'")
+        assert old.execute("SELECT a FROM t WHERE a = %s", [1], prepare=True).fetchall() == []
+        admin.sql("DROP USER ada; CREATE USER ada PASSWORD 'the third' SUPERUSER")
+        with pytest.raises(psycopg.OperationalError, match="revoked"):
+            old.execute("SELECT a FROM t WHERE a = %s", [1], prepare=True)
+    with psycopg.connect(url, password="the third") as new:
+        assert new.execute("TABLE t").fetchall() == []
+
+
+def test_an_idle_client_is_probed_within_a_minute(db):
+    def seconds_left():
+        for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
+            fields = line.split()
+            if fields[1] == f"0100007F:{db.info.port:04X}" and fields[5].startswith("02:"):
+                return [int(fields[5][3:], 16) / 100]
+        return None
+
+    assert until("the timer for keep-alive probes", seconds_left)[0] <= 60
+
+
+def test_long_numbers_do_not_outlast_the_time_limit(db):
+    assert db.execute("SELECT (-7)::numeric ^ 1001, 10.00 ^ 400").fetchone() == ((-7) ** 1001, 10 ** 400)
+    db.execute("SET statement_timeout = 100")
+    # Each would take hours.
+    for number in ["(i + 0.5) ^ 20000", "factorial(30000 + i % 2)", "sqrt(i + 1e9000)", "(i + 1e30000) * 1e30000", "(i + 1e30000) / 3e15000"]:
+        with pytest.raises(psycopg.errors.QueryCanceled):
+            db.execute(f"SELECT count(*) FROM generate_series(1, 100000) AS i WHERE {number} < i")
 
 
 def test_bad_messages_get_their_answers(db, bare):

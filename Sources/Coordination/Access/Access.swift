@@ -31,6 +31,8 @@ package struct Role: Hashable, Sendable, Codable {
     package var memberOf: Set<String> = []
     package var grants: Set<Grant> = []
     package var limits: [RoleLimit: Int] = [:]
+    /// Microseconds since 1970. It tells the role from a later one of its name. Earlier releases have not kept it.
+    var created: Int64?
 }
 
 /// One step of a change of ``Access``. This is a stored format.
@@ -110,7 +112,7 @@ package struct Access: Hashable, Sendable, Codable {
     /// `time` is that of the record, in microseconds since 1970.
     package mutating func apply(_ operation: AccessOperation, _ catalog: Catalog, time: Int64) throws(AccessError) {
         switch operation {
-        case .createRole(let name): try create(name)
+        case .createRole(let name): try create(name, time: time)
         case .dropRole(let name): try drop(name, catalog)
         case .logIn(let name, let isAllowed):
             if name != Self.admin || !isAllowed { try checkOwn(name) }
@@ -194,7 +196,7 @@ package struct Access: Hashable, Sendable, Codable {
         throw AccessError(.programLimitExceeded, "there can be \(most) \(what) at most; remove some first")
     }
 
-    private mutating func create(_ name: String) throws(AccessError) {
+    private mutating func create(_ name: String, time: Int64) throws(AccessError) {
         guard self[role: name] == nil else {
             let hint: String? = name == Self.admin ? "ALTER USER admin PASSWORD '…' gives it a password." : nil
             throw AccessError(.duplicateObject, "role \"\(name)\" already exists", hint: hint)
@@ -205,7 +207,7 @@ package struct Access: Hashable, Sendable, Codable {
             throw AccessError(.invalidName, "a role's name has 1 to 63 bytes, without colons and control characters")
         }
         try Self.check(roles.count + 1, Self.rolesMax, "roles")
-        roles[name] = Role()
+        roles[name] = Role(created: time)
     }
 
     private mutating func drop(_ name: String, _ catalog: Catalog) throws(AccessError) {

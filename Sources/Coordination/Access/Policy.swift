@@ -21,8 +21,16 @@ package struct Client: Hashable, Sendable {
 
     package var identity: Identity
     package var address: String
+    /// When the user was created that it has logged in as.
+    fileprivate var userCreated: Int64?
 
     package init(_ identity: Identity, address: String) { (self.identity, self.address) = (identity, address) }
+
+    /// One that has logged in under this policy.
+    package init(_ identity: Identity, address: String, admittedBy policy: Policy) {
+        self.init(identity, address: address)
+        if case .user(let name) = identity { userCreated = policy.access[role: name]?.created }
+    }
 }
 
 /// All that decides who may do what, at one version of the control log.
@@ -46,7 +54,13 @@ package final class Policy: Sendable {
         return .token(token.id)
     }
 
-    /// nil if the log-in is no longer valid.
+    /// nil if the log-in is no longer valid. A connection may outlive its user, and a new one may have that name.
+    package func rights(ofClient client: Client, now: Int64) -> Rights? {
+        if case .user(let name) = client.identity, access[role: name]?.created != client.userCreated { return nil }
+        return rights(of: client.identity, now: now)
+    }
+
+    /// nil if it cannot log in.
     package func rights(of identity: Identity, now: Int64) -> Rights? {
         let rights: Rights
         switch identity {

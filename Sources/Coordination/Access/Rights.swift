@@ -16,6 +16,8 @@ package enum Demand: Hashable, Sendable {
     case write(topic: String, deletes: Bool)
     /// To insert, update or delete rows of one table, by a statement that does nothing else.
     case change(RelationID, Right)
+    /// Any of these three.
+    case anyChange(RelationID)
     /// To change or drop the relation, and to grant rights on it.
     case own(RelationID)
     /// To put a relation into the schema with this name.
@@ -150,6 +152,9 @@ package struct Rights: Sendable {
             return inputs.allSatisfy { need(.select, on: $0) == nil }
                 ? nil : "SELECT on all that the dead letters of \(catalog.name(of: id)) come from"
         case .change(let id, let right): return need(right, on: id)
+        case .anyChange(let id):
+            return [Right.insert, .update, .delete].contains { need($0, on: id) == nil }
+                ? nil : "UPDATE, DELETE and INSERT ON \(catalog.name(of: id))"
         case .write(let topic, let deletes):
             // A statement's catalog may have tables that are still to be created.
             let tables: [TableSchema] =

@@ -162,8 +162,8 @@ final class Gate: Sendable {
             verifier == nil || verifier == policy.access[role: user]?.verifier
         else { throw await refusal(peer, user, reason) }
         return Admission(
-            client: Client(identity, address: peer.address), rights: rights, verifier: verifier, expires: rights.expires
-        )
+            client: Client(identity, address: peer.address, admittedBy: policy), rights: rights, verifier: verifier,
+            expires: rights.expires)
     }
 
     private func policy(_ acceptsOldRights: Bool) async throws(Failure) -> Policy {

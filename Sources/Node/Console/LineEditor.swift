@@ -1,4 +1,5 @@
 internal import CEdit
+internal import Coordination
 internal import Foundation
 
 /// Reads lines from a person, with editing and history (libedit), or from a pipe.

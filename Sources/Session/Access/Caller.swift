@@ -16,7 +16,7 @@ package struct Caller: Sendable {
         if [.node, .anyone, .keeper].contains(client.identity) { return nil }
         let policy: Policy
         do throws(CoordinationError) { policy = try await coordinator.policy() } catch { throw SessionError(error) }
-        guard let rights: Rights = policy.rights(of: client.identity, now: WallClock.microseconds) else {
+        guard let rights: Rights = policy.rights(ofClient: client, now: WallClock.microseconds) else {
             throw SessionError(
                 .statement, .invalidAuthorizationSpecification, "this log-in has expired or was revoked",
                 hint: "Log in again.")
@@ -95,8 +95,7 @@ extension Catalog {
                 case .read: .read(id)
                 case .readDeadLetters: .readDeadLetters(id)
                 // Any of them will do here. The bound statement says which it needs.
-                case .write:
-                    .change(id, [.update, .delete].first { rights.allows(.change(id, $0), in: self) } ?? .insert)
+                case .write: .anyChange(id)
                 }
             return rights.refusal(of: demand, in: self)
         }

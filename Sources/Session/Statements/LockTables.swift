@@ -30,18 +30,17 @@ struct LockTables: OwnStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        var tables: [TableSchema] = []
+        var (tables, needs): ([TableSchema], [Demand]) = ([], [])
         for name in names {
             guard isStrong else {
                 _ = try binder.readable(name)
                 continue
             }
-            if let table: TableSchema = try binder.relation(name, "table", where: { $0.schema != nil }).schema {
-                tables.append(table)
-            }
+            let relation: Relation = try binder.relation(name, "table", where: { $0.schema != nil })
+            if let table: TableSchema = relation.schema { tables.append(table) }
+            needs.append(.anyChange(relation.id))
         }
         let tag: String = "LOCK TABLE"
-        let needs: [Demand] = tables.map { .write(topic: $0.topic, deletes: false) }
         var action: Action = Action(
             name: tag, needs: needs, isReadOnly: true, body: { _ in StatementResult(.session(tag)) })
         action.onSession = { [tables, waits] (session) async throws(SessionError) in

@@ -24,7 +24,7 @@ enum WideExponentials {
     }
 
     /// Bits from which on a product takes longer than to ask whether anybody waits for it.
-    private static let askedBitsMin = 4096
+    fileprivate static let askedBitsMin = 4096
 
     /// Zero once the work is over, which ends the series.
     private static func product(_ a: BigInteger, _ b: BigInteger, _ bits: Int) -> BigInteger {
@@ -89,6 +89,7 @@ enum WideExponentials {
         var factor = cut(base.digits.shiftedLeft(by: shift).truncated(by: divisor), -shift)
         var (result, rest) = (cut(BigInteger(Int64(1)), 0), exponent.magnitude)
         while rest > 0 {
+            if bits >= askedBitsMin, LongWork.isOver { return nil }
             if rest & 1 == 1 { result = cut(result.digits * factor.digits, result.power + factor.power) }
             rest >>= 1
             if rest > 0 { factor = cut(factor.digits * factor.digits, 2 * factor.power) }
@@ -220,7 +221,10 @@ extension Decimal {
             if estimate + 1 < -Double(scale) { return Decimal(mantissa: 0, scale: Int32(scale)) }
             let (places, digits) = (Int(number.magnitude) * short.scale, Int(number.magnitude) * short.digitCount)
             // Cutting anything off could change how an exact half is rounded.
-            if places == scale + 1 || digits <= exactDigitsMax { return exactPower(short, Int(number), scale: scale) }
+            // A whole result needs all its digits anyway.
+            if places == scale + 1 || digits <= exactDigitsMax || places == 0 && number > 0 {
+                return exactPower(short, Int(number), scale: scale)
+            }
             let bits = WideExponentials.bits(digits: scale + max(Int(estimate), 0) + 4)
             let power = WideExponentials.power(WideDecimal(magnitudeOf: short), Int(number), bits: bits, scale: scale)
             return base.mantissa < 0 && number & 1 == 1 ? power?.negated : power
@@ -244,6 +248,7 @@ extension Decimal {
     private static func exactPower(_ base: WideDecimal, _ exponent: Int, scale: Int) -> Decimal? {
         var (product, factor, rest) = (BigInteger(Int64(1)), base.digits, exponent.magnitude)
         while rest > 0 {
+            if factor.bitWidth >= WideExponentials.askedBitsMin, LongWork.isOver { return nil }
             if rest & 1 == 1 { product = product * factor }
             rest >>= 1
             if rest > 0 { factor = factor * factor }

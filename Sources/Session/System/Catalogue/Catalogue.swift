@@ -74,10 +74,13 @@ struct Catalogue: Sendable {
         return !isQualified && isVisible(found) ? name : "\(SQLText.typed(found.schema.name)).\(name)"
     }
 
-    /// The query of a view, as `pg_get_viewdef` gives it.
+    /// The query of a view, as `pg_get_viewdef` gives it. It may tell what the view hides, so it needs what SHOW CREATE needs.
     func query(of view: Class) -> LateCell {
-        LateCell { [objects] in
-            view.isView ? view.relation.map { " \(SQLText.query(of: $0, in: objects.catalog));" } : nil
+        LateCell { [objects, context] in
+            guard view.isView, let relation: Relation = view.relation, context.allows(.steer(relation.id)) else {
+                return nil
+            }
+            return " \(SQLText.query(of: relation, in: objects.catalog));"
         }
     }
 

@@ -145,9 +145,7 @@ extension SystemFunction {
         }
         guard right == .select || relation.schema != nil else { return false }
         if let role { return seen.policy.has(role, right, on: relation.id) }
-        return seen.context.allows(
-            right == .select
-                ? .read(relation.id) : .write(topic: relation.schema?.topic ?? "", deletes: right == .delete))
+        return seen.context.allows(right == .select ? .read(relation.id) : .change(relation.id, right))
     }
 }
 

@@ -216,7 +216,7 @@ extension SystemTable {
             return [
                 Catalogue.databaseOID, Catalogue.database, Int(session.pid), role, session.user, activity.application,
                 session.address, session.port, session.start, activity.transactionStart, activity.queryStart,
-                activity.stateChange, activity.state.rawValue, activity.query,
+                activity.stateChange, activity.state.rawValue, seen.context.shown(activity.query, of: session),
             ]
         }
     }
@@ -241,6 +241,17 @@ extension SystemContext {
     var shownSessions: [OpenSession] {
         allows(.right(.monitor)) ? sessions.all : sessions.all.filter { $0.user == rights?.user }
     }
+
+    /// The start of a session's statement. It has names and values, so the role `monitor` is not enough to see it.
+    fileprivate func shown(_ query: String, of session: OpenSession) -> LateCell {
+        LateCell {
+            guard allows(.be(session.user)) || allows(.right(.operate)) else { return "<insufficient privilege>" }
+            let start: String = String(query.unicodeScalars.prefix(Self.shownQueryMax))
+            return start.mayHoldSecret ? "<a statement that may hold a secret>" : start
+        }
+    }
+
+    private static let shownQueryMax: Int = 1023
 }
 
 extension Catalogue {
