@@ -28,6 +28,7 @@ extension SQLSession {
             resetSettings()
             prepared.removeAll()
             drawn = DrawnNumbers()
+            await unlockAll()
             return StatementResult(.session("DISCARD ALL"))
         case .nothing(let tag): return StatementResult(.session(tag))
         case .prepare(let name, let text, let types):

@@ -41,6 +41,7 @@ extension SQLSession {
     /// Rolls back what is open. Call it when the client has gone.
     package func abandonTransaction() {
         if let transaction { close(transaction, isCommitted: false) }
+        advisoryLocks = [:]
     }
 
     /// Every statement passes here first, with its command if it is one. It refuses what a failed transaction does not
@@ -153,6 +154,7 @@ extension SQLSession {
         let result: StatementResult = keeps ? try await commit(ended) : StatementResult(.session("ROLLBACK"))
         isCommitted = keeps
         await ended.turn?.release()
+        if !advisoryLocks.isEmpty { await releaseLocks { _ in true } }
         return result
     }
 

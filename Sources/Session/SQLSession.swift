@@ -63,6 +63,9 @@ package actor SQLSession {
     /// What `set_config` is asked to do in the running query.
     var configured: SettingChanges?
     var drawn: DrawnNumbers = DrawnNumbers()
+    /// nil if the running query cannot use advisory locks.
+    var lockCalls: LockCalls?
+    var advisoryLocks: [String: AdvisoryLock] = [:]
     /// Whether a statement outside of a transaction begins an implicit one.
     var beginsImplicitly: Bool = false
     var prepared: Preparations = Preparations()
@@ -172,6 +175,7 @@ package actor SQLSession {
                 relations.count == 1 && catalog[relations[0]]?.hasShards == true
                 && plan.findsRow(in: relations[0], key: catalog[relations[0]]?.key ?? [])
             let own: [RelationID: OwnRows] = try await prepare(toRead: relations, for: plan)
+            if plan.readsSystem == true, relations.isEmpty { return try await queryThatMayLock(plan) }
             return try await query(plan, relations, isExplained: false, isLookUp: isLookUp, own: own).result
         case .explain(let lines): return Self.explanation(lines)
         case .analyze(let plan, let relations, let lines):

@@ -53,7 +53,9 @@ extension TreeReader {
         guard let type = definition.type_name else {
             throw Failure(.syntaxError, "a column without a type", at: location)
         }
-        if definition.coll_clause != nil {
+        if let clause: PgQuery__CollateClause = definition.coll_clause?.pointee,
+            !Self.collations.contains(Self.names(clause.collname, clause.n_collname).last ?? "")
+        {
             throw .unsupported("COLLATE", at: location, hint: "Text compares by its bytes (collation C).")
         }
         return ColumnSyntax(

@@ -9,7 +9,7 @@ struct TreeReader {
     private let arguments: [String?]?
     private var depth = 0
     /// The collations that compare by bytes. Dataprism always does this.
-    private static let collations: Set<String> = ["C", "POSIX", "ucs_basic", "default"]
+    static let collations: Set<String> = ["C", "POSIX", "ucs_basic", "default"]
 
     init(arguments: [String?]? = []) { self.arguments = arguments }
 
@@ -42,7 +42,12 @@ struct TreeReader {
         else { return "this construct" }
         var words = String(cString: name).split(separator: "_").map { String($0) }
         if words.last == "stmt" { words.removeLast() }
-        return words.joined(separator: " ").uppercased()
+        let spelled: [String: String] = [
+            "seq": "sequence", "trig": "trigger", "createdb": "create database", "dropdb": "drop database",
+        ]
+        if words == ["create", "enum"] { return "CREATE TYPE … AS ENUM" }
+        if words == ["composite", "type"] { return "CREATE TYPE" }
+        return words.map { spelled[$0] ?? $0 }.joined(separator: " ").uppercased()
     }
 
     /// Counts the levels of the tree.

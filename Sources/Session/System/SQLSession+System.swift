@@ -18,7 +18,7 @@ extension SQLSession {
         let context: SystemContext = SystemContext(
             coordinator: platform.coordinator, queries: queries, rights: rights, catalog: catalog,
             settings: shownSettings, sessions: connected, own: connection, prepared: prepared.named,
-            changes: SettingChanges(shownSettings), session: self)
+            changes: SettingChanges(shownSettings), session: self, locks: lockCalls)
         configured = context.changes
         let loan: FunctionLoan = FunctionLoan()
         return (try await context.fill(plan, loan), loan)

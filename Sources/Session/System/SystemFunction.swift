@@ -14,7 +14,7 @@ struct SystemFunction: Sendable {
     /// Finds what one run of a query needs.
     let prepare: @Sendable (SystemContext) async throws(SessionError) -> Body
 
-    static let all: [SystemFunction] = ofSessions + ofObjects + ofRights + ofSizes + ofNumbers
+    static let all: [SystemFunction] = ofSessions + ofObjects + ofRights + ofSizes + ofNumbers + ofLocks
 
     static let byName: [String: SystemFunction] = Dictionary(
         uniqueKeysWithValues: (all + casts).map { ($0.signature.name, $0) })

@@ -51,6 +51,7 @@ struct SystemContext: Sendable {
     let prepared: [String: PreparedStatement]
     let changes: SettingChanges
     let session: SQLSession
+    let locks: LockCalls?
     var memo: CatalogueMemo = CatalogueMemo()
 
     func allows(_ demand: Demand) -> Bool { rights?.allows(demand, in: catalog) ?? true }

@@ -13,6 +13,7 @@ extension SQLSession {
         for (demands, catalog) in ended.needed {
             try await platform.caller.require(demands, rights, in: catalog, for: "commit")
         }
+        for name in Array(advisoryLocks.keys) { try await confirmLock(name) }
         ended.ownTables = [:]
         try await takeLastTurns(of: ended)
         let newest: Catalog = await platform.catalog().0

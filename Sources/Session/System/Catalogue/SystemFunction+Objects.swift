@@ -174,6 +174,11 @@ extension SystemFunction {
 }
 
 extension Catalogue {
+    /// No value has these types, but tools tell kinds of functions by them.
+    private static let pseudoTypes: [String: Int] = [
+        "record": 2249, "cstring": 2275, "trigger": 2279, "internal": 2281, "event_trigger": 3838,
+    ]
+
     /// The OID for a name or for digits. `kind` is a type such as `regclass`.
     func oid(of given: Datum, as kind: String) throws(RowFailure) -> Int {
         let text: String = given.string
@@ -199,12 +204,13 @@ extension Catalogue {
     func relation(_ given: Datum) throws(RowFailure) -> Class? { self[oid: try oid(of: given, as: "regclass")] }
 
     fileprivate func find(_ text: String, as kind: String) -> Int? {
-        if kind == "regtype" { return PostgresType.oid(written: text).map { Int($0) } }
+        if kind == "regtype", let oid: UInt32 = PostgresType.oid(written: text) { return Int(oid) }
         let head: Substring = kind == "regprocedure" ? text.prefix { $0 != "(" } : text[...]
         guard var parts: [String] = SQLText.parts(of: String(head)) else { return nil }
         if parts.count == 3, parts[0] == Self.database { parts.removeFirst() }
         guard parts.count <= 2, let name: String = parts.popLast() else { return nil }
         switch kind {
+        case "regtype": return parts.allSatisfy { $0 == "pg_catalog" } ? Self.pseudoTypes[name] : nil
         case "regclass": return find(name, in: parts.first)?.oid
         case "regnamespace": return parts.isEmpty ? objects.schemas.first { $0.name == name }?.oid : nil
         case "regrole": return parts.isEmpty ? role(titled: name).map(Self.oid) : nil
@@ -215,7 +221,8 @@ extension Catalogue {
                 let types: [Int?] = text.dropFirst(head.count + 1).dropLast().split(separator: ",").map {
                     find(String($0), as: "regtype")
                 }
-                found = found.filter { $0.arguments.map { $0?.oid } == types }
+                // The parameters of a type's own functions are not listed.
+                found = found.filter { $0.comment == "I/O" || $0.arguments.map { $0?.oid } == types }
             }
             return found.count == 1 ? found[0].oid : nil
         }
@@ -224,7 +231,7 @@ extension Catalogue {
     fileprivate func name(of oid: Int, as kind: String) -> String? {
         switch kind {
         case "regclass": self[oid: oid].map { name(of: $0) }
-        case "regtype": CatalogueType.byOID[oid]?.title
+        case "regtype": CatalogueType.byOID[oid]?.title ?? Self.pseudoTypes.first { $0.value == oid }?.key
         case "regnamespace": objects.schemas.first { $0.oid == oid }.map { SQLText.typed($0.name) }
         case "regrole": roles[oid].map { SQLText.typed(title(ofRole: $0)) }
         case "regproc": CatalogueRoutine[oid: oid]?.name

@@ -54,8 +54,6 @@ extension SystemFunction {
         plain("pg_terminate_backend(int8) bool", isVolatile: true) { (context, given) throws(RowFailure) in
             try context.ask(.terminate, of: given[0].whole)
         },
-        // Pools call it when they take a connection back. A session can hold no such lock.
-        constant("pg_advisory_unlock_all() void", .text("")),
     ]
 
     /// A first argument may name another user.

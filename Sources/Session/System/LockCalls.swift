@@ -1,0 +1,69 @@
+internal import Dataflow
+internal import SQL
+internal import Synchronization
+
+/// The calls of the functions of advisory locks in one query.
+///
+/// A wait for a lock may be long, and must not hold up a thread for queries. So the query only notes the first call that
+/// has no answer yet. The session answers that one, and runs the query again.
+final class LockCalls: Sendable {
+    typealias Call = @Sendable (isolated SQLSession) async throws(SessionError) -> Datum
+
+    private struct State {
+        var answers: [Datum] = []
+        /// How many calls this run has made. nil between runs.
+        var made: Int?
+        var waiting: Call?
+    }
+
+    private static let countMax: Int = 100
+    /// Whether the session had advisory locks when the query began.
+    private let hadLocks: Bool
+    private let state: Mutex<State> = Mutex(State())
+
+    init(hadLocks: Bool) { self.hadLocks = hadLocks }
+
+    var mayHaveLocks: Bool { hadLocks || state.withLock { !$0.answers.isEmpty || $0.waiting != nil } }
+
+    /// NULL in a run that will be repeated.
+    func answer(to call: @escaping Call) throws(RowFailure) -> Datum {
+        let answer: Datum? = state.withLock { state in
+            guard let place: Int = state.made, place < Self.countMax else { return nil }
+            state.made = place + 1
+            if place < state.answers.count { return state.answers[place] }
+            if place == state.answers.count { state.waiting = call }
+            return Datum.null
+        }
+        guard let answer else {
+            throw RowFailure(
+                .programLimitExceeded, "a query can use \(Self.countMax) advisory locks at most")
+        }
+        return answer
+    }
+
+    fileprivate func beginRun() { state.withLock { $0.made = 0 } }
+
+    fileprivate func endRun() -> Call? {
+        state.withLock { state in
+            state.made = nil
+            return state.waiting.take()
+        }
+    }
+
+    fileprivate func add(_ answer: Datum) { state.withLock { $0.answers.append(answer) } }
+}
+
+extension SQLSession {
+    /// It reads no relation. One that does may compute a call for rows that it does not return.
+    func queryThatMayLock(_ plan: QueryPlan) async throws(SessionError) -> StatementResult {
+        let calls: LockCalls = LockCalls(hadLocks: !advisoryLocks.isEmpty)
+        lockCalls = calls
+        defer { lockCalls = nil }
+        while true {
+            calls.beginRun()
+            let result: StatementResult = try await query(plan, [], isExplained: false).result
+            guard let call: LockCalls.Call = calls.endRun() else { return result }
+            calls.add(try await call(self))
+        }
+    }
+}
