@@ -78,9 +78,7 @@ extension SQLSession {
                     .statement, .programLimitExceeded, "the transaction has \(Self.savepointsMax) savepoints already",
                     hint: "RELEASE those that are no longer needed.")
             }
-            open.savepoints.append(
-                Transaction.Savepoint(
-                    name: name, work: open.work, isReadOnly: open.isReadOnly, endingCount: open.endings.count))
+            open.addSavepoint(name)
             return StatementResult(.session("SAVEPOINT"))
         case .release(let name):
             let open: Transaction = try block(for: "RELEASE SAVEPOINT")

@@ -13,6 +13,8 @@ final class Transaction {
         let work: TransactionWork
         let isReadOnly: Bool
         let endingCount: Int
+        /// What it and the savepoints before it keep of their own.
+        let bytes: Int
     }
 
     /// Whether no BEGIN has asked for it. It ends with ``SQLSession/endImplicitTransaction()``.
@@ -48,6 +50,17 @@ final class Transaction {
         self.isImplicit = isImplicit
         isolation = modes.isolation ?? .readCommitted
         isReadOnly = modes.isReadOnly ?? false
+    }
+
+    func addSavepoint(_ name: String) {
+        let last: Savepoint? = savepoints.last
+        var bytes: Int = last?.bytes ?? 0
+        for (topic, count) in work.topics.mapValues(\.records.count)
+        where count != last?.work.topics[topic]?.records.count {
+            bytes += work.topics[topic]?.records.prepareCopy() ?? 0
+        }
+        savepoints.append(
+            Savepoint(name: name, work: work, isReadOnly: isReadOnly, endingCount: endings.count, bytes: bytes))
     }
 
     var modes: TransactionModes { TransactionModes(isolation: isolation, isReadOnly: isReadOnly) }

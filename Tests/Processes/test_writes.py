@@ -1,6 +1,7 @@
 """Statements that change rows. PostgreSQL itself says what they must answer."""
 
 import os
+import pathlib
 import random
 from concurrent.futures import ThreadPoolExecutor
 
@@ -462,3 +463,17 @@ def test_what_only_dataprism_has(bare, db):
     assert [state(f"{verb} m") for verb in ("DELETE FROM", "TRUNCATE")] == ["42809", "42809"]
     with pytest.raises(psycopg.Error, match="materialized view"):
         copy(db, "m", [1])
+
+
+def test_savepoints_do_not_copy_all_rows(node, db):
+    """Drivers may set one before each statement, and release none."""
+    def resident() -> int:
+        return int(pathlib.Path(f"/proc/{node.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, text text); BEGIN")
+    db.execute("INSERT INTO t SELECT -n, repeat('x', 400) FROM generate_series(1, 1000) AS n")
+    before = resident()
+    db.execute("".join(f"SAVEPOINT s{n}; INSERT INTO t VALUES ({n}, repeat('x', 400));" for n in range(500)))
+    assert resident() - before < 100 << 20
+    db.execute("ROLLBACK TO s123; UPDATE t SET text = 'y' WHERE id > 100; COMMIT")
+    assert db.execute("SELECT count(*), max(id), sum(length(text)) FROM t").fetchone() == (1123, 122, 1101 * 400 + 22)

@@ -28,6 +28,13 @@ package struct TopicRecords: Sendable {
         (count, packedBytes) = (count + records.count, packedBytes + records.byteCount)
     }
 
+    /// Makes it cheap to keep a copy while more records come. Returns how many bytes that copy will not share.
+    package mutating func prepareCopy() -> Int {
+        if rest.bytes.count >= Self.partBytes / 256 { packRest() }
+        // An array has up to twice the room that it needs.
+        return 2 * (byteCount - packedBytes + packed.count * MemoryLayout<PackedRecords>.stride)
+    }
+
     private mutating func packRest() {
         guard rest.count > 0 else { return }
         packed.append(PackedRecords(exchange(&rest, with: RecordSet())))

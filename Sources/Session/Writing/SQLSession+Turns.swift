@@ -100,7 +100,9 @@ extension SQLSession {
     func holdMemory(of open: Transaction, besides more: Int = 0) throws(SessionError) {
         let room: MemoryBudget.Share = open.room ?? platform.coordinator.memory.share(.buffers)
         open.room = room
-        let records: Int = open.work.topics.values.reduce(0) { $0 + $1.records.byteCount }
+        let records: Int = open.work.topics.values.reduce(open.savepoints.last?.bytes ?? 0) {
+            $0 + $1.records.byteCount
+        }
         guard !room.set(open.ownTables.values.reduce(records + more) { $0 + $1.byteCount }) else { return }
         throw SessionError(
             .overload, .outOfMemory, room.refusal("the transaction"), hint: "Write the rows in several transactions.")
