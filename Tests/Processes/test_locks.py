@@ -30,6 +30,10 @@ a ROLLBACK
 b SELECT n, pg_try_advisory_xact_lock(n) FROM generate_series(1, 4) n
 a SELECT pg_advisory_unlock_all()
 b SELECT pg_try_advisory_lock(3)
+a SELECT true FROM pg_advisory_lock(5)
+a SELECT count(*) FROM (SELECT pg_advisory_lock(6), set_config('application_name', 'unread', false)) unread
+a WITH unread AS (SELECT pg_advisory_lock(7)) SELECT current_setting('application_name') FROM unread
+b SELECT n, pg_try_advisory_lock(n) FROM generate_series(5, 8) n
 a SELECT hashtext(left('The quick brown fox jumps ößer it', n)) FROM generate_series(0, 33) n
 a CREATE TABLE t (id serial PRIMARY KEY, a text COLLATE "C")
 a SELECT typname FROM pg_type WHERE typinput = 'array_in(cstring,oid,integer)'::regprocedure AND typelem = 23

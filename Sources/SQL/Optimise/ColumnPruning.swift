@@ -26,7 +26,7 @@ enum ColumnPruning {
             let (pruned, place) = prune(input, needed.union(condition.columnsUsed))
             return (.filter(pruned, condition.mappingColumns { place[$0] ?? $0 }), place)
         case .project(let input, let expressions):
-            let kept = expressions.indices.filter { needed.contains($0) }
+            let kept = expressions.indices.filter { needed.contains($0) || expressions[$0].hasEffect }
             let (pruned, place) = prune(input, kept.reduce(into: []) { $0.formUnion(expressions[$1].columnsUsed) })
             return (.project(pruned, kept.map { expressions[$0].mappingColumns { place[$0] ?? $0 } }), places(kept))
         case .join(let left, let right, let join): return self.join(left, right, join, needed)

@@ -7,7 +7,9 @@ enum ProjectMerge {
         let plan = plan.with(inputs: plan.inputs.map(apply))
         guard case .project(let input, let expressions) = plan else { return plan }
         if expressions.map(\.columnIndex) == Array(input.types.indices) { return input }
-        guard case .project(let inner, let computed) = input else { return plan }
+        guard case .project(let inner, let computed) = input, !computed.contains(where: \.hasEffect) else {
+            return plan
+        }
         var uses = [Int](repeating: 0, count: computed.count)
         for expression in expressions { count(expression, &uses) }
         for (index, expression) in computed.enumerated() where uses[index] > 1 {

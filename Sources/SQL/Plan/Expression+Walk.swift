@@ -71,6 +71,17 @@ extension Expression {
 
     var isConstant: Bool { readsOnly() && !isVolatile }
 
+    /// Whether it calls a function that changes a session. It must be computed even if nothing reads its value.
+    var hasEffect: Bool {
+        if case .call(let key, _, _) = self, Self.effects.contains(where: key.hasPrefix) { return true }
+        return children.contains(where: \.hasEffect)
+    }
+
+    private static let effects: [String] = [
+        "pg_advisory_", "pg_try_advisory_", "set_config(", "setval(", "nextval(", "pg_cancel_backend(",
+        "pg_terminate_backend(",
+    ].map { SystemSignature.keyPrefix + $0 }
+
     /// Whether nothing is read but slots of these kinds.
     func readsOnly(_ slots: Slot...) -> Bool {
         var isOnly = true
