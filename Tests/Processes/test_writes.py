@@ -465,10 +465,10 @@ def test_what_only_dataprism_has(bare, db):
         copy(db, "m", [1])
 
 
-def test_savepoints_do_not_copy_all_rows(node, db):
+def test_savepoints_do_not_copy_all_rows(bare, db):
     """Drivers may set one before each statement, and release none."""
     def resident() -> int:
-        return int(pathlib.Path(f"/proc/{node.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+        return int(pathlib.Path(f"/proc/{bare.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
     db.execute("CREATE TABLE t (id int PRIMARY KEY, text text); BEGIN")
     db.execute("INSERT INTO t SELECT -n, repeat('x', 400) FROM generate_series(1, 1000) AS n")
