@@ -1,6 +1,7 @@
 """Subscriptions: as server-sent events, in cursors and in COPY."""
 
 import json
+import re
 import signal
 from collections import Counter
 from contextlib import ExitStack
@@ -234,6 +235,26 @@ def test_slow_reader_gets_merged_epochs_and_past_its_budget_an_error(db, bare):
     with Events(bare, "items", token=token) as events:
         events.next()
         assert ("item 4999",) in events.rows and ("jam",) in events.rows
+
+
+def test_readers_that_are_equally_slow_share_what_waits_for_them(db, bare):
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, text text); INSERT INTO t SELECT i, '' FROM generate_series(1, 100) AS i")
+    with ExitStack() as held:
+        readers = [held.enter_context(connect(bare, autocommit=False)) for _ in range(40)]
+        for reader in readers:
+            reader.execute("DECLARE c CURSOR FOR SUBSCRIBE TO t WITH (rows = false); FETCH ALL c")
+        # Together, these two changes have more than 1 MiB. Their net change has 500 KB.
+        for letter in "ab":
+            db.execute("UPDATE t SET text = repeat(%s, 5000)", [letter])
+        with Events(bare, "t") as quick:
+            quick.next()
+        until("the merge", lambda: 0 < db.execute("SELECT most_waiting FROM dataprism.subscriptions").fetchone()[0] < 1 << 19)
+        for reader in readers:
+            assert reader.execute("FETCH 1 c").fetchone()[1] == -1
+        kept = re.search(rb'memory_kept_bytes{kind="answers"} (\d+)', bare.request("GET", "/metrics")[2])
+        assert int(kept[1]) < 10 * 500_000
+        for reader in readers[:2]:
+            assert Counter((diff, text) for _, diff, _, _, text in reader.execute("FETCH ALL c")) == {(-1, ""): 99, (1, "b" * 5000): 100, (0, None): 1}
 
 
 def test_client_that_reads_no_events_holds_up_nobody_and_catches_up(bare):

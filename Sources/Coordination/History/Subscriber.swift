@@ -27,10 +27,10 @@ package final class Subscriber: Sendable {
     private let state: Mutex<State> = Mutex(State())
     private let bell: Doorbell = Doorbell()
     private let budget: Int
-    private let memory: MemoryBudget
+    private let merger: ChangeMerger
 
-    init(budget: Int, in memory: MemoryBudget) {
-        (self.budget, self.memory) = (min(budget, Int.max / 4), memory)
+    init(budget: Int, merger: ChangeMerger) {
+        (self.budget, self.merger) = (min(budget, Int.max / 4), merger)
         state.withLock { $0.mergesAt = mergesAt(after: 0) }
     }
 
@@ -97,12 +97,10 @@ package final class Subscriber: Sendable {
             return state.queue
         }
         guard let due else { return wake() }
-        Task { self.merge(due) }
+        merger.merge(due, for: self)
     }
 
-    private func merge(_ due: [ViewChanges]) {
-        guard let last: ViewChanges = due.last else { return }
-        let merged: ViewChanges = ViewChanges(due.flatMap(\.rows), epoch: last.epoch, token: last.token, in: memory)
+    func goOn(with merged: ViewChanges) {
         state.withLock { state in
             guard state.isMerging else { return }
             state.isMerging = false

@@ -45,6 +45,7 @@ extension Coordinator {
     private var feeds: [RelationID: Feed] = [:]
     /// A late resume compares two whole versions of a view. After a restart, all subscribers want that at once.
     private nonisolated let comparisons: WaitingLine = WaitingLine()
+    private let merger: ChangeMerger
 
     /// One view's way through the epochs.
     @NodeActor private final class Feed {
@@ -91,6 +92,7 @@ extension Coordinator {
         self.generation = generation
         self.served = served
         self.past = past
+        merger = ChangeMerger(in: context.configuration.memory)
         served.committed.listen(self) { part, _ in
             for feed in part.feeds.values { feed.bell.ring() }
         }
@@ -148,7 +150,7 @@ extension Coordinator {
         async throws(CoordinationError) -> Subscriber?
     {
         if let end: CoordinationError = feed.end { throw end }
-        let (subscriber, now): (Subscriber, Moment) = (Subscriber(budget: budget, in: memory), feed.moment)
+        let (subscriber, now): (Subscriber, Moment) = (Subscriber(budget: budget, merger: merger), feed.moment)
         var hasBegun: Bool = false
         feed.subscribers.append(subscriber)
         served.pin(now.epoch)
