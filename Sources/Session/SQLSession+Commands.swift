@@ -12,7 +12,9 @@ extension SQLSession {
         case .transfer:
             try await admitWork()
             return StatementResult(.skipped)
-        case .set(let name, let text, let isLocal):
+        case .set(let name, let text, let saysLocal):
+            // Over HTTP, it holds for the rest of the request if no transaction is open.
+            let isLocal: Bool = saysLocal && (beginsImplicitly || isInTransaction)
             try set(name, to: text, isLocal: isLocal)
             let isIdle: Bool = isLocal && !isInTransaction
             return StatementResult(

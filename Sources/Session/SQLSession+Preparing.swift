@@ -75,8 +75,7 @@ extension SQLSession {
         if let plan: KeptPlan = known.plan {
             statement.kept = (plan, arguments)
         } else if !arguments.isEmpty {
-            let texts: [String?] = arguments.map { $0.isNull ? nil : TextFormat.string($0) }
-            statement = try await statements(known.text, texts).rest.first ?? statement
+            statement = try await parse(known, with: arguments) ?? statement
         }
         let results: [StatementResult] = try await execute([statement])
         guard let result: StatementResult = results.first else { preconditionFailure("a statement without a result") }
@@ -86,6 +85,13 @@ extension SQLSession {
             throw Self.changedResult
         }
         return result
+    }
+
+    /// The statement with the texts of its arguments in place of its parameters.
+    private func parse(_ known: PreparedStatement, with arguments: [Datum]) async throws(SessionError)
+        -> ParsedStatement?
+    {
+        try await statements(known.text, arguments.map { $0.isNull ? nil : TextFormat.string($0) }).rest.first
     }
 
     // MARK: Describing
@@ -229,15 +235,16 @@ extension SQLSession {
     func prepare(_ text: String, named name: String, types: [ColumnSchema]) async throws(SessionError) {
         let made: PreparedStatement
         do {
-            made = try await prepare(text, declared: types)
+            // Over HTTP, a statement is only its text: it need not fit before it runs, and arguments are like literals.
+            if !beginsImplicitly, types.isEmpty, let statement = try await statements(text, nil).rest.first {
+                let parameters: [ColumnSchema] = Array(repeating: Self.anyText, count: statement.parameterCount)
+                made = PreparedStatement(text, statement, parameters: parameters, columns: nil, plan: nil)
+            } else {
+                made = try await prepare(text, declared: types)
+            }
         } catch var error {
             error.position = nil
-            // Over HTTP, a statement need not fit before it runs.
-            guard !beginsImplicitly, types.isEmpty, let statement = try await statements(text, nil).rest.first else {
-                throw error
-            }
-            let parameters: [ColumnSchema] = Array(repeating: Self.anyText, count: statement.parameterCount)
-            made = PreparedStatement(text, statement, parameters: parameters, columns: nil, plan: nil)
+            throw error
         }
         try keep(made, as: name)
     }
@@ -266,6 +273,9 @@ extension SQLSession {
         do throws(SessionError) {
             guard let explain, let statement: ParsedStatement = known.statement else {
                 return try await execute(known, arguments: values)
+            }
+            if known.plan == nil, let whole: ParsedStatement = try await parse(known, with: values) {
+                return try await execute([explain.explaining(whole)])[0]
             }
             var explained: ParsedStatement = explain.explaining(statement)
             explained.parameters = Parameters(known.parameters, values: values, areLiterals: true)

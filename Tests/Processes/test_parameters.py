@@ -240,3 +240,12 @@ def test_random_values_are_drawn_once_for_each_row_and_stored(db, bare):
     bare.kill()
     with connect(bare.start()) as again:
         assert again.execute("SELECT * FROM t ORDER BY id").fetchall() == stored
+
+
+def test_http_answers_as_earlier_releases_did(bare):
+    bare.start().sql("CREATE TABLE t (id int PRIMARY KEY)")
+    assert bare.sql("PREPARE p AS SELECT $1::boolean AS a, $2::jsonb AS b, $3::int AS c, $3::text AS d; EXECUTE p(1, 5, '01')") == [
+        {"a": True, "b": 5, "c": 1, "d": "01"}]
+    assert bare.sql("PREPARE p AS TABLE t; DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY, b text); EXECUTE p") == []
+    assert "id = 7" in str(bare.sql("PREPARE p AS SELECT * FROM t WHERE id = $1; EXPLAIN EXECUTE p(7)"))
+    assert bare.sql("SET LOCAL statement_timeout = 1234; SHOW statement_timeout") == [{"statement_timeout": "1234ms"}]
