@@ -32,7 +32,7 @@ struct Pipeline {
                 query.check(plan.graph.nodes)
                 let shown = query.types[plan.output]?.prefix(plan.columns.count).map { $0 }
                 #expect(query.problems.isEmpty && shown == plan.columns.map(\.type), "\(statement.text)")
-            case .nothing, .action, .insert, .explain, .analyze, .show: break
+            case .nothing, .action, .write, .explain, .analyze, .show: break
             }
             results.append(bound)
         }
