@@ -428,6 +428,11 @@ package struct ControlState: Sendable {
             guard node.owner == deployment.relation.id else {
                 return "operator \(node.id.rawValue) of \"\(name)\" is owned by \(node.owner.label)"
             }
+            if case .records(let id) = node.kind, let table: TableSchema = catalog[id]?.schema,
+                topics[table.topic]?.tables.contains(where: { $0.schema.id == id && [$0.node] == node.inputs }) == true
+            {
+                continue
+            }
             for input in node.inputs where !own.contains(input) && !isOffered(input) {
                 return "operator \(node.id.rawValue) of \"\(name)\" reads \(input.rawValue), which no relation offers"
             }
