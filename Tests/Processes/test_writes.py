@@ -213,6 +213,10 @@ INSERT INTO tags VALUES ('a')
 INSERT INTO tags VALUES ('a'), ('b'), ('b') ON CONFLICT DO NOTHING RETURNING *
 ALTER TABLE tags DROP CONSTRAINT tags_name_key; INSERT INTO tags VALUES ('a')
 CREATE TABLE bad (j json UNIQUE)
+CREATE TABLE odd (id serial PRIMARY KEY, t text, c char(3), f real, z timestamptz, i interval, b bytea, j jsonb, l text[], UNIQUE (t, c, f, z, i, b, j, l))
+SET TimeZone = 'Asia/Kathmandu'; INSERT INTO odd VALUES (1, 'it''s \\', 'a', 0.1, '1800-01-01', '-1 day 2 s', '\\x00', '"a"', '{NULL,"a b"}')
+INSERT INTO odd SELECT 2, t, c, f, z, i, b, j, l FROM odd
+INSERT INTO odd SELECT id + n, t, c, f * n, z, i, b, j, l FROM odd, generate_series(1, 2) n ON CONFLICT DO NOTHING RETURNING id
 """
 
 SEQUENCES = """

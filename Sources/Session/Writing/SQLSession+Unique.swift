@@ -119,7 +119,7 @@ extension SQLSession {
         let catalog: Catalog = await catalogForRows()
         let query: WritePlan.Query
         do throws(SQLError) {
-            query = try write.target.rows(having: key, shown: shown, catalog)
+            query = try write.target.rows(having: values, in: key, shown: shown, catalog)
         } catch { throw SessionError(error) }
         let given: [Delta] = values.map {
             Delta(columns: $0.columns + [Column.bigints(Array(repeating: 0, count: $0.count))], count: $0.count)

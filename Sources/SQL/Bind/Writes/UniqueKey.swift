@@ -35,16 +35,25 @@ extension Relation {
 }
 
 extension WriteTarget {
-    /// The `shown` columns of the rows that have given values in a key. The query is given these values, each once, and
-    /// a place. It needs no right, because the client sees none of its rows.
-    package func rows(having key: UniqueKey, shown: [Int], _ catalog: Catalog) throws(SQLError) -> WritePlan.Query {
+    /// The `shown` columns of the rows that have given values in a key. The query must be given these values, each once,
+    /// and a place. It needs no right, because the client sees none of its rows.
+    package func rows(having values: [Delta], in key: UniqueKey, shown: [Int], _ catalog: Catalog) throws(SQLError)
+        -> WritePlan.Query
+    {
         func name(_ index: Int) -> String { SQLText.typed(schema.columns[index].name) }
         let columns: [Scope.Column] = relation.scopeColumns(as: "g")
         var (open, given): (Catalog, [Scope.Column]) = (catalog, key.columns.map { columns[$0] })
         open.refusal = nil
         // An index may have a column twice.
         for place in given.indices { given[place].name = "v\(place)" }
-        let equalities: [String] = key.columns.enumerated().map { "t.\(name($1)) = g.v\($0)" }
+        var equalities: [String] = key.columns.enumerated().map { "t.\(name($1)) = g.v\($0)" }
+        // A few values are also written out, because only constants lead to an index.
+        if values.count == 1, values[0].count <= 1_000, values[0].byteCount <= 128 << 10 {
+            for (index, column) in zip(key.columns, values[0].columns) {
+                let list: [String] = (0..<column.count).map { SQLText.literal(TextFormat.string(column.datum(at: $0))) }
+                equalities.append("t.\(name(index)) IN (\(list.joined(separator: ", ")))")
+            }
+        }
         let text: String =
             "SELECT \(shown.map { "t.\(name($0))" }.joined(separator: ", ")) WHERE \(equalities.joined(separator: " AND "))"
         do throws(Failure) {
