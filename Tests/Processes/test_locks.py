@@ -34,8 +34,14 @@ a SELECT true FROM pg_advisory_lock(5)
 a SELECT count(*) FROM (SELECT pg_advisory_lock(6), set_config('application_name', 'unread', false)) unread
 a WITH unread AS (SELECT pg_advisory_lock(7)) SELECT current_setting('application_name') FROM unread
 b SELECT n, pg_try_advisory_lock(n) FROM generate_series(5, 8) n
+a SELECT pg_try_advisory_lock(8) OR pg_try_advisory_lock(10) OR pg_try_advisory_lock(11)
+b SELECT CASE WHEN n = 10 THEN NULL WHEN n < 12 THEN pg_try_advisory_lock(n) ELSE pg_try_advisory_lock(-n) END FROM generate_series(10, 12) n
+a SELECT pg_advisory_unlock(10), pg_try_advisory_lock(11), pg_try_advisory_lock(12), pg_try_advisory_lock(-12), pg_try_advisory_lock(-11)
+a SELECT CASE WHEN pg_backend_pid() = 0 THEN pg_terminate_backend(pg_backend_pid()) END
 a SELECT hashtext(left('The quick brown fox jumps ößer it', n)) FROM generate_series(0, 33) n
 a CREATE TABLE t (id serial PRIMARY KEY, a text COLLATE "C")
+a SELECT coalesce(n, nextval('t_id_seq')) FROM (VALUES (50), (NULL)) given (n)
+a SELECT nextval('t_id_seq')
 a SELECT typname FROM pg_type WHERE typinput = 'array_in(cstring,oid,integer)'::regprocedure AND typelem = 23
 a SELECT 'trigger'::regtype::text, 'pg_catalog.record'::regtype::oid
 """.strip().splitlines()

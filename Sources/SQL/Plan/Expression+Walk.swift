@@ -72,9 +72,10 @@ extension Expression {
     var isConstant: Bool { readsOnly() && !isVolatile }
 
     /// Whether it calls a function that changes a session. It must be computed even if nothing reads its value.
-    var hasEffect: Bool {
-        if case .call(let key, _, _) = self, Self.effects.contains(where: key.hasPrefix) { return true }
-        return children.contains(where: \.hasEffect)
+    var hasEffect: Bool { isEffect || children.contains(where: \.hasEffect) }
+
+    var isEffect: Bool {
+        if case .call(let key, _, _) = self { Self.effects.contains(where: key.hasPrefix) } else { false }
     }
 
     private static let effects: [String] = [

@@ -103,7 +103,18 @@ extension SystemContext {
         }
         var plan: QueryPlan = given
         for (place, node) in given.graph.nodes.enumerated() {
-            plan.graph.nodes[place].kind = node.kind.mapping { $0.replacingSystemCalls(replace) }
+            plan.graph.nodes[place].kind = node.kind.mapping { expression in
+                let lent: Expression = expression.replacingSystemCalls(replace)
+                guard !isSteady else { return lent }
+                var room: Int = 8
+                let guarded: Expression = lent.guardingEffects(room: &room)
+                if room < 0 {
+                    unknown = RowFailure(
+                        .programLimitExceeded, "an expression has too many calls with effects that depend on each other"
+                    )
+                }
+                return guarded
+            }
         }
         if let unknown { throw SessionError(.statement, unknown.code, unknown.message) }
         return plan

@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 // A sub-query is computed apart from its outer rows, and a join's key apart from its condition. A guard is a test that
 // keeps rows away from them, so that rows which never need their value cause no error.
@@ -19,24 +19,49 @@ extension Expression {
     /// For each place of a sub-query: tests that are true of the rows that need its value there.
     fileprivate func guards(of subquery: Int) -> [[Expression]] {
         if case .slot(.subquery, subquery, _) = self { return [[]] }
-        func isNotTrue(_ test: Expression) -> Expression {
-            .not(.coalesce([test, .literal(.boolean(false), type: .boolean)], type: .boolean))
-        }
         let parts = children
         var passed: [Expression] = []
         var found: [[Expression]] = []
         for (index, part) in parts.enumerated() {
             found += part.guards(of: subquery).map { passed.filter(\.readsRowAlone) + $0 }
-            switch self {
-            case .and: passed.append(isNotTrue(.not(part)))
-            case .or: passed.append(isNotTrue(part))
-            case .coalesce: passed.append(.isNull(part))
-            case .branches where index.isMultiple(of: 2): passed.append(part)
-            case .branches: passed[passed.count - 1] = isNotTrue(parts[index - 1])
-            default: break
-            }
+            pass(parts, at: index, &passed)
         }
         return found
+    }
+
+    /// Makes `passed` the tests that are true of the rows that need the part behind `index`.
+    private func pass(_ parts: [Expression], at index: Int, _ passed: inout [Expression]) {
+        func isNotTrue(_ test: Expression) -> Expression {
+            .not(.coalesce([test, .literal(.boolean(false), type: .boolean)], type: .boolean))
+        }
+        let part: Expression = parts[index]
+        switch self {
+        case .and: passed.append(isNotTrue(.not(part)))
+        case .or: passed.append(isNotTrue(part))
+        case .coalesce: passed.append(.isNull(part))
+        case .branches where index.isMultiple(of: 2): passed.append(part)
+        case .branches: passed[passed.count - 1] = isNotTrue(parts[index - 1])
+        default: break
+        }
+    }
+
+    /// All branches of CASE, COALESCE, AND and OR are computed for all rows. So a call with an effect gets NULL as its
+    /// first operand in the rows that do not need it. Tests are repeated for that, but equal ones are computed once.
+    ///
+    /// `room` counts down for each call whose tests have effects themselves, because these double the size.
+    package func guardingEffects(by tests: [Expression] = [], room: inout Int) -> Expression {
+        guard hasEffect, room >= 0 else { return self }
+        var (parts, passed): ([Expression], [Expression]) = (children, [])
+        for index in parts.indices {
+            parts[index] = parts[index].guardingEffects(by: tests + passed, room: &room)
+            pass(parts, at: index, &passed)
+        }
+        if isEffect, let first: Expression = parts.first, let test: Expression = Plan.conjunction(tests) {
+            if test.hasEffect { room -= 1 }
+            parts[0] = .branches(
+                [Branch(condition: test, value: first)], otherwise: .literal(.null, type: first.type), type: first.type)
+        }
+        return with(children: parts)
     }
 }
 
