@@ -85,3 +85,20 @@ def test_a_lock_is_waited_for_until_its_session_ends(db, bare):
         with pytest.raises(psycopg.errors.FeatureNotSupported, match=f"{statement} is not supported") as refused:
             db.execute(f"{statement} x")
         assert "ROLE" not in refused.value.diag.message_hint
+
+
+def test_a_lock_holds_on_all_nodes_and_its_loss_is_told(cluster):
+    def takes(session: psycopg.Connection, key: int) -> bool:
+        return session.execute("SELECT pg_try_advisory_lock(%s)", [key]).fetchone()[0]
+
+    # The oldest node drives.
+    driver, other = cluster.start(2)
+    with connect(other) as near, connect(other) as second, connect(driver) as far:
+        assert [takes(far, 1), takes(near, 1), takes(near, 2), takes(far, 2)] == [True, False, True, False]
+        driver.kill()
+        cluster.settle()
+        until("the lock of a node that is gone", lambda: takes(second, 1))
+        with pytest.raises(psycopg.errors.LockNotAvailable, match="has lost its advisory lock 2"):
+            near.execute("CREATE TABLE t (a int)")
+        assert second.execute("SELECT to_regclass('t')").fetchone() == (None,)
+        assert takes(near, 2)
