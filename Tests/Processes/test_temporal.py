@@ -362,15 +362,20 @@ def test_a_table_with_a_key_has_versions_that_change_no_result(node: Single) -> 
             until("a snapshot", lambda: node.command("snapshot", "create"))
         if step in (13, 19, 33):
             restart(node, {13: 3, 19: 2, 33: 4}[step])
-        if step == 25:
+        if step == 34:
             node.sql(create("_late"))
         if step % 2 == 0:
             check("", after)
             before, shown = shown, rows(node, "TABLE priced", after)
             assert before <= shown
-        if step in (26, 40):
+        if step in (34, 40):
             check("_late", after)
+        if step == 32:
+            epoch, then = node.request("POST", "/sql", b"TABLE priced")[1]["dataprism-epoch"], shown
     assert {rate is None for _, rate in shown} == {False, True} and shown.total() > 150
+    body = node.request("POST", f"/sql?as_of={epoch}", b"TABLE priced")[2]
+    assert Counter(tuple(json.loads(line).values()) for line in body.splitlines()) == then
+    node.sql("DROP MATERIALIZED VIEW priced_late, even_late, third_late")
 
     # Without the records, only the views that saw them have the versions.
     until("the trim", lambda: node.command("snapshot", "create") and node.command("admin", "trim", "rates", "--below", "20"))
@@ -378,6 +383,9 @@ def test_a_table_with_a_key_has_versions_that_change_no_result(node: Single) -> 
     check("", after)
     with pytest.raises(Refused, match="no snapshot has its versions"):
         node.sql(create("_last"))
+    node.sql(f"CREATE TABLE left_rates (k int PRIMARY KEY, rate int, at timestamp) WITH ({TIMES}, partitions = 2, topic = 'rates');"
+             + create("_last").replace("JOIN rates", "JOIN left_rates"))
+    assert rows(node, "TABLE priced_last").total() == shown.total()
 
 
 def test_debezium_and_newest_by_make_versions(bare: Bare) -> None:
@@ -412,6 +420,12 @@ def test_a_few_inserts_close_windows_and_join_rows_with_default_options(db: psyc
     until("the first hour", lambda: db.execute("SELECT window_end::text, count FROM hours").fetchall() == [("2020-01-01 10:00:00", 1)])
     db.execute("INSERT INTO rates VALUES ('USD', 1, '2020-01-01 11:00')")
     until("the second order", lambda: db.execute("TABLE converted ORDER BY id").fetchall() == [(1, 2), (2, 3)])
+    # With times that follow the clock, a rate is valid until it is deleted.
+    for statement in ["UPDATE rates SET rate = 4, ts = now()", "INSERT INTO orders VALUES (3, 'EUR', now())", "DELETE FROM rates WHERE currency = 'EUR'",
+                      "INSERT INTO orders VALUES (4, 'EUR', now()), (5, 'USD', now())", "UPDATE rates SET rate = 5, ts = now()"]:
+        db.execute("SELECT pg_sleep(0.01)")
+        db.execute(statement)
+    until("the last orders", lambda: db.execute("TABLE converted ORDER BY id").fetchall()[2:] == [(3, 4), (5, 4)])
 
 
 def test_what_cannot_be_done_is_refused_and_asof_stays_a_name(bare: Bare) -> None:

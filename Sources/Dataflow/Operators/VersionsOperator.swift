@@ -22,7 +22,8 @@ extension Worker {
 /// See ``OperatorKind/Versions``. It follows each key's row as ``UpsertOperator`` does, but passes on every step.
 ///
 /// - A version counts from its event time. If that is late, it counts from the earliest time that is not.
-/// - A deletion has no time. It counts from just after the watermark and all versions of its key.
+/// - A deletion has no time. It counts from just after the watermark and all versions of its key. If the row came
+///   within a minute of its time, event times follow the clock, so it counts from its append time at the earliest.
 /// - No version counts from before an earlier deletion of its key. So deleted keys stay here.
 final class VersionsOperator: Operator {
     private struct State {
@@ -86,7 +87,12 @@ final class VersionsOperator: Operator {
 
     private func delete(_ index: Int, by record: Int32, _ watermark: Int64) {
         guard states[index].isLive else { return }
-        let since: Int64 = min(max(watermark, states[index].newest), .max - 1) + 1
+        let (row, appendTime): (Int32, Int) = (states[index].row, spec.width + 2)
+        var since: Int64 = min(max(watermark, states[index].newest), .max - 1) + 1
+        let minuteBefore: Int64 = rows.timestamp(column: appendTime, row: row) - 60_000_000
+        if rows.timestamp(column: spec.time.column, row: row) >= minuteBefore {
+            since = max(since, rows.timestamp(column: appendTime, row: record))
+        }
         states[index] = State(row: states[index].row, isLive: false, newest: since, deleted: since)
         add(states[index].row, record, since, isLive: false)
     }
