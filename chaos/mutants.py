@@ -50,7 +50,7 @@ MUTANTS = {
         }
         OLD"""),
     "stale-shard": Mutant(
-        2, "slow-disk", SHARD, "let rows = table.rows(asOf: epoch.rawValue, slots:",
+        2, "slow-disk", SHARD, "return (source.rows(asOf: epoch.rawValue, slots: slots",
         "let epoch = ON && worker == 0 ? max(forgotten, epoch - 1) : epoch\nOLD"),
     "mix-epochs": Mutant(
         2, "slow-disk", "Coordination/Serving/Reads.swift", "rows[relation] = []",

@@ -96,7 +96,7 @@ def run(members, library, files):
 
     until("all rows, once the fault is mended", 120, resumed)
     until("the sink's other rows", 120, lambda: written(100))
-    first.sql(PIPELINE.format(files=files))
+    until("the new sink", 120, lambda: first.sql(PIPELINE.format(files=files)) is not None)
     until("the new sink's rows", 120, lambda: written(100, "again"))
     order(first, "snapshots/create")
     for member in members:

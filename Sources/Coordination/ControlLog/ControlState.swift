@@ -351,41 +351,6 @@ package struct ControlState: Sendable {
         return .accepted
     }
 
-    /// Whether this build understands the record in full.
-    package func understands(_ entry: ControlEntry) -> Bool {
-        guard case .record(let record) = entry else { return false }
-        guard case .change(let change) = record else { return true }
-        return unknown(change) == nil
-    }
-
-    private func unknown(_ change: ControlRecord.Change) -> String? {
-        let deployments: [Deployment] = change.operations.deployments
-        return unknown(deployments.map(\.relation), deployments.flatMap(\.graph.nodes))
-    }
-
-    /// The function, connector or option that this build does not know. nil if it can run all of these.
-    private func unknown(_ relations: [Relation], _ nodes: [GraphNode]) -> String? {
-        for node in nodes {
-            if let key = node.missingFunction { return "function \(key) of \"\(node.owner.label)\" is not known" }
-            guard case .sink(let sink) = node.kind else { continue }
-            if let reason = connectors.unknown(sink: sink.id.label, connector: sink.connector, options: sink.options) {
-                return reason
-            }
-        }
-        for relation in relations {
-            guard case .table(let schema) = relation.kind else { continue }
-            if let key = schema.columns.lazy.compactMap({ $0.defaultValue?.missingFunction }).first {
-                return "function \(key) of \"\(schema.name)\" is not known"
-            }
-            do throws(OptionError) {
-                _ = try connectors.plan(of: schema)
-            } catch {
-                return error.description
-            }
-        }
-        return nil
-    }
-
     /// Adds one deployment. Returns the reason if it does not fit.
     private mutating func add(
         _ deployment: Deployment, _ change: ControlRecord.Change, _ sequence: Int64, start: Frontier, offset: Int64,
