@@ -60,7 +60,7 @@ struct Pipeline: Sendable {
                         hint: "Run other statements with: dataprism sql")
                 }
                 catalog.apply(deployment)
-                statements.append((deployment.relation.name, Self.normalized(parsed.text)))
+                statements.append((deployment.relation.name, Self.normalized(deployment.relation.statement)))
             }
             self.statements = statements
         } catch let error as SQLError {

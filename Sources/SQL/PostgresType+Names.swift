@@ -71,8 +71,6 @@ extension PostgresType {
 }
 
 extension SQLText {
-    package static var reservedWords: [String] { Token.reserved.sorted() }
-
     /// The parts of a name such as `sales."Orders"`. nil if it is no such name.
     package static func parts(of text: String) -> [String]? {
         names(listed: text, by: ".").flatMap { $0.isEmpty ? nil : $0 }

@@ -38,6 +38,8 @@ package final class OpenSession: Sendable {
     package let user: String
     package let address: String
     package let port: Int
+    /// Where the client has reached the node.
+    let server: (address: String?, port: Int?)
     package let isEncrypted: Bool
     package let start: Int64 = WallClock.microseconds
     /// Any thread may call it. It does not wait.
@@ -45,11 +47,11 @@ package final class OpenSession: Sendable {
     private let current: Mutex<Activity> = Mutex(Activity())
 
     package init(
-        pid: Int32, user: String, address: String, port: Int, isEncrypted: Bool,
+        pid: Int32, user: String, address: String, port: Int, server: (address: String?, port: Int?), isEncrypted: Bool,
         ask: @escaping @Sendable (Request) -> Void
     ) {
         (self.pid, self.user, self.address, self.port) = (pid, user, address, port)
-        (self.isEncrypted, self.ask) = (isEncrypted, ask)
+        (self.server, self.isEncrypted, self.ask) = (server, isEncrypted, ask)
     }
 
     package var activity: Activity { current.withLock { $0 } }
@@ -77,6 +79,8 @@ package final class OpenSession: Sendable {
 /// The open sessions of a node.
 package final class OpenSessions: Sendable {
     private let sessions: Mutex<[Int32: OpenSession]> = Mutex([:])
+    /// When the node began, in microseconds since 1970.
+    let start: Int64 = WallClock.microseconds
 
     /// In the order of their pids.
     package var all: [OpenSession] { sessions.withLock { Array($0.values) }.sorted { $0.pid < $1.pid } }

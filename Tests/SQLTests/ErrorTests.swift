@@ -235,7 +235,6 @@ struct ErrorTests {
         Case(
             "SELECT * FROM «cumulate(totals, ts, INTERVAL '1 s', INTERVAL '2 s')", "0A000",
             "window table function cumulate is not supported"),
-        Case("«CREATE OR REPLACE VIEW v AS SELECT 1", "0A000", "CREATE OR REPLACE VIEW is not supported"),
         Case("EXPLAIN («LOUD) SELECT 1", "42601", "unrecognized EXPLAIN option \"loud\""),
         Case("EXPLAIN ANALYZE SELECT «nosuch FROM totals", "42703", "column \"nosuch\" does not exist"),
     ]

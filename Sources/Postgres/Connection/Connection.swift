@@ -46,7 +46,8 @@ actor Connection {
     private func converse(_ greeting: Greeting) async throws(SessionError) {
         let open: OpenSession = OpenSession(
             pid: pid, user: greeting.entry.user, address: greeting.entry.client.address,
-            port: channel.remoteAddress?.port ?? 0, isEncrypted: link.isEncrypted
+            port: channel.remoteAddress?.port ?? 0,
+            server: (channel.localAddress?.ipAddress, channel.localAddress?.port), isEncrypted: link.isEncrypted
         ) { [weak self] in self?.take($0) }
         var settings: SessionSettings = SessionSettings()
         (settings.emptiesNewTables, settings.statementLimit) = (true, SessionSettings.noLimit)
@@ -54,6 +55,15 @@ actor Connection {
         let session: SQLSession = server.sessions.open(settings, for: greeting.entry.client, as: open, on: executor)
         await session.useImplicitTransactions()
         try await session.start(with: greeting.settings)
+        // Its dump would lack what PostgreSQL's catalogue has no place for, such as connectors and sinks.
+        if let tool: String = greeting.settings.last(where: { $0.name == "application_name" })?.value,
+            tool == "pg_dump" || tool == "pg_dumpall"
+        {
+            throw SessionError(
+                .statement, .featureNotSupported, "\(tool) is not supported",
+                hint: "SHOW CREATE name gives a relation's statements, COPY name TO STDOUT its rows, "
+                    + "and the command dataprism backup saves everything.")
+        }
         server.sessions.connected.add(open)
         let talk: Conversation = Conversation(link, session, open, greeting.entry, server.memory) { [weak self] in
             let (scope, isCommitted): (Int, Bool) = ($0, $1)

@@ -41,6 +41,9 @@ extension TreeReader {
             switch element.pointee.node_case {
             case PG_QUERY__NODE__NODE_COLUMN_DEF: try addColumn(element.pointee.column_def.pointee, to: &table)
             case PG_QUERY__NODE__NODE_CONSTRAINT: try add(element.pointee.constraint.pointee, of: nil, to: &table)
+            case PG_QUERY__NODE__NODE_TABLE_LIKE_CLAUSE:
+                let like: PgQuery__TableLikeClause = element.pointee.table_like_clause.pointee
+                table.likes.append(LikeSyntax(name: try relationName(like.relation.pointee), options: like.options))
             default: throw .unsupported(Self.description(element), at: nil)
             }
         }
@@ -129,7 +132,6 @@ extension TreeReader {
         guard let relation = create.view?.pointee, let query = create.query else {
             throw Failure(.syntaxError, "a view needs a name and a query")
         }
-        if create.replace != 0 { throw .unsupported("CREATE OR REPLACE VIEW", at: 0, hint: "Drop the view first.") }
         if create.n_options > 0 { throw .unsupported("WITH (…) of a view", at: nil) }
         if create.with_check_option == PG_QUERY__VIEW_CHECK_OPTION__LOCAL_CHECK_OPTION
             || create.with_check_option == PG_QUERY__VIEW_CHECK_OPTION__CASCADED_CHECK_OPTION
@@ -140,7 +142,7 @@ extension TreeReader {
             CreateViewSyntax(
                 name: try relationName(relation), ifNotExists: false,
                 columns: Self.names(create.aliases, create.n_aliases), query: try self.query(query),
-                isMaterialized: false))
+                isMaterialized: false, replaces: create.replace != 0))
     }
 
     private func drop(_ drop: PgQuery__DropStmt) throws(Failure) -> StatementSyntax {

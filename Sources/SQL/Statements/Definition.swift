@@ -64,15 +64,18 @@ struct Definition {
 
     // MARK: Tables
 
+    func tableSyntax() throws(Failure) -> CreateTableSyntax {
+        switch try StatementParser.stored(relation.statement) {
+        case .createTable(let table): table
+        case .own(let source as CreateSource): source.table
+        case .own(let source as CreateTableWithoutColumns): source.table
+        default: CreateTableSyntax(name: NameSyntax(relation))
+        }
+    }
+
     /// `key` is a primary key to add, and `topic` takes the place of the table's own.
     func table(named name: String, key: String? = nil, topic: String? = nil) throws(Failure) -> String {
-        let syntax: CreateTableSyntax
-        switch try StatementParser.stored(relation.statement) {
-        case .createTable(let table): syntax = table
-        case .own(let source as CreateSource): syntax = source.table
-        case .own(let source as CreateTableWithoutColumns): syntax = source.table
-        default: syntax = CreateTableSyntax(name: NameSyntax(relation))
-        }
+        let syntax: CreateTableSyntax = try tableSyntax()
         var lines: [String] = columns(syntax)
         for constraint in relation.allConstraints {
             let isUnnamed: Bool = constraint.name == "\(relation.localName)_pkey" && constraint.kind == .primaryKey
@@ -85,7 +88,7 @@ struct Definition {
     }
 
     /// The definitions of the columns, without the constraints in them.
-    private func columns(_ syntax: CreateTableSyntax) -> [String] {
+    func columns(_ syntax: CreateTableSyntax) -> [String] {
         guard !syntax.columns.isEmpty else {
             return relation.columns.map {
                 "\(SQLText.typed($0.name)) \($0.typeName)\($0.isNullable ? "" : " NOT NULL")"
@@ -232,7 +235,7 @@ extension ArraySlice<Token> {
     }
 
     /// The parts between commas that are not in brackets.
-    fileprivate var items: [ArraySlice<Token>] {
+    var items: [ArraySlice<Token>] {
         var depth: Int = 0
         return split { token in
             if token.isSymbol("(") || token.isSymbol("[") { depth += 1 }

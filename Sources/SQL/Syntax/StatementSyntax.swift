@@ -38,6 +38,7 @@ package struct CreateTableSyntax: Sendable {
     var constraints: [ConstraintSyntax] = []
     var isUnlogged: Bool = false
     var hasNullKeys: Bool = false
+    var likes: [LikeSyntax] = []
     package var options: [OptionSyntax] = []
 }
 
@@ -61,6 +62,8 @@ struct CreateViewSyntax: Sendable {
     var emitsOnClose: Int?
     /// False for `WITH NO DATA`.
     var waitsForRows: Bool = true
+    /// `OR REPLACE`.
+    var replaces: Bool = false
 }
 
 struct DropSyntax: Sendable {

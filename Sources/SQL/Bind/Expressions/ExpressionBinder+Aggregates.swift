@@ -85,7 +85,18 @@ extension ExpressionBinder {
         let isNested = isInAggregate
         isInAggregate = true
         defer { isInAggregate = isNested }
-        return try aggregate(try aggregateUse(call, location), location, since: marks[...], isNested: isNested)
+        var use: AggregateUse = try aggregateUse(call, location)
+        guard use.isDistinct, call.name == "json_agg" || call.name == "jsonb_agg",
+            use.arguments.map(\.type) == [.timestamptz], TextStyle.current?.zone != nil
+        else { return try aggregate(use, location, since: marks[...], isNested: isNested) }
+        // An aggregate knows no zone, and DISTINCT must compare times. So they become JSON afterwards.
+        (use.function, use.type) = (.arrayAgg, .array(of: .timestamptz))
+        let times: Expression = try aggregate(use, location, since: marks[...], isNested: isNested)
+        let json: Expression = try apply("to_jsonb", [Bound(expression: times, location: location)], location)
+        guard call.name == "json_agg", let cast: Cast = FunctionRegistry.cast(from: .jsonb, to: .json) else {
+            return json
+        }
+        return .call(cast.functionKey, [json], type: .json)
     }
 
     /// Adds an aggregate to the query that it belongs to: the innermost one with a column in its arguments.

@@ -40,6 +40,8 @@ package struct StatementBinder {
         switch syntax {
         case .own(let statement): return try statement.bind(self)
         case .query(let query): return try self.query(query)
+        case .createTable(let table) where !table.likes.isEmpty: return try create(withLikes: table)
+        case .createView(let view) where view.replaces && !isExplained: return try createOrReplace(view)
         case .createTable(let table): return try create(table)
         case .createView(let view): return try create(view)
         case .drop(let drop): return try self.drop(drop)
@@ -93,6 +95,7 @@ package struct StatementBinder {
     }
 
     package func create(_ table: CreateTableSyntax) throws(Failure) -> BoundStatement {
+        if let like: LikeSyntax = table.likes.first { throw .unsupported("LIKE in a source", at: like.name.location) }
         var table: CreateTableSyntax = table
         table.name = try catalog.placed(table.name)
         return try create(table.name, ifNotExists: table.ifNotExists) { () throws(Failure) in
@@ -105,7 +108,7 @@ package struct StatementBinder {
         try create(CreateViewSyntax(name: name, ifNotExists: false, columns: [], query: query, isMaterialized: true))
     }
 
-    private func create(_ view: CreateViewSyntax) throws(Failure) -> BoundStatement {
+    func create(_ view: CreateViewSyntax) throws(Failure) -> BoundStatement {
         var view: CreateViewSyntax = view
         view.name = try catalog.placed(view.name)
         return try create(view.name, ifNotExists: view.ifNotExists) { () throws(Failure) in

@@ -186,6 +186,7 @@ struct WriteBinder {
         _ syntax: TargetSyntax, _ target: WriteTarget, _ carried: [Scope.Column] = []
     ) throws(Failure) -> WritePlan.Query? {
         guard !syntax.clauses.items.isEmpty else { return nil }
+        try catalog.check(.read, target.relation.id, at: syntax.name.location)
         let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
         binder.give(target.relation.scopeColumns(as: syntax.tableName) + carried)
         let query: QuerySyntax = QuerySyntax(items: syntax.clauses.items, from: [.given], within: syntax)

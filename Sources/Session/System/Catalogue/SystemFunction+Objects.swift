@@ -94,6 +94,12 @@ extension SystemFunction {
                     return Array(zip(["option_name", "option_value"], parts.map { String($0) }))
                 })
         },
+        reading("pg_describe_object(oid, oid, int4) text") { seen, given in
+            seen.describe(given[1].whole, in: given[0].whole, column: given[2].whole)
+        },
+        reading("acldefault(char, oid) text[]") { (seen, given) throws(RowFailure) in
+            try seen.defaultRights(on: given[0].string, of: given[1].whole)
+        },
         reading("aclexplode(text[]) jsonb") { seen, given in
             objects(given[0].elements.flatMap { seen.exploded($0.string) })
         },
@@ -259,6 +265,42 @@ extension Catalogue {
         }
         guard found.column.identity != nil else { return nil }
         return find("\(table.name)_\(column)_seq", in: table.schema.name).map { name(of: $0, isQualified: true) }
+    }
+
+    /// `table` is the OID of the one of `pg_catalog` that has the object.
+    fileprivate func describe(_ oid: Int, in table: Int, column: Int = 0) -> String? {
+        switch self[oid: table]?.name {
+        case "pg_class":
+            guard let own: Class = self[oid: oid], (0...own.columns.count).contains(column) else { return nil }
+            let words: [Class.Kind: String] = [
+                .view: "view", .materializedView: "materialized view", .index: "index", .sequence: "sequence",
+            ]
+            let part: String = column == 0 ? "" : "column \(own.columns[column - 1].column.name) of "
+            return "\(part)\(words[own.kind] ?? "table") \(name(of: own))"
+        case "pg_constraint":
+            guard let rule: CatalogueObjects.Rule = objects.rulesByOID[oid], shows(rule) else { return nil }
+            return "constraint \(rule.constraint.name) on table \(name(of: rule.table))"
+        case "pg_namespace": return objects.schemas.first { $0.oid == oid }.map { "schema \($0.name)" }
+        case "pg_type": return name(of: oid, as: "regtype").map { "type \($0)" }
+        case "pg_proc": return name(of: oid, as: "regprocedure").map { "function \($0)" }
+        case "pg_authid": return roles[oid].map { "role \(title(ofRole: $0))" }
+        case "pg_database": return oid == Self.databaseOID ? "database \(Self.database)" : nil
+        default: return nil
+        }
+    }
+
+    /// What PostgreSQL grants on a new object of this kind, to everybody and to its owner.
+    fileprivate func defaultRights(on kind: String, of owner: Int) throws(RowFailure) -> [String] {
+        let kinds: [String: (all: String, own: String)] = [
+            "c": ("", ""), "r": ("", "arwdDxt"), "s": ("", "rwU"), "d": ("Tc", "CTc"), "f": ("X", "X"), "l": ("U", "U"),
+            "L": ("", "rw"), "n": ("", "UC"), "p": ("", "sA"), "t": ("", "C"), "F": ("", "U"), "S": ("", "U"),
+            "T": ("U", "U"),
+        ]
+        guard let (all, own) = kinds[kind] else {
+            throw RowFailure(.invalidParameterValue, "unrecognized object type abbreviation: \(kind.prefix(1))")
+        }
+        let role: String = name(of: owner, as: "regrole") ?? String(owner)
+        return (all.isEmpty ? [] : ["=\(all)/\(role)"]) + (own.isEmpty ? [] : ["\(role)=\(own)/\(role)"])
     }
 
     /// The rows of `aclexplode` for one item, such as `ada=ar/admin`.

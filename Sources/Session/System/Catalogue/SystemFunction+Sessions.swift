@@ -1,5 +1,6 @@
 internal import Coordination
 internal import Dataflow
+internal import Log
 internal import SQL
 
 /// The functions about the session, and about what its user may do.
@@ -31,6 +32,14 @@ extension SystemFunction {
         plain("pg_backend_pid() int4") { context, _ in context.own.map { Int($0.pid) } },
         plain("inet_client_addr() text") { context, _ in context.own?.address },
         plain("inet_client_port() int4") { context, _ in context.own?.port },
+        plain("inet_server_addr() text") { context, _ in context.own?.server.address },
+        plain("inet_server_port() int4") { context, _ in context.own?.server.port },
+        plain("pg_postmaster_start_time() timestamptz") { context, _ in context.sessions.start },
+        SystemFunction(signature: signature("txid_current() int8")) {
+            (context: SystemContext) async throws(SessionError) -> Body in
+            let start: Int64 = await context.session.transactionStart
+            return { (_: [Datum]) throws(RowFailure) -> any Cell in start }
+        },
         constant("pg_is_in_recovery() bool", .boolean(false)),
         constant("pg_listening_channels() text[]", .array([], .text)),
         constant("getdatabaseencoding() name", .text("UTF8")),
@@ -145,6 +154,11 @@ extension SystemFunction {
         if let role { return seen.policy.has(role, right, on: relation.id) }
         return seen.context.allows(right == .select ? .read(relation.id) : .change(relation.id, right))
     }
+}
+
+extension SQLSession {
+    /// Transactions have no numbers, so this stands for one. It is in microseconds since 1970.
+    fileprivate var transactionStart: Int64 { transaction?.clock ?? WallClock.microseconds }
 }
 
 extension SystemContext {

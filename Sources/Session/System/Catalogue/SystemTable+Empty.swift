@@ -121,6 +121,14 @@ extension SystemTable {
             "dbid oid, classid oid, objid oid, objsubid int4, refclassid oid, refobjid oid, deptype char"),
         catalogued("pg_shdescription", oid: 2396, "objoid oid, classoid oid, description text"),
         catalogued(
+            "pg_stat_replication",
+            """
+            pid int4, usesysid oid, usename, application_name text, client_addr text, client_hostname text,
+            client_port int4, backend_start timestamptz, backend_xmin int8, state text, sent_lsn text, write_lsn text,
+            flush_lsn text, replay_lsn text, write_lag interval, flush_lag interval, replay_lag interval,
+            sync_priority int4, sync_state text, reply_time timestamptz
+            """),
+        catalogued(
             "pg_statistic_ext", oid: 3381,
             """
             oid oid, stxrelid oid, stxname, stxnamespace oid, stxowner oid, stxstattarget int4, stxkeys int2vector,

@@ -70,9 +70,16 @@ extension SystemTable {
             laninline oid=0, lanvalidator oid=0, lanacl text[]=
             """
         ) { _ in [[]] },
-        catalogued("pg_keywords", "word text, catcode char=R, barelabel bool=, catdesc text=reserved, baredesc text=") {
-            _ in
-            SQLText.reservedWords.map { [$0] }
+        catalogued("pg_keywords", "word text, catcode char, barelabel bool, catdesc text, baredesc text") { _ in
+            let categories: [(code: String, text: String)] = [
+                ("U", "unreserved"), ("C", "unreserved (cannot be function or type name)"),
+                ("T", "reserved (can be function or type name)"), ("R", "reserved"),
+            ]
+            return Keyword.all.map { keyword -> [any Cell] in
+                let (code, text): (String, String) = categories[keyword.category]
+                let label: String = keyword.isBareLabel ? "can be bare label" : "requires AS"
+                return [keyword.word, code, keyword.isBareLabel, text, label]
+            }
         },
     ]
 
@@ -130,6 +137,17 @@ extension SystemTable {
             query_start timestamptz, state_change timestamptz, wait_event_type text=, wait_event text=, state text,
             backend_xid int8=, backend_xmin int8=, query_id int8=, query text, backend_type text=client backend
             """, rows: activities),
+        catalogued(
+            "pg_stat_database",
+            """
+            datid oid, datname, numbackends int4, xact_commit int8=0, xact_rollback int8=0, blks_read int8=0,
+            blks_hit int8=0, tup_returned int8=0, tup_fetched int8=0, tup_inserted int8=0, tup_updated int8=0,
+            tup_deleted int8=0, conflicts int8=0, temp_files int8=0, temp_bytes int8=0, deadlocks int8=0,
+            checksum_failures int8=, checksum_last_failure timestamptz=, blk_read_time float8=0, blk_write_time float8=0,
+            session_time float8=0, active_time float8=0, idle_in_transaction_time float8=0, sessions int8=0,
+            sessions_abandoned int8=0, sessions_fatal int8=0, sessions_killed int8=0, stats_reset timestamptz=
+            """
+        ) { [[Catalogue.databaseOID, Catalogue.database, $0.context.shownSessions.count]] },
         catalogued(
             "pg_stat_ssl",
             "pid int4, ssl bool, version text=, cipher text=, bits int4=, client_dn text=, client_serial numeric=, issuer_dn text="
