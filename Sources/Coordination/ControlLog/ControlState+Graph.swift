@@ -104,3 +104,10 @@ extension ControlState {
         return readers
     }
 }
+
+extension Deployment {
+    /// Whether it may read the source of an upsert table, and not only its rows.
+    var readsSources: Bool {
+        takesDeadLetters || graph.nodes.contains { if case .records = $0.kind { true } else { false } }
+    }
+}

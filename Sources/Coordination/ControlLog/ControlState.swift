@@ -384,7 +384,7 @@ package struct ControlState: Sendable {
         let known = catalog.known
         func isOffered(_ id: OperatorID) -> Bool {
             known.isShareable(id) || catalog.relations.values.contains { $0.node == id }
-                || deployment.takesDeadLetters && topics.values.contains { $0.tables.contains { $0.node == id } }
+                || deployment.readsSources && topics.values.contains { $0.tables.contains { $0.node == id } }
         }
         for node in deployment.graph.nodes {
             guard node.id.rawValue >= catalog.nextOperator, own.insert(node.id).inserted else {
@@ -392,11 +392,6 @@ package struct ControlState: Sendable {
             }
             guard node.owner == deployment.relation.id else {
                 return "operator \(node.id.rawValue) of \"\(name)\" is owned by \(node.owner.label)"
-            }
-            if case .records(let id) = node.kind, let table: TableSchema = catalog[id]?.schema,
-                topics[table.topic]?.tables.contains(where: { $0.schema.id == id && [$0.node] == node.inputs }) == true
-            {
-                continue
             }
             for input in node.inputs where !own.contains(input) && !isOffered(input) {
                 return "operator \(node.id.rawValue) of \"\(name)\" reads \(input.rawValue), which no relation offers"
