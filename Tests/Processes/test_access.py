@@ -158,6 +158,27 @@ def test_each_write_needs_its_own_right(admin):
     assert ada.sql("INSERT INTO clicks VALUES (1); TABLE clicks") == [{"id": 1}]
 
 
+def test_returning_and_like_need_select_and_a_replaced_view_keeps_its_rights(admin):
+    ada, bob = admin.token("FOR ada"), admin.token("FOR bob")
+    admin.sql("GRANT INSERT ON clicks TO ada; GRANT deployer TO ada, bob")
+    ada.sql("INSERT INTO clicks VALUES (1)")
+    ada.refusal("INSERT INTO clicks VALUES (2) RETURNING id")
+    ada.refusal("CREATE TABLE mine (LIKE clicks)")
+    admin.sql("GRANT SELECT ON clicks TO ada")
+    assert ada.sql("INSERT INTO clicks VALUES (3) RETURNING id") == [{"id": 3}]
+    ada.sql("CREATE VIEW one AS SELECT 1 AS a; GRANT SELECT ON one TO bob")
+    bob.refusal("CREATE OR REPLACE VIEW one AS SELECT 2 AS a")
+    admin.sql("CREATE OR REPLACE VIEW one AS SELECT 3 AS a")
+    assert bob.sql("TABLE one") == [{"a": 3}]
+    ada.refusal("CREATE OR REPLACE VIEW one AS SELECT id AS a FROM staff")
+    ada.sql("CREATE VIEW two AS TABLE one; GRANT SELECT ON two TO bob; CREATE OR REPLACE VIEW one AS SELECT 4 AS a")
+    assert bob.sql("TABLE one") == bob.sql("TABLE two") == [{"a": 4}]
+    bob.sql("CREATE VIEW three AS TABLE two")
+    assert "three" in admin.sql("CREATE OR REPLACE VIEW one AS SELECT 5 AS a; SELECT viewname FROM pg_views WHERE viewowner = 'bob'")[0].values()
+    ada.refusal("CREATE OR REPLACE VIEW one AS SELECT 6 AS a")
+    assert bob.sql("TABLE three") == [{"a": 5}]
+
+
 def test_a_view_reads_with_the_rights_of_its_owner(admin):
     ada, bob = admin.token("FOR ada"), admin.token("FOR bob")
     admin.sql("GRANT SELECT ON sales TO ada; GRANT deployer TO ada, bob")

@@ -147,11 +147,34 @@ def test_functions_and_casts_answer_as_postgresql_does(both):
         "* FROM pg_options_to_table(ARRAY['a=\"b=', 'c']) ORDER BY 1", "* FROM information_schema._pg_expandarray('[5:6]={7,8}'::int[]) ORDER BY n",
         "(information_schema._pg_expandarray(ARRAY['a', 'b'])).x, (information_schema._pg_expandarray(ARRAY['a', 'b'])).n ORDER BY 2",
         "word FROM pg_get_keywords() WHERE word LIKE 'sel%'", "name, utc_offset, is_dst FROM pg_timezone_names WHERE name = 'Asia/Tokyo'",
+        "* FROM pg_get_keywords() ORDER BY word COLLATE \"C\"", "* FROM (SELECT count(*) FROM pg_stat_replication) t",
+        "datname, numbackends > 0 FROM pg_stat_database WHERE datname = current_database()",
+        "txid_current() > 0, pg_postmaster_start_time() < now(), inet_server_port() <> inet_client_port(), inet_server_addr() = inet_client_addr()",
+        "k, acldefault(k::\"char\", 10)::text FROM unnest('{c,r,s,d,f,l,L,n,p,t,F,S,T}'::text[]) k ORDER BY ascii(k)",
+        """pg_describe_object(1259, 'shop.orders'::regclass, 0), pg_describe_object(1259, 'counts'::regclass, 2), pg_describe_object(1259, 'by_name'::regclass, 0),
+           pg_describe_object(2615, 'shop'::regnamespace, 0), pg_describe_object(1247, 23, 0), pg_describe_object(1260, 10, 0), pg_describe_object(1259, 1, 0)""",
+        "pg_describe_object(2606, oid, 0) FROM pg_constraint WHERE conname = 'orders_pkey'",
+        "set_config('TimeZone', 'Europe/Berlin', false)",
+        """json_agg(DISTINCT t)::text, jsonb_agg(DISTINCT t ORDER BY t DESC)::text, json_agg(DISTINCT t) FILTER (WHERE false)
+           FROM unnest('{2024-10-27 00:45Z,2024-10-27 01:15Z,2024-10-27 00:45Z,NULL}'::timestamptz[]) t""",
         "current_setting('nothing')", "current_setting('app.tenant', true)", "set_config('app.tenant', '7', false)", "current_setting('app.tenant')::int + 1",
         "set_config('app.tenant', '8', false) WHERE false", "set_config('app.tenant', '9', true)", "current_setting('app.tenant')", "set_config('nothing', '', false)",
         "set_config(name, '2s', false) FROM pg_settings WHERE name = 'lock_timeout'", "setting, unit FROM pg_settings WHERE name = 'lock_timeout'",
         "set_config('search_path', 'shop, nothing', false)", "current_schemas(true), 'orders'::regclass, 'public.customers'::regclass",
     ]], errors=14)
+
+
+def test_a_transaction_keeps_its_id_and_pg_dump_is_told_what_to_use(bare, db):
+    def txid():
+        return db.execute("SELECT txid_current()").fetchone()
+
+    with db.transaction():
+        first = txid()
+        assert txid() == first
+    assert txid() > first
+    assert db.execute("SELECT inet_server_port()").fetchone() == (db.info.port,)
+    ended = subprocess.run([PROGRAMS / "pg_dump", address(bare)], capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
+    assert ended.returncode == 1 and all(way in ended.stderr for way in ["SHOW CREATE", "COPY", "dataprism backup"]), ended.stderr
 
 
 def test_a_recursion_may_compare_its_start_with_outer_values(both):

@@ -127,6 +127,65 @@ SELECT *, col_description('later'::regclass, 2) FROM later ORDER BY id
 SELECT relname FROM pg_class WHERE relnamespace = 'public'::regnamespace ORDER BY 1
 """
 
+COPIES = """
+CREATE TABLE t (id serial PRIMARY KEY, a varchar NOT NULL DEFAULT 'x', b numeric(5,2) DEFAULT 1 + 1 CHECK (b > 0), c char(2)[], d int UNIQUE, e int GENERATED ALWAYS AS IDENTITY)
+COMMENT ON COLUMN t.b IS 'price'
+INSERT INTO t (d) VALUES (4)
+CREATE VIEW v AS SELECT id FROM t
+CREATE TABLE bare (LIKE t)
+CREATE TABLE wide (first int, LIKE public.t INCLUDING DEFAULTS, CHECK (first > 0), last text, PRIMARY KEY (first)) WITH (fillfactor = 50)
+CREATE TABLE whole (LIKE t INCLUDING ALL)
+CREATE TABLE of_view (LIKE v INCLUDING ALL)
+CREATE TABLE IF NOT EXISTS bare (LIKE t)
+CREATE TABLE bare (LIKE t)
+CREATE TABLE twice (LIKE t, LIKE v)
+CREATE TABLE lost (LIKE nothing)
+SELECT relname, attname, format_type(atttypid, atttypmod), attnotnull, atthasdef, attidentity, col_description(attrelid, attnum) FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE relname IN ('bare', 'wide', 'whole', 'of_view') AND attnum > 0 ORDER BY 1, attnum
+SELECT conname, contype, conkey FROM pg_constraint WHERE conrelid IN ('bare'::regclass, 'wide'::regclass, 'whole'::regclass) ORDER BY 1
+INSERT INTO bare SELECT * FROM t RETURNING *
+INSERT INTO whole (d) VALUES (1) RETURNING a, b, e
+INSERT INTO whole (b) VALUES (0)
+COMMENT ON VIEW v IS 'ids'
+COMMENT ON COLUMN v.id IS 'the id'
+PREPARE ids AS SELECT id FROM v
+EXECUTE ids
+CREATE OR REPLACE VIEW v AS SELECT id + 1 AS id, d FROM t
+EXECUTE ids
+SELECT *, obj_description('v'::regclass), col_description('v'::regclass, 1) FROM v
+CREATE OR REPLACE VIEW v AS SELECT id FROM t
+CREATE OR REPLACE VIEW v (id, other) AS SELECT id, d FROM t
+CREATE OR REPLACE VIEW v AS SELECT id, d::text FROM t
+CREATE OR REPLACE VIEW t AS SELECT 1
+BEGIN; CREATE OR REPLACE VIEW v AS SELECT 7 AS id, 7 AS d; ROLLBACK
+TABLE v
+BEGIN
+create or replace view /* new */ w AS SELECT 1 AS a
+CREATE OR REPLACE VIEW w AS SELECT 2 AS a
+CREATE OR REPLACE VIEW w AS SELECT 3 AS a, id FROM v
+TABLE w
+COMMIT
+ALTER VIEW w RENAME TO x
+TABLE x
+CREATE SCHEMA s
+CREATE VIEW s.top AS SELECT x.*, v.d FROM x JOIN v USING (id)
+COMMENT ON VIEW s.top IS 'reads both'
+ALTER VIEW v RENAME TO base
+CREATE OR REPLACE VIEW base AS SELECT id + 10 AS id, 0 AS d FROM t
+SELECT *, obj_description('s.top'::regclass) FROM s.top
+BEGIN; CREATE VIEW last AS TABLE s.top; CREATE OR REPLACE VIEW base AS SELECT 8 AS id, 8 AS d; CREATE OR REPLACE VIEW base AS SELECT 9 AS id, 9 AS d; COMMIT
+TABLE last
+DROP VIEW base
+CREATE INDEX by_a ON t (a)
+ALTER INDEX by_a RENAME TO by_text
+ALTER INDEX by_a RENAME TO by_text
+ALTER INDEX t_d_key RENAME TO one_d
+ALTER INDEX t_pkey RENAME TO one_d
+ALTER INDEX t_pkey RENAME TO one_id
+INSERT INTO t (d) VALUES (4)
+INSERT INTO t (id) VALUES (1) ON CONFLICT ON CONSTRAINT one_id DO NOTHING
+SELECT indexname FROM pg_indexes WHERE tablename = 't' ORDER BY 1
+"""
+
 
 def outcome(db, text):
     try:
@@ -144,12 +203,28 @@ def restart(cluster, *nodes):
     cluster.settle()
 
 
-@pytest.mark.parametrize("script", [NAMES, CONSTRAINTS], ids=["names", "constraints"])
+@pytest.mark.parametrize("script", [NAMES, CONSTRAINTS, COPIES], ids=["names", "constraints", "copies"])
 def test_statements_do_what_they_do_in_postgresql(db, postgres, script):
     with psycopg.connect(postgres, autocommit=True) as real:
         both = [(text, outcome(db, text), outcome(real, text)) for text in script.strip().splitlines()]
     # PostgreSQL calls the creation of a materialized view SELECT, with the number of its rows.
     assert [line for line in both if line[1] != line[2] and not line[0].startswith("CREATE MATERIALIZED")] == []
+
+
+def test_what_cannot_be_replaced_or_copied_is_named(db):
+    db.execute("CREATE TABLE t (a int PRIMARY KEY); CREATE INDEX down ON t (a DESC); CREATE VIEW v AS TABLE t; CREATE VIEW reader AS TABLE v")
+    with pytest.raises(psycopg.errors.DependentObjectsStillExist, match="depend on it: reader"):
+        db.execute("CREATE OR REPLACE VIEW v AS SELECT 1 AS a, 2 AS b")
+    assert outcome(db, "CREATE OR REPLACE VIEW v AS TABLE reader") == "42P01"
+    db.execute("CREATE MATERIALIZED VIEW kept AS TABLE reader")
+    with pytest.raises(psycopg.errors.DependentObjectsStillExist, match="depend on it: kept"):
+        db.execute("CREATE OR REPLACE VIEW v AS SELECT 1 AS a")
+    with pytest.raises(psycopg.errors.FeatureNotSupported, match='index "down"'):
+        db.execute("CREATE TABLE u (LIKE t INCLUDING ALL)")
+    with pytest.raises(psycopg.errors.FeatureNotSupported, match="An index can only be renamed"):
+        db.execute("ALTER INDEX down SET (fillfactor = 50)")
+    db.execute("CREATE TABLE u (LIKE t); DROP TABLE t CASCADE")
+    assert "a integer NOT NULL" in db.execute("SHOW CREATE u").fetchone()[-1]
 
 
 def test_what_is_not_enforced_is_told(db):
@@ -305,6 +380,13 @@ def test_a_pipeline_file_has_schemas_and_its_records_come_back(node):
             node.sql("DROP SCHEMA s CASCADE")
         assert node.stop() == 0
         assert node.start().sql("SELECT a, comment FROM s.v, dataprism.relations WHERE name = 't'", after=written) == [{"a": 1, "comment": "kept"}]
+
+
+def test_a_pipeline_file_with_like_and_or_replace_starts_again(node):
+    node.deploy("CREATE TABLE t (a int); CREATE TABLE u (LIKE t); CREATE OR REPLACE VIEW v AS TABLE u; CREATE VIEW w AS TABLE v")
+    node.sql("INSERT INTO u VALUES (1); CREATE OR REPLACE VIEW v AS SELECT 2 AS a; CREATE OR REPLACE VIEW v AS TABLE u")
+    assert node.stop() == 0
+    assert node.start().sql("TABLE w") == [{"a": 1}]
 
 
 def test_rights_on_schemas(bare):

@@ -15,6 +15,11 @@ extension TreeReader {
         case PG_QUERY__NODE__NODE_DROP_STMT: return try drop(value.drop_stmt.pointee)
         case PG_QUERY__NODE__NODE_VARIABLE_SHOW_STMT:
             return .show(name: Self.string(value.variable_show_stmt.pointee.name), location: 0)
+        case PG_QUERY__NODE__NODE_ALTER_TABLE_STMT
+        where value.alter_table_stmt.pointee.objtype == PG_QUERY__OBJECT_TYPE__OBJECT_INDEX:
+            throw .unsupported(
+                "this form of ALTER INDEX", at: 0,
+                hint: "An index can only be renamed. Drop it, and create another one.")
         default: throw .unsupported(Self.description(node), at: 0, hint: Alternative.hint(node))
         }
     }

@@ -179,15 +179,35 @@ struct RenameIndex: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         guard case (let relation, var index)? = binder.catalog.index(name.name, in: name.qualifier) else {
-            let missing: String = "index \"\(name.name)\" does not exist"
-            if ifExists { return .nothing(notice: missing + ", skipping") }
-            throw Failure(.undefinedTable, missing, at: name.location)
+            return try renameKey(binder.catalog)
         }
-        guard !binder.catalog.hasRelationOrIndex(newName, in: relation.schemaName) else {
-            throw Failure(.duplicateTable, "relation \"\(newName)\" already exists", at: location)
-        }
+        try checkNewName(for: relation, binder.catalog)
         index.name = newName
         return .change([.index(relation.id, name: name.name, index)], tag: "ALTER INDEX")
+    }
+
+    /// The catalogue lists an index for each primary key and UNIQUE constraint.
+    private func renameKey(_ catalog: Catalog) throws(Failure) -> BoundStatement {
+        for schema in name.qualifier.map({ [$0] }) ?? catalog.searchPath {
+            for table in catalog.shown where table.schemaName == schema {
+                guard var key: Constraint = table.allConstraints.first(where: { $0.name == name.name }),
+                    key.kind == .primaryKey || key.kind == .unique
+                else { continue }
+                try checkNewName(for: table, catalog)
+                key.name = newName
+                return .change(
+                    [.dropConstraint(table.id, name: name.name), .addConstraint(table.id, key)], tag: "ALTER INDEX")
+            }
+        }
+        let missing: String = "index \"\(name.name)\" does not exist"
+        if ifExists { return .nothing(notice: missing + ", skipping") }
+        throw Failure(.undefinedTable, missing, at: name.location)
+    }
+
+    private func checkNewName(for relation: Relation, _ catalog: Catalog) throws(Failure) {
+        guard !catalog.hasRelationOrIndex(newName, in: relation.schemaName),
+            !relation.allConstraints.contains(where: { $0.name == newName })
+        else { throw Failure(.duplicateTable, "relation \"\(newName)\" already exists", at: location) }
     }
 }
 

@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// CREATE OR REPLACE VIEW. One change drops the view and creates its successor.
+/// CREATE OR REPLACE VIEW. One change drops the view and the plain views that read it, and creates their successors.
 extension StatementBinder {
     func createOrReplace(_ view: CreateViewSyntax) throws(Failure) -> BoundStatement {
         // The view is kept as a plain CREATE VIEW.
@@ -15,25 +15,66 @@ extension StatementBinder {
             throw Failure(.wrongObjectType, "\"\(name.name)\" is not a view", at: name.location)
         }
         try catalog.check(.see, old.id, at: name.location)
-        let readers: [RelationID] = catalog.readers()[old.id] ?? []
-        guard readers.isEmpty else {
-            throw Failure(
-                .dependentObjectsStillExist, "cannot replace view \(name.text) because other objects depend on it",
-                hint: "Drop them first, and create them again afterwards. One transaction can do all of it.",
-                detail: "It is read by \(catalog.names(of: readers).joined(separator: ", ")).")
-        }
+        let all: [Relation] = withReaders(old)
+        try refuse(old, "a materialized view or a sink reads it", all.filter { $0.kind != .view })
         guard catalog.numbersIDs else {
             throw .unsupported("replacing a view", at: name.location, hint: "Upgrade all nodes first.")
         }
         var after: Catalog = catalog
-        after.apply(.drop([old.id]))
+        after.apply(.drop(all.map(\.id)))
         let created: BoundStatement = try StatementBinder(catalog: after, connectors: connectors, text: plain)
             .create(view)
         guard case .create(var new, _) = created else { return created }
         try Self.check(new.relation.columns, follow: old.columns)
-        (new.relation.comment, new.relation.columnComments) = (old.comment, old.columnComments)
-        (new.relation.owner, new.succeeds) = (old.owner, old.id)
-        return .change([.drop([old.id]), .create(new)], tag: "CREATE VIEW")
+        // Readers are bound anew at each use, so more columns could change what `*` and their names mean.
+        if new.relation.columns.count > old.columns.count {
+            try refuse(old, "it would get more columns while other views read it", Array(all.dropFirst()))
+        }
+        var (operations, heirs): ([CatalogOperation], [RelationID: RelationID]) = ([.drop(all.map(\.id))], [:])
+        for former in all {
+            if former.id != old.id { new = Self.copy(former, as: after.newID(for: former.name), reading: heirs) }
+            (new.relation.comment, new.relation.columnComments) = (former.comment, former.columnComments)
+            (new.relation.owner, new.succeeds, heirs[former.id]) = (former.owner, former.id, new.relation.id)
+            after.apply(new)
+            operations.append(.create(new))
+        }
+        return .change(operations, tag: "CREATE VIEW")
+    }
+
+    /// The view and all that is built on it. Each comes after those that it reads.
+    private func withReaders(_ view: Relation) -> [Relation] {
+        let readers: [RelationID: [RelationID]] = catalog.readers()
+        var (open, seen): ([(id: RelationID, isDone: Bool)], Set<RelationID>) = ([(view.id, false)], [])
+        var done: [RelationID] = []
+        while let (id, isDone) = open.popLast() {
+            if isDone {
+                done.append(id)
+            } else if seen.insert(id).inserted {
+                open += [(id, true)] + (readers[id] ?? []).map { ($0, false) }
+            }
+        }
+        return done.reversed().compactMap { catalog[$0] }
+    }
+
+    private func refuse(_ view: Relation, _ reason: String, _ readers: [Relation]) throws(Failure) {
+        guard !readers.isEmpty else { return }
+        throw Failure(
+            .dependentObjectsStillExist, "cannot replace view \"\(view.name)\" because \(reason)",
+            hint: "Drop them first, and create them again afterwards. One transaction can do all of it.",
+            detail: "These depend on it: \(catalog.names(of: readers.map(\.id)).joined(separator: ", ")).")
+    }
+
+    /// The same plain view, over the `heirs` of its inputs.
+    private static func copy(_ view: Relation, as id: RelationID, reading heirs: [RelationID: RelationID]) -> Deployment
+    {
+        var copy: Relation = Relation(
+            id: id, name: view.name, kind: .view, columns: view.columns, node: nil,
+            dependencies: view.dependencies.map { heirs[$0] ?? $0 }.sorted(), statement: view.statement)
+        let bindings: [String: RelationID] =
+            view.bindings ?? Dictionary(uniqueKeysWithValues: view.dependencies.map { ($0.rawValue, $0) })
+        (copy.bindings, copy.schemaName) = (bindings.mapValues { heirs[$0] ?? $0 }, view.schemaName)
+        (copy.zone, copy.readsDayFirst) = (view.zone, view.readsDayFirst)
+        return Deployment(relation: copy, graph: Graph())
     }
 
     /// Columns can only be added at the end.
