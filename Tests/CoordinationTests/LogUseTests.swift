@@ -40,7 +40,8 @@ import Testing
             #expect(written <= 100 * 100_000, "a push writes \(written / 100) bytes")
             try await push(2_900)
             let left = try LogVerification(directory: path).usedBytes - used
-            #expect(left <= 3_000 * 200, "a push leaves \(left / 3_000) bytes")
+            // 150 bytes are for its epoch, which stays while it is among the newest 10,000.
+            #expect(left <= 3_000 * (200 + 150), "a push leaves \(left / 3_000) bytes")
         }
         await log.close()
     }

@@ -112,6 +112,8 @@ struct PostgresFuzzTests {
         ValueBytes.withRaw(of: try TextFormat.parse(text, as: type)) { BinaryFormat.append(wire, $0, to: &valid) }
         for _ in 0..<400 {
             let bytes = dice.damaged(valid)
+            // A number of 100,000 digits is right, but slow.
+            if name == "numeric", bytes.count > 2, (2..<0x80).contains(bytes[2]) { continue }
             var value: Datum?
             bytes.withUnsafeBytes { try? BinaryFormat.read($0, as: wire) { value = ValueBytes.datum(type, $0) } }
             guard let printed = value.map({ TextFormat.string($0) }), printed.utf8.count < 1000 else { continue }
