@@ -92,7 +92,7 @@ def test_a_lock_holds_on_all_nodes_and_its_loss_is_told(cluster):
         return session.execute("SELECT pg_try_advisory_lock(%s)", [key]).fetchone()[0]
 
     # The oldest node drives.
-    driver, other = cluster.start(2)
+    [driver], [other] = cluster.start(1), cluster.start(1)
     with connect(other) as near, connect(other) as second, connect(driver) as far:
         assert [takes(far, 1), takes(near, 1), takes(near, 2), takes(far, 2)] == [True, False, True, False]
         driver.kill()

@@ -193,7 +193,7 @@ struct TransportTests {
             (
                 "speaks wire versions",
                 {
-                    $0.local.wireVersions = WireVersions(lowest: 8, highest: 9); $0.local.secret = secret
+                    $0.local.wireVersions = WireVersions(lowest: 98, highest: 99); $0.local.secret = secret
                 }
             ),
             ("another cluster secret", { $0.local.secret = other }),
