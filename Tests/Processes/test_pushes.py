@@ -1,6 +1,7 @@
 """Small pushes take a shortcut past the routes, and share appends. A client must not be able to tell."""
 
 import json
+import re
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
@@ -28,7 +29,8 @@ def shop(node, folder):
 def test_both_ways_give_the_same_answers(shop):
     def answer(topic, body, headers):
         status, given, text = shop.request("POST", f"/topics/{topic}/records", body, headers)
-        members = json.loads(text)
+        # A second may begin between two requests.
+        members = json.loads(re.sub(rb"is \d+ days ahead of the clock, [\d :-]+", b"", text))
         return status, sorted(given), list(members), {k: v for k, v in members.items() if k not in ("token", "offsets")}
 
     statuses = set()
