@@ -48,6 +48,19 @@ let package = Package(
         .systemLibrary(name: "CUTF8Proc", providers: [.apt(["libutf8proc-dev"])]),
         .systemLibrary(name: "CPgQuery", providers: [.apt(["libpg-query-dev", "libprotobuf-c-dev"])]),
         .systemLibrary(name: "CNghttp2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
+        .systemLibrary(name: "CPQ", providers: [.apt(["libpq-dev"])]),
+        .systemLibrary(name: "CMariaDB", pkgConfig: "libmariadb", providers: [.apt(["libmariadb-dev"])]),
+        .systemLibrary(name: "CRabbitMQ", providers: [.apt(["librabbitmq-dev"])]),
+        .systemLibrary(name: "CMosquitto", providers: [.apt(["libmosquitto-dev"])]),
+        .systemLibrary(name: "CNats", providers: [.apt(["libnats-dev"])]),
+        .systemLibrary(name: "CHiredis", providers: [.apt(["libhiredis-dev"])]),
+        .systemLibrary(name: "CAvro", providers: [.apt(["libavro-dev"])]),
+        .systemLibrary(name: "CParquet"),
+        .target(
+            name: "CProtobuf",
+            cxxSettings: [.unsafeFlags(["-O2", "-std=c++17"])],
+            linkerSettings: [.linkedLibrary("protobuf"), .linkedLibrary("stdc++")]
+        ),
         .target(name: "CFutex"),
         .target(name: "CMalloc"),
         .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),
@@ -96,7 +109,8 @@ let package = Package(
         .target(
             name: "Connectors",
             dependencies: [
-                "Log", "Dataflow", "Reading", "Cluster", "Actors", "CCrypto", "CZstd", "CZlib",
+                "Log", "Dataflow", "Reading", "Cluster", "Actors", "CCrypto", "CZstd", "CZlib", "CPQ", "CMariaDB",
+                "CRabbitMQ", "CMosquitto", "CNats", "CHiredis", "CAvro", "CProtobuf", "CParquet",
                 .product(name: "AsyncHTTPClient", package: "async-http-client"),
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOCore", package: "swift-nio"),
@@ -150,7 +164,6 @@ let package = Package(
             // NodeTests sees its parts, which nothing else can import: it is the executable.
             swiftSettings: strict + [.unsafeFlags(["-enable-testing"])]
         ),
-        .systemLibrary(name: "CPQ", path: "Tests/CPQ", pkgConfig: "libpq", providers: [.apt(["libpq-dev"])]),
         .target(name: "PostgresOracle", dependencies: ["CPQ"], path: "Tests/PostgresOracle", swiftSettings: strict),
         .target(name: "Simulation", dependencies: ["Log"], path: "Tests/Simulation", swiftSettings: strict),
         .target(

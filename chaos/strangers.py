@@ -151,8 +151,8 @@ def with_secret(seed):
                    again=lambda: shake(port, hello(cluster, "naked")))
 
             lines = Lines(first)
-            expect(lines, "a peer of another version", "future", "speaks wire versions 9", "this node 1",
-                   again=lambda: shake(port, hello(cluster, "future", versions=(9, 9), secret=True)))
+            expect(lines, "a peer of another version", "future", "speaks wire versions 99", "this node 1",
+                   again=lambda: shake(port, hello(cluster, "future", versions=(99, 99), secret=True)))
 
             other = os.path.join(live.folder, "other")
             os.makedirs(other)

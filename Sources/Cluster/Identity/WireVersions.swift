@@ -12,7 +12,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     }
 
     /// The versions that this build writes and reads.
-    package static let current = WireVersions(lowest: 1, highest: 8)
+    package static let current = WireVersions(lowest: 1, highest: 9)
 
     /// The version that a node must speak to read new relations in full. Earlier builds skip what they do not know.
     package static let relations = 2
@@ -49,6 +49,12 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
 
     /// What a node must speak to tell the rows of a table with a key, and the changes of a view, from its shards.
     package static let shardReads: Int = 8
+
+    /// What a node must speak to take part in releases, and to read amended or erased records.
+    package static let releases: Int = 9
+
+    /// What a node must speak to run some of the tasks of a source or a sink, and to read connections.
+    package static let tasks: Int = 9
 
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.
