@@ -10,7 +10,9 @@ struct HTTPConnector: ConnectorKind {
 
     let description = ConnectorDescription(
         name: "http",
-        source: .init(help: "Clients push records (`POST /topics/{topic}/records`) or `INSERT` rows.", isPushed: true),
+        source: .init(
+            help: "Clients push records (`POST /topics/{topic}/records`) or `INSERT` rows.", options: Webhook.options,
+            isPushed: true, complete: Webhook.complete),
         sink: .init(
             help:
                 "Posts changes to a server, at least once. A repeated request has the same `Idempotency-Key`.",

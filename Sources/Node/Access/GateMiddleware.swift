@@ -43,6 +43,7 @@ struct GateMiddleware: RouterMiddleware {
     {
         let (header, connection): (String?, ClientConnection?) = (request.headers[.authorization], .current)
         if let known: Admission = gate.known(header, context.peer, connection) { return known }
+        if try await SignedPush.isExpected(request, context, coordinator) { return nil }
         if coordinator.lastPolicy == nil, gate.isOpen {
             guard StartMiddleware.open.contains(request.uri.path) else { throw Failure(await coordinator.catchingUp) }
             return Admission(anyoneAt: context.peer)
@@ -60,7 +61,7 @@ struct GateMiddleware: RouterMiddleware {
 }
 
 extension NodeRequestContext {
-    /// Who asks. Only the routes whose rule is ``RouteRule/nobody`` are reached without a log-in.
+    /// Who asks. Only the routes whose rule is ``RouteRule/nobody`` are reached without a log-in, and signed pushes.
     var client: Client { admission?.client ?? Client(.user(""), address: peer.address) }
 
     /// nil if no rule holds for the client.

@@ -1,3 +1,4 @@
+internal import Connectors
 internal import Coordination
 internal import Dataflow
 internal import Hummingbird
@@ -40,7 +41,9 @@ struct HTTPAPI {
         router.add(middleware: StartMiddleware(coordinator: coordinator))
         QueryRoutes(sessions: sessions, coordinator: coordinator, bodies: bodies).add(to: router)
         ChangeRoutes(coordinator: coordinator).add(to: router)
-        RecordRoutes(sessions: sessions, coordinator: coordinator, bodies: bodies).add(to: router)
+        RecordRoutes(
+            sessions: sessions, coordinator: coordinator, bodies: bodies, secrets: Secrets(folders: settings.files)
+        ).add(to: router)
         AdminRoutes(coordinator: coordinator, sessions: sessions).add(to: router)
         StatusRoutes(
             coordinator: coordinator, link: link, logDirectory: settings.log.directory, requests: requests,

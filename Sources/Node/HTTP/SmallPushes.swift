@@ -62,6 +62,8 @@ final class SmallPushes: Sendable {
     private func write(_ group: [Push], to topic: String) async {
         let tables: [TableSchema] = await coordinator.tables(of: topic)
         var taken: [(push: Push, ingest: Ingest)] = []
+        // Only the route checks signatures.
+        guard Webhook(tables) == nil else { return Self.send(group.map { ($0, .declined) }) }
         for push in group {
             if let ingest: Ingest = ingest(push, tables), push.mayDelete || !ingest.deletes {
                 taken.append((push, ingest))

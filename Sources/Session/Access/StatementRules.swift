@@ -137,7 +137,8 @@ extension Caller {
         var uses: [(connector: String, given: [String: String], known: [ConnectorOption])] = []
         if let schema: TableSchema = deployment.relation.schema {
             let source: ConnectorDescription.Source? = connectors.first { $0.name == schema.connector }?.source
-            if source?.isPushed != true { uses.append((schema.connector, schema.options, source?.options ?? [])) }
+            let name: String = source?.isPushed == true ? "" : schema.connector
+            uses.append((name, schema.options, source?.options ?? []))
         }
         for node in deployment.graph.nodes {
             guard case .sink(let sink) = node.kind else { continue }
@@ -150,7 +151,8 @@ extension Caller {
                 return option.key.flatMap { given[$0] }.map(Demand.secret)
             }
             switch connector {
-            case "generator", "blackhole": return secrets
+            // Pushes reach nothing outside, but a webhook has a secret.
+            case "", "generator", "blackhole": return secrets
             case "file": return [.right(.files)] + secrets
             // So a new connector is never open by accident.
             default:

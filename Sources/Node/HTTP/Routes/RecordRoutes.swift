@@ -1,4 +1,5 @@
 internal import Actors
+internal import Connectors
 internal import Coordination
 internal import Dataflow
 internal import HTTPTypes
@@ -12,6 +13,7 @@ struct RecordRoutes {
     let sessions: Sessions
     let coordinator: Coordinator
     let bodies: BodyReader
+    let secrets: Secrets
 
     static let path: String = "/topics/{topic}/records"
     /// The most bytes of a topic's name.
@@ -32,13 +34,23 @@ struct RecordRoutes {
         guard topic.utf8.count <= Self.nameBytesMax else {
             throw Failure(.notFound, "there is no topic with such a long name")
         }
-        try await context.require(.write(topic: topic, deletes: false), coordinator, for: "push")
+        let signed: SignedPush? = try SignedPush(request, to: await coordinator.tables(of: topic))
+        if signed == nil {
+            guard context.admission != nil else { throw Self.changed(topic) }
+            try await context.require(.write(topic: topic, deletes: false), coordinator, for: "push")
+        }
         // Until the records are in the log.
         let room = coordinator.memory.share(.buffers)
         defer { room.set(0) }
-        let body = try bodies.unpacked(try await bodies.read(request, context, in: room), request, in: room)
-        let key = try Self.key(request, body)
+        let bytesMax: Int? = signed.map { _ in min(bodies.bytesMax, Webhook.bodyBytesMax) }
+        let sent: [UInt8] = try await bodies.read(request, context, max: bytesMax, in: room)
+        let delivery: Webhook.Delivery? = try signed?.check(sent, secrets)
+        if let challenge: String = delivery?.challenge { return Response(["challenge": JSON(challenge)] as JSON) }
+        let body = try bodies.unpacked(sent, request, in: room)
+        // Senders change small things in a body when they try again.
+        let key = try delivery?.key.map { AppendKey(key: $0, bodyHash: 0) } ?? Self.key(request, body)
         let tables: [TableSchema] = await coordinator.tables(of: topic)
+        guard Webhook(tables) == signed?.webhook else { throw Self.changed(topic) }
         let origin: Origin? = try parameters.get("origin").map { try Ingest.origin(named: $0, tables) }
         let ingest = try Ingest(
             body, tables: tables, formats: coordinator.connectors.formats,
@@ -47,9 +59,11 @@ struct RecordRoutes {
             try bodies.hold(max(body.count, $1), records: $0, in: room)
         }
         // A body may take long to arrive, so the rights may have changed.
-        let caller: Caller = Caller(context.client, coordinator)
-        try await caller.require(
-            [.write(topic: topic, deletes: ingest.deletes)], try await caller.rights(), for: "push")
+        if signed == nil {
+            let caller: Caller = Caller(context.client, coordinator)
+            try await caller.require(
+                [.write(topic: topic, deletes: ingest.deletes)], try await caller.rights(), for: "push")
+        }
         let requests: [AppendRequest] = [AppendRequest(count: ingest.records.count, origin: origin)]
         let receipt: AppendReceipt
         do throws(CoordinationError) {
@@ -76,6 +90,10 @@ struct RecordRoutes {
         var response = Response(Ingest.refusal(verdict, topic: topic) + answer)
         response.status = .unprocessableContent
         return response
+    }
+
+    private static func changed(_ topic: String) -> Failure {
+        Failure(.notReady, "the table of topic \"\(topic)\" has just changed; send the request again")
     }
 
     /// The encoding in `Content-Type: text/csv; charset=…`. nil for UTF-8, as everywhere.

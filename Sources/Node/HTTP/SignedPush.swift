@@ -1,0 +1,59 @@
+internal import Actors
+internal import Connectors
+internal import Coordination
+internal import Dataflow
+internal import HTTPTypes
+internal import Hummingbird
+internal import Log
+
+/// A push to a table with a webhook. Its signature stands for a log-in, and no log-in stands for its signature.
+struct SignedPush {
+    let webhook: Webhook
+    private let claim: Webhook.Claim
+
+    /// nil if pushes to these tables need no signature.
+    init?(_ request: Request, to tables: [TableSchema]) throws(Failure) {
+        guard let webhook: Webhook = Webhook(tables) else { return nil }
+        self.webhook = webhook
+        do throws(Webhook.Refusal) {
+            claim = try webhook.claim(now: WallClock.microseconds / 1_000_000) {
+                HTTPField.Name($0).flatMap { request.headers[$0] }
+            }
+        } catch {
+            throw Self.failure(error)
+        }
+    }
+
+    func check(_ body: [UInt8], _ secrets: Secrets) throws(Failure) -> Webhook.Delivery {
+        let keys: [[UInt8]]
+        do throws(ConnectorError) {
+            keys = try webhook.keys(secrets)
+        } catch {
+            // The sender may be anybody, so it does not learn where the secret is.
+            throw Failure(
+                .notReady, "this node cannot read the webhook's secret, or the secret is empty or malformed",
+                hint: "Provide what the table's option webhook_secret names.")
+        }
+        do throws(Webhook.Refusal) {
+            return try webhook.check(claim, body: body, keys: keys)
+        } catch {
+            throw Self.failure(error)
+        }
+    }
+
+    /// Whether the route checks a signature of this request, so that it needs no log-in.
+    static func isExpected(_ request: Request, _ context: NodeRequestContext, _ coordinator: Coordinator) async throws
+        -> Bool
+    {
+        guard request.method == .post, context.endpointPath == RecordRoutes.path else { return false }
+        // Senders try again after a 503, but may give up after a 401.
+        guard await coordinator.knowsCatalog else { throw Failure(await coordinator.catchingUp) }
+        return Webhook(await coordinator.tables(of: try context.name("topic"))) != nil
+    }
+
+    private static func failure(_ refusal: Webhook.Refusal) -> Failure {
+        Failure(
+            .unauthenticated, "this topic takes only signed webhooks, and \(refusal.reason)",
+            hint: "Give the sender the secret that the table's option webhook_secret names.")
+    }
+}
