@@ -207,6 +207,12 @@ package import Logging
         return (catalog, control.state.catalogVersion)
     }
 
+    /// Whether all members can take part in releases.
+    package var takesReleases: Bool { control.state.member(below: WireVersions.releases) == nil }
+
+    /// Whether this node drives the epochs.
+    package var drives: Bool { generation.leads }
+
     /// The relations that queries can name. While a change builds new ones, their names stand for the former ones.
     package func catalogForQueries() -> Catalog { served.catalog }
 

@@ -148,6 +148,16 @@ package struct Access: Hashable, Sendable, Codable {
         }
     }
 
+    /// The rights on a relation become the same as on another one.
+    mutating func replaceGrants(on new: RelationID, byThoseOn old: RelationID) {
+        for (name, role) in roles {
+            roles[name]?.grants = role.grants.filter {
+                $0.object != new.rawValue || !Right.ofRelations.contains($0.right)
+            }
+        }
+        copyGrants(on: old, to: new)
+    }
+
     /// Rights go with their relations.
     mutating func forget(_ relations: [Relation]) {
         let ids: Set<String> = Set(relations.map(\.id.rawValue))

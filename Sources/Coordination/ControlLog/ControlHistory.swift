@@ -189,6 +189,8 @@ extension CatalogOperation {
         case .dropSchema(let name): "drop schema \(name)"
         case .comment(let id, _, _): "comment on \(catalog.name(of: id))"
         case .addConstraint(let id, let constraint): "add constraint \(constraint.name) to \(catalog.name(of: id))"
+        case .release(let release): "release \(release.number) (\(release.source)) is \(release.state.rawValue)"
+        case .standBy(let id, let standby): "\(catalog.name(of: id)) \(standby == nil ? "serves" : "stands by")"
         case .dropConstraint(let id, let name): "drop constraint \(name) of \(catalog.name(of: id))"
         case .index(let id, let name, let index):
             "\(index == nil ? "drop" : "create") index \(name) on \(catalog.name(of: id))"

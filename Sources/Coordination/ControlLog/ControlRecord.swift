@@ -58,6 +58,7 @@ package enum ControlRecord: Hashable, Sendable {
             self.partitions = partitions
             self.files = files
             if !operations.fitEarlierRecords { wire = WireVersions.operations }
+            if operations.needReleases { wire = WireVersions.releases }
         }
     }
 

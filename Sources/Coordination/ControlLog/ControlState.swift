@@ -322,6 +322,7 @@ package struct ControlState: Sendable {
         for deployment in change.operations.deployments {
             if let old: RelationID = deployment.succeeds { next.access.copyGrants(on: old, to: deployment.relation.id) }
         }
+        for (old, new) in change.operations.handovers { next.access.replaceGrants(on: new, byThoseOn: old) }
         for (index, operation) in change.operations.enumerated() {
             // One record may have up to 65 536 operations.
             let sequence = offset << 16 + Int64(index)
@@ -332,7 +333,8 @@ package struct ControlState: Sendable {
                 case .drop(let ids): next.drop(ids)
                 case .bind(let id, let name, _): next.update(id, operation, naming: name)
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
-                case .index(let id, _, _): next.update(id, operation)
+                case .index(let id, _, _), .standBy(let id, _): next.update(id, operation)
+                case .release(let release): next.catalog.obstacle(to: release) ?? next.changeSchemas(operation)
                 case .own(let id, let owner): unfit(owner: owner) ?? next.update(id, operation)
                 case .move(let id, let schema, let name, _):
                     next.catalog.lack(ofSchema: schema)

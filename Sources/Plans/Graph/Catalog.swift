@@ -20,6 +20,7 @@ package struct Catalog: Sendable {
     package private(set) var nodes: [GraphNode] = []
     /// The relations in order of creation.
     package private(set) var ordered: [Relation] = []
+    package private(set) var releases: Releases = Releases()
     /// Kept as relations come; made anew once some have gone.
     private var index: KnownNodes? = KnownNodes()
     /// A copy that only tries a change clears it, which spares it copying the index.
@@ -37,6 +38,9 @@ package struct Catalog: Sendable {
     package var searchPath: [String] = [Namespace.standard]
     /// Whether a new table leaves out the records of a former one. A session sets it for binding.
     package var emptiesNewTables: Bool = false
+
+    /// The relation of which a new version is compiled. A release sets it for binding.
+    package var replaced: RelationID?
 
     package enum Use: Sendable { case see, read, readDeadLetters, write }
 
@@ -112,6 +116,8 @@ package struct Catalog: Sendable {
         case .addConstraint(let id, let constraint):
             update(id) { $0.constraints = ($0.constraints ?? []) + [constraint] }
         case .dropConstraint(let id, let name): update(id) { $0.removeConstraints { $0.name == name } }
+        case .release(let release): releases.set(release)
+        case .standBy(let id, let standby): update(id) { $0.standby = standby }
         }
     }
 
@@ -194,7 +200,7 @@ extension Catalog: Hashable {
     // The rest follows from these.
     package static func == (first: Catalog, second: Catalog) -> Bool {
         first.nextOperator == second.nextOperator && first.relations == second.relations && first.nodes == second.nodes
-            && first.namespaces == second.namespaces
+            && first.namespaces == second.namespaces && first.releases == second.releases
     }
 
     package func hash(into hasher: inout Hasher) {
@@ -205,13 +211,14 @@ extension Catalog: Hashable {
 }
 
 extension Catalog: Codable {
-    private enum CodingKeys: String, CodingKey { case relations, nextOperator, namespaces }
+    private enum CodingKeys: String, CodingKey { case relations, nextOperator, namespaces, releases }
 
     package init(from decoder: any Decoder) throws {
         let values = try decoder.container(keyedBy: CodingKeys.self)
         relations = try values.decode([RelationID: Relation].self, forKey: .relations)
         nextOperator = try values.decode(Int.self, forKey: .nextOperator)
         namespaces = try values.decodeIfPresent([String: Namespace].self, forKey: .namespaces) ?? Self.firstNamespaces
+        releases = try values.decodeIfPresent(Releases.self, forKey: .releases) ?? Releases()
         ordered = relations.values.sorted { $0.sequence < $1.sequence }
         for relation in ordered { bindings[relation.name] = relation.id }
     }
@@ -221,6 +228,7 @@ extension Catalog: Codable {
         try values.encode(relations, forKey: .relations)
         try values.encode(nextOperator, forKey: .nextOperator)
         if namespaces != Self.firstNamespaces { try values.encode(namespaces, forKey: .namespaces) }
+        if !releases.all.isEmpty { try values.encode(releases, forKey: .releases) }
     }
 }
 
@@ -252,11 +260,22 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case comment(RelationID, RelationPart, text: String?)
     case addConstraint(RelationID, Constraint)
     case dropConstraint(RelationID, name: String)
+    /// Stores the record of a release, in the place of the one with its number.
+    case release(Release)
+    /// Sets ``Relation/standby``. The version that serves in its place gets its grants.
+    case standBy(RelationID, Standby?)
 }
 
 extension [CatalogOperation] {
     package var deployments: [Deployment] {
         compactMap { if case .create(let deployment) = $0 { deployment } else { nil } }
+    }
+
+    /// The pairs of versions that it exchanges, in a switch or a rollback.
+    package var handovers: [(from: RelationID, to: RelationID)] {
+        compactMap {
+            if case .standBy(let id, let standby) = $0, let heir = standby?.serving { (id, heir) } else { nil }
+        }
     }
 
     package var dropped: [RelationID] { flatMap { if case .drop(let ids) = $0 { ids } else { [RelationID]() } } }

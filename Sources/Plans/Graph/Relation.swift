@@ -82,6 +82,8 @@ package struct Relation: Hashable, Sendable, Codable {
     package var constraints: [Constraint]?
     /// In order of creation. nil if it has none.
     package var indexes: [RelationIndex]?
+    /// nil unless it is the version of a release that does not serve.
+    package var standby: Standby?
 
     package struct Cut: Hashable, Sendable, Codable {
         /// Operators with lower ids have seen the deleted records.

@@ -1,0 +1,186 @@
+/// New versions of relations, which are built beside the ones that serve and then take their names in one change.
+///
+/// This is only the record. The change that stores it also creates, moves or drops the relations.
+package struct Release: Hashable, Sendable, Codable {
+    package enum State: String, Sendable, Codable {
+        /// The new versions stand by, or are being built.
+        case staged
+        /// The same, but the gate has refused them. The next release takes their place.
+        case blocked
+        case switched
+        case rolledBack = "rolled back"
+        /// It has never served.
+        case discarded
+    }
+
+    /// A relation that the release adds, drops or changes.
+    package struct Member: Hashable, Sendable, Codable {
+        package enum Change: String, Sendable, Codable {
+            case added, changed, renamed, dropped
+            /// Its statement is the same, but something that it reads is not.
+            case follows
+            /// Its statement is the same, and its rows are computed again.
+            case rebuilt
+        }
+
+        package var change: Change
+        package var old: Version?
+        package var new: Version?
+
+        package init(_ change: Change, old: Version?, new: Version?) {
+            (self.change, self.old, self.new) = (change, old, new)
+        }
+
+        /// The name that users know it by.
+        package var name: String { (new ?? old)?.name ?? "" }
+    }
+
+    package struct Version: Hashable, Sendable, Codable {
+        /// nil for a sink. It never stands by: each switch and each rollback creates it from its statement.
+        package var id: RelationID?
+        /// As in its CREATE statement, such as `MATERIALIZED VIEW`.
+        package var kind: String
+        /// Where it is while it serves.
+        package var schema: String
+        package var localName: String
+        /// It is empty once the release is over.
+        package var statement: String
+        package var owner: String?
+
+        package init(_ relation: Relation, kind: String, statement: String) {
+            (id, self.kind) = (relation.kind == .sink ? nil : relation.id, kind)
+            (schema, localName) = (relation.schemaName, relation.localName)
+            (self.statement, owner) = (statement, relation.owner)
+        }
+
+        package var name: String { Namespace.fullName(localName, in: schema) }
+    }
+
+    /// A rule of the gate.
+    package struct Rule: Hashable, Sendable, Codable {
+        /// nil for all relations that get a new version.
+        package var relation: String?
+        /// Only rows for which it holds count.
+        package var condition: String?
+        /// How many rows may differ, or how many of a hundred.
+        package var limit: Double
+        package var isPercent: Bool
+        /// As it was written.
+        package var text: String
+
+        package init(relation: String?, condition: String?, limit: Double, isPercent: Bool, text: String) {
+            (self.relation, self.condition, self.text) = (relation, condition, text)
+            (self.limit, self.isPercent) = (limit, isPercent)
+        }
+    }
+
+    /// Who did something, and when, in microseconds since 1970.
+    package struct Act: Hashable, Sendable, Codable {
+        package var user: String
+        package var time: Int64
+
+        package init(user: String, time: Int64) { (self.user, self.time) = (user, time) }
+    }
+
+    /// A pipeline file, and the names of the relations that it has.
+    package struct File: Hashable, Sendable, Codable {
+        package var name: String
+        package var relations: [String]
+
+        package init(name: String, relations: [String]) { (self.name, self.relations) = (name, relations) }
+    }
+
+    package var number: Int
+    package var state: State = .staged
+    /// The name of its file, or the first words of its statement.
+    package var source: String
+    /// Tells whether the same text is released again.
+    package var digest: String = ""
+    /// Each comes after those that it reads. Those that are dropped come last.
+    package var members: [Member] = []
+    package var rules: [Rule] = []
+    /// Statements for comments and indexes that the file gives to relations which stay. They run with the switch.
+    package var additions: [String] = []
+    /// The pipeline file that it is, and the one that this replaces.
+    package var file: File?
+    package var formerFile: File?
+    /// Whether it switches as soon as it is built, even if its client has gone.
+    package var isAutomatic: Bool = false
+    /// Microseconds for which the other version runs on after a switch or a rollback.
+    package var keep: Int64 = 0
+    /// Whether the version that does not serve is still there.
+    package var isKept: Bool = true
+    package var staged: Act
+    package var switched: Act?
+    package var rolledBack: Act?
+    /// What else there is to say, such as why it was blocked.
+    package var note: String?
+
+    /// Older ones are forgotten.
+    package static let keptMax: Int = 100
+
+    package init(number: Int, source: String, staged: Act) {
+        (self.number, self.source, self.staged) = (number, source, staged)
+    }
+
+    /// Whether it waits for its switch.
+    package var isOpen: Bool { state == .staged || state == .blocked }
+
+    /// When the version that does not serve is dropped. nil if there is none, or if it waits for a switch.
+    package var keptUntil: Int64? {
+        guard isKept, !isOpen else { return nil }
+        return (state == .switched ? switched : rolledBack).map { $0.time + keep }
+    }
+}
+
+/// Marks a relation that is kept up to date, but does not serve. It has a name in the schema of its role.
+package struct Standby: Hashable, Sendable, Codable {
+    package enum Role: String, Sendable, Codable {
+        /// The new version, before the switch or after a rollback.
+        case staged
+        /// The old version, after the switch.
+        case previous
+    }
+
+    package var role: Role
+    /// The version that serves in its place. nil if the release adds or drops it.
+    package var serving: RelationID?
+
+    package init(_ role: Role, serving: RelationID?) { (self.role, self.serving) = (role, serving) }
+}
+
+/// What the catalog knows of releases.
+package struct Releases: Hashable, Sendable, Codable {
+    /// The newest last.
+    package private(set) var all: [Release] = []
+    /// The pipeline files that were released, as they are now.
+    package private(set) var files: [Release.File] = []
+
+    package init() {}
+
+    package subscript(number: Int) -> Release? { all.last { $0.number == number } }
+
+    /// There is one at most.
+    package var open: Release? { all.last { $0.isOpen } }
+
+    mutating func set(_ release: Release) {
+        let place: Int? = all.lastIndex { $0.number == release.number }
+        let (served, serves): (Bool, Bool) = (place.map { all[$0].state } == .switched, release.state == .switched)
+        if served != serves {
+            files.removeAll { $0.name == release.file?.name || $0.name == release.formerFile?.name }
+            if let file: Release.File = serves ? release.file : release.formerFile { files.append(file) }
+        }
+        if let place { all[place] = release } else { all.append(release) }
+        if all.count > Release.keptMax, let oldest: Int = all.firstIndex(where: { !$0.isKept }) {
+            all.remove(at: oldest)
+        }
+    }
+}
+
+extension Relation {
+    /// Gives a new relation the name under which it stands by. What other systems know it by stays.
+    package mutating func standBy(_ standby: Standby, in schema: String) {
+        rename(to: Namespace.fullName(name, in: schema), statement: statement)
+        (schemaName, self.standby) = (schema, standby)
+    }
+}

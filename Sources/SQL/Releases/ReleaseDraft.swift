@@ -1,0 +1,47 @@
+package import Dataflow
+
+/// What a release is to change. Everything that reads a changed relation follows by itself, sinks too.
+package struct ReleaseDraft: StatementAction {
+    /// A CREATE statement of a table, a view or a sink.
+    package struct Statement: Sendable {
+        package var text: String
+        /// The relation that it is the new version of. With nil, its name decides.
+        package var replaces: RelationID?
+        /// How its names and times are read. nil for the search path `public`, and for the old version's style.
+        package var searchPath: [String]?
+        package var style: TextStyle?
+        /// Where it begins in the user's text, so that errors can point there. nil if nobody has typed it.
+        package var position: Int?
+
+        package init(_ text: String, replaces: RelationID? = nil) { (self.text, self.replaces) = (text, replaces) }
+    }
+
+    /// What `SHOW RELEASES` says that it is, and what the audit log has. Put no values of rows into it.
+    package var source: String
+    /// The answer of its statement, such as `ALTER TABLE`.
+    package var tag: String
+    /// One that says the same as its old version is no change.
+    package var statements: [Statement] = []
+    /// These get a new version even if their statements are the same.
+    package var rebuilt: Set<RelationID> = []
+    /// What reads these must be dropped too, or have a statement that no longer reads them.
+    package var dropped: Set<RelationID> = []
+    /// Is called before each new version is compiled, with the old one if there is one. It may change the catalog
+    /// that this one statement is compiled against.
+    package var prepare: (@Sendable (_ old: Relation?, inout Catalog) -> Void)?
+    /// Is called with each new version but those of sinks, before its readers are compiled.
+    package var adjust: (@Sendable (inout Deployment, _ old: Relation?, Catalog) throws(SQLError) -> Void)?
+    /// They go into the change that stages the release, before the new versions.
+    package var operations: [CatalogOperation] = []
+    /// Microseconds for which the old versions run on after the switch.
+    package var keep: Int64 = 0
+
+    /// For a pipeline file: its name. Relations that it had and no longer has are dropped.
+    package var file: String?
+    package var rules: [Release.Rule] = []
+    /// A file's statements for schemas, and those for comments and indexes.
+    package var schemas: [Statement] = []
+    package var additions: [Statement] = []
+
+    package init(source: String, tag: String) { (self.source, self.tag) = (source, tag) }
+}
