@@ -3,3 +3,11 @@
 #include <amqp.h>
 #include <amqp_tcp_socket.h>
 #include <amqp_ssl_socket.h>
+
+/// Swift cannot call the library's function, which is variadic. Without a password, the client's certificate counts.
+static inline amqp_rpc_reply_t amqp_log_in(
+    amqp_connection_state_t state, const char *vhost, int heartbeat, const amqp_table_t *properties, const char *user,
+    const char *password) {
+    amqp_sasl_method_enum method = password ? AMQP_SASL_METHOD_PLAIN : AMQP_SASL_METHOD_EXTERNAL;
+    return amqp_login_with_properties(state, vhost, 0, AMQP_DEFAULT_FRAME_SIZE, heartbeat, properties, method, user, password);
+}
