@@ -3,7 +3,7 @@
 /// Every backend passes the same conformance suite. It guarantees:
 /// - An append that has returned is durable: synced to disk, or acknowledged by all in-sync replicas.
 /// - The offsets of a partition increase. Some may have no record, so the difference of two offsets is only an estimate
-///   of the number of records. Records never change, and are deleted only from the front.
+///   of the number of records. Only an erasure changes records. They are deleted only from the front.
 /// - A writer's append to several partitions is atomic. Readers see all of it or nothing, and no frontier cuts it.
 package protocol EventLog: Sendable {
     /// Creates a topic. If it exists with another configuration, the error is ``LogError/Code/topicExists``.

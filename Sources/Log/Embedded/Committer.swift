@@ -62,11 +62,19 @@ final class Committer: Sendable {
 
     /// Makes a checkpoint now. See ``EmbeddedLog/checkpoint(startingOver:)``.
     func checkpoint(startingOver: Bool) async throws(LogError) -> Bool {
+        try await onCheckpointer { checkpoint throws(LogError) in
+            try startingOver ? checkpoint.startOver(truncating: true) : checkpoint.copy()
+        }
+    }
+
+    /// Runs `work` on the thread of checkpoints. Returns false if too many wait for it.
+    func onCheckpointer(_ work: @escaping @Sendable (Checkpoint) throws(LogError) -> Bool) async throws(LogError)
+        -> Bool
+    {
         let result: Result<Bool, LogError> = await withCheckedContinuation { continuation in
             let isAccepted = checkpointer.submit { checkpoint in
                 do throws(LogError) {
-                    let isDone = try startingOver ? checkpoint.startOver(truncating: true) : checkpoint.copy()
-                    continuation.resume(returning: .success(isDone))
+                    continuation.resume(returning: .success(try work(checkpoint)))
                 } catch {
                     continuation.resume(returning: .failure(error))
                 }

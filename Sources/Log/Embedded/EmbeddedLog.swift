@@ -8,14 +8,14 @@ import Synchronization
 /// transactions.
 package final class EmbeddedLog: EventLog {
     private let path: String
-    private let committer: Committer
+    let committer: Committer
     private let readers: [LogThread<@Sendable (SQLiteConnection) -> Void>]
     private let nextReader = Atomic<Int>(0)
     private let notifier: ChangeNotifier
     private let opening: LogLocks
     private let reserve: DiskReserve
     private let options: EmbeddedLogOptions
-    private let recent: RecentBatches = RecentBatches()
+    let recent: RecentBatches = RecentBatches()
     private let isClosed = Atomic<Bool>(false)
 
     /// The version of the tables and blobs. Other versions are refused.

@@ -3,7 +3,7 @@ import Synchronization
 /// Large batches that this process has just committed, until a reader takes them. That spares it reading, checking and
 /// decompressing what was in memory a moment ago.
 ///
-/// The database still says which batches there are. A committed batch never changes, so its place identifies it.
+/// The database still says which batches there are. Only an erasure changes a committed batch, and it empties this.
 final class RecentBatches: Sendable {
     /// Smaller batches are cheap to read.
     static let batchBytesMin: Int = 16 << 10
@@ -38,6 +38,8 @@ final class RecentBatches: Sendable {
             return records
         }
     }
+
+    func removeAll() { state.withLock { $0 = ([:], 0) } }
 
     private static func size(of records: RecordSet) -> Int { records.bytes.count + 12 * records.count }
 }

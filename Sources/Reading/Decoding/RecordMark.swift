@@ -37,6 +37,10 @@ package enum RecordMark: Equatable, Sendable {
     case reach(column: UInt64, time: Int64)
     /// The rows that came from this partition go.
     case truncate
+    /// A record was erased here. This mark comes first, and tables of all rules know it. The record's own marks follow.
+    case erased(hadMarks: Bool)
+    /// The erased record had this event time, so that the next ones are judged as before. It is for the same tables as a floor.
+    case passed(column: UInt64, time: Int64)
 
     private static let prefix: [UInt8] = [0xFF, UInt8(ascii: "M")]
 
@@ -48,6 +52,11 @@ package enum RecordMark: Equatable, Sendable {
     @inline(__always)
     package static func isMarked(_ key: UnsafeRawBufferPointer) -> Bool {
         key.count > 2 && key[0] == 0xFF && key[1] == UInt8(ascii: "M")
+    }
+
+    @inline(__always)
+    package static func isErased(_ key: UnsafeRawBufferPointer) -> Bool {
+        isMarked(key) && key[2] | 0x20 == UInt8(ascii: "x")
     }
 
     package static func key(_ marks: [RecordMark]) -> [UInt8] {
@@ -66,6 +75,8 @@ package enum RecordMark: Equatable, Sendable {
             case .floor(let column, let time): add("l", column, UInt64(bitPattern: time))
             case .reach(let column, let time): add("r", column, UInt64(bitPattern: time))
             case .truncate: add("t")
+            case .erased(let hadMarks): add(hadMarks ? "X" : "x")
+            case .passed(let column, let time): add("p", column, UInt64(bitPattern: time))
             }
         }
         return key
@@ -84,6 +95,8 @@ package enum RecordMark: Equatable, Sendable {
             case .floor(_, let time): words.append("floor \(time)")
             case .reach(_, let time): words.append("reach \(time)")
             case .truncate: words.append("truncate")
+            case .erased: words.append("erased")
+            case .passed(_, let time): words.append("passed \(time)")
             }
         }
         return "[" + words.joined(separator: ", ") + "]"
@@ -111,6 +124,10 @@ package enum RecordMark: Equatable, Sendable {
                 case "r":
                     number().flatMap { column in number().map { .reach(column: column, time: Int64(bitPattern: $0)) } }
                 case "t": .truncate
+                case "x": .erased(hadMarks: false)
+                case "X": .erased(hadMarks: true)
+                case "p":
+                    number().flatMap { column in number().map { .passed(column: column, time: Int64(bitPattern: $0)) } }
                 default: nil
                 }
             guard let mark else { return }

@@ -108,7 +108,7 @@ package final class SourceDecoder {
             let valueStart = position
             position += max(valueLength, 0)
             let key = UnsafeRawBufferPointer(start: records.bytes + keyStart, count: max(keyLength, 0))
-            if readsMarks, valueLength < 0, RecordMark.isMarked(key) {
+            if valueLength < 0, readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
                 let truncates: Bool = key[2] == UInt8(ascii: "t")
                 if truncates, schema.primaryKey.isEmpty {
                     dead.add(index, .malformed, Self.noKeyToTruncate, UnsafeRawBufferPointer(start: nil, count: 0))
@@ -214,12 +214,12 @@ package final class SourceDecoder {
             total &+= Int(max(records.lengths.load(fromByteOffset: index &* 8 &+ 4, as: Int32.self), 0))
         }
         total += keyBytes
-        guard readsMarks, schema.eventTime != nil else { return total }
+        guard schema.eventTime != nil else { return total }
         var (index, position): (Int, Int) = (0, 0)
         while keyBytes > 0 {
             let length: Int = Int(max(records.lengths.load(fromByteOffset: index &* 8, as: Int32.self), 0))
             let key = UnsafeRawBufferPointer(start: records.bytes + position, count: length)
-            if RecordMark.isMarked(key) {
+            if readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
                 if let last = marks.last, last.records.upperBound == index, Self.isSameSender(key, last.key) {
                     marks[marks.count - 1].records = last.records.lowerBound..<index + 1
                 } else {
@@ -272,6 +272,11 @@ package final class SourceDecoder {
             guard column == RecordMark.column(of: schema) else { break }
             origins.apply(.reach(column: column, time: min(time, schema.highestTimeMax(at: appendTime))))
         case .truncate: break
+        case .erased(let hadMarks): if !hadMarks { origins.passUnmarked() }
+        case .passed(let column, let time):
+            guard column == RecordMark.column(of: schema) else { break }
+            let seen: Int64 = min(time, schema.highestTimeMax(at: appendTime))
+            origins.accept(highest: max(origins.highest, seen), least: seen, appendTime: appendTime)
         case _ where !schema.primaryKey.isEmpty: break
         case .floor(let column, let time):
             guard column == RecordMark.column(of: schema) else { break }

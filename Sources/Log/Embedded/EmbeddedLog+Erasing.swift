@@ -1,0 +1,82 @@
+/// The one exception to "records never change": a person's records are overwritten.
+extension EmbeddedLog {
+    /// Replaces the records of a stored batch by as many others. The former ones may stay in free pages and in the
+    /// write-ahead log until ``scrub()``. Nothing happens if the batch was deleted meanwhile.
+    package func overwrite(_ batch: RecordBatch, of partition: TopicPartition) async throws(LogError) {
+        let blob: [UInt8] = BatchCodec.encode(batch.records)
+        _ = try await write(bytes: blob.count) { connection throws(LogError) -> Bool in
+            let place: BatchCodec.Place = BatchCodec.Place(
+                topic: try Schema.known(partition, connection).id, partition: Int64(partition.partition),
+                firstOffset: batch.firstOffset, count: Int64(batch.records.count), appendTime: batch.appendTime)
+            var sealed: [UInt8] = blob
+            BatchCodec.seal(&sealed, place)
+            try connection.run("PRAGMA secure_delete = ON")
+            try connection.run(
+                "UPDATE batches SET size = ?, content = ? WHERE topic = ? AND partition = ? AND first = ? AND count = ?",
+                [
+                    .integer(Int64(sealed.count)), .blob(sealed), .integer(place.topic), .integer(place.partition),
+                    .integer(place.firstOffset), .integer(place.count),
+                ])
+            return true
+        }
+        recent.removeAll()
+    }
+
+    /// Forgets the batches that this process keeps in memory. Another one has overwritten records.
+    package func forgetRecentBatches() { recent.removeAll() }
+
+    /// Removes what is left of overwritten and deleted records: in free pages, and in the write-ahead log.
+    ///
+    /// - Throws: `busy` if a reader keeps the write-ahead log from being emptied. Try again then.
+    package func scrub() async throws(LogError) {
+        if try await !committer.onCheckpointer({ checkpoint throws(LogError) in try checkpoint.rewrite() }) {
+            try await zeroFreePages()
+        }
+        let isEmptied: Bool = try await committer.onCheckpointer { checkpoint throws(LogError) in
+            try checkpoint.startOver(isPatient: true, truncating: true)
+        }
+        guard isEmptied else { throw LogError(.busy, "a reader keeps the write-ahead log from being emptied") }
+    }
+
+    /// No topic has this id. So a start deletes the batches that a crash has left under it.
+    private static let fillerTopic: Int64 = -1
+    private static let fillerBytes: Int64 = 256 << 10
+
+    /// Fills the free pages with zeros, and frees them again. Appends go on between its short transactions.
+    private func zeroFreePages() async throws(LogError) {
+        while try await write({ connection throws(LogError) -> Bool in
+            var pages: Int64 = 0
+            try connection.run("PRAGMA freelist_count") { row throws(LogError) in pages = row.integer(0) }
+            guard pages > 0 else { return false }
+            try connection.run(
+                """
+                INSERT INTO batches (topic, partition, first, count, append_time, size, content)
+                SELECT ?1, 0, coalesce(max(first), 0) + 1, 1, 0, ?2, zeroblob(?2) FROM batches WHERE topic = ?1
+                """, [.integer(Self.fillerTopic), .integer(min(Self.fillerBytes, pages * Int64(connection.pageBytes)))])
+            return true
+        }) {}
+        while try await write({ connection throws(LogError) in try Schema.deleteSome(Self.fillerTopic, connection) }) {}
+    }
+}
+
+extension Checkpoint {
+    /// Appends wait while a log is written anew. Up to this size, that takes well below a second.
+    private static let rewrittenBytesMax: Int64 = 32 << 20
+
+    /// Writes a small log anew, so that it has nothing but its records. Returns false if it has not.
+    fileprivate func rewrite() throws(LogError) -> Bool {
+        var bytes: Int64 = 0
+        try connection.run("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size") {
+            row throws(LogError) in bytes = row.integer(0)
+        }
+        guard bytes <= Self.rewrittenBytesMax, locks.takeTurn(atMost: options.busyMilliseconds) else { return false }
+        defer { locks.endTurn() }
+        do throws(LogError) {
+            try connection.execute("VACUUM")
+        } catch  where error.code == .diskFull {
+            return false
+        }
+        locks.writeAheadBytes = connection.writeAheadBytes
+        return true
+    }
+}

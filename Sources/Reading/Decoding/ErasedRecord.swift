@@ -1,0 +1,33 @@
+/// What stands in the log in the place of an erased record: a key of marks, and no value.
+///
+/// It keeps the record's origin and event time. Without them, later records that were late could count.
+package enum ErasedRecord {
+    /// The key that takes the place of a record of these tables.
+    package static func key(replacing key: [UInt8]?, _ value: [UInt8]?, appendTime: Int64, tables: [TableSchema])
+        -> [UInt8]
+    {
+        var own: [RecordMark] = []
+        if let key, key.withUnsafeBytes(RecordMark.isErased) { return key }
+        key?.withUnsafeBytes { if RecordMark.isMarked($0) { RecordMark.forEach(in: $0) { own.append($0) } } }
+        var times: [UInt64: Int64] = [:]
+        for table in tables {
+            if let time: Int64 = eventTime(of: value, appendTime, table) { times[RecordMark.column(of: table)] = time }
+        }
+        let passed: [RecordMark] = times.sorted { $0.key < $1.key }.map { .passed(column: $0.key, time: $0.value) }
+        return RecordMark.key([.erased(hadMarks: !own.isEmpty)] + own + passed)
+    }
+
+    /// nil if the table has none, or refuses the record whatever came before it.
+    private static func eventTime(of value: [UInt8]?, _ appendTime: Int64, _ table: TableSchema) -> Int64? {
+        guard let value, !value.isEmpty, let column: Int = table.eventTime?.column else { return nil }
+        let rows: Delta? = [-1, Int32(value.count)].withUnsafeBytes { lengths in
+            value.withUnsafeBytes { bytes in
+                guard let base = bytes.baseAddress, let sizes = lengths.baseAddress else { return nil }
+                let record = RawRecords(bytes: base, lengths: sizes, count: 1, firstOffset: 0, appendTime: appendTime)
+                return SourceDecoder(schema: table, partition: 0).decode(record).rows
+            }
+        }
+        guard let rows, rows.count == 1, rows.weight(at: 0) > 0, !rows.columns[column].isNull(0) else { return nil }
+        return rows.columns[column].withValues(as: Int64.self) { $0[0] }
+    }
+}
