@@ -6,15 +6,17 @@ extension ConnectorRegistry {
     ///
     /// - Parameter folders: where sources may read, sinks may write, and secrets may be.
     package static func standard(
-        folders: FileFolders = .all, poster: any Poster = HTTPPoster(targets: .standard)
+        folders: FileFolders = .all, poster: any Poster = HTTPPoster(targets: .standard),
+        targets: PostTargets = .standard
     ) -> ConnectorRegistry {
         let secrets = Secrets(folders: folders)
+        let reach: Reach = Reach(secrets: secrets, targets: targets)
         return ConnectorRegistry(
             [
                 HTTPConnector(poster: poster, secrets: secrets),
                 FileConnector(folders: folders),
                 GeneratorConnector(),
-                KafkaConnector(secrets: secrets),
+                KafkaConnector(secrets: reach.secrets),
                 BlackholeConnector(),
             ],
             formats: [

@@ -61,7 +61,9 @@ struct NodeAssembly {
         if settings.isSafe { seat?.description.isSafe = true }
         var configuration = CoordinatorConfiguration(
             workers: settings.workers,
-            connectors: .standard(folders: settings.files, poster: HTTPPoster(targets: settings.postTargets)))
+            connectors: .standard(
+                folders: settings.files, poster: HTTPPoster(targets: settings.postTargets),
+                targets: settings.postTargets))
         configuration.isSafe = settings.isSafe
         configuration.logFields = fields
         configuration.memory = memory

@@ -11,8 +11,18 @@ package protocol ConnectorKind: Sendable {
     /// What does not work on this node, such as with an old library. The status of each source and sink says it.
     var shortcomings: String? { get }
 
-    /// The task that appends records to a stored topic.
+    /// The one task of a source that has one position. Others implement ``source(for:)``.
     func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource
+
+    /// Tables with the same answer are a *group*: one source feeds them all, and one append may span them. The answer
+    /// must stay the same while the table exists. nil if the table has a source of its own, which is the default.
+    func group(of table: TableSchema) -> String?
+
+    /// The source of a group, or of one table. This does no I/O. By default, it is ``source(_:_:)``.
+    func source(for tables: [SourceTable]) throws(OptionError) -> any SplitSource
+
+    /// Looks at the other side, on an ``OwnThread``. It throws if it cannot connect or log in.
+    func probe(_ probe: Probe) async throws(ConnectorError) -> Findings
 
     /// The topic of a table with `storage = 'virtual'`. This does no I/O, because the control log's fold calls it.
     ///
@@ -27,6 +37,18 @@ package protocol ConnectorKind: Sendable {
 
 extension ConnectorKind {
     package var shortcomings: String? { nil }
+
+    package func group(of table: TableSchema) -> String? { nil }
+
+    package func source(for tables: [SourceTable]) throws(OptionError) -> any SplitSource {
+        try source(tables[0].schema, tables[0].context)
+    }
+
+    package func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
+        var findings: Findings = Findings()
+        findings.notes = ["the connector \"\(description.name)\" has nothing to look at"]
+        return findings
+    }
 
     package func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource {
         throw OptionError(table: table.name, option: "connector", "has no task")
@@ -51,6 +73,10 @@ package struct SourceContext: Sendable {
     package let format: any RecordFormat
     /// When the table was created, in microseconds since 1970.
     package let created: Int64
+
+    package init(options: OptionValues, format: any RecordFormat, created: Int64) {
+        (self.options, self.format, self.created) = (options, format, created)
+    }
 }
 
 /// What a sink's target gets besides the sink.

@@ -5,9 +5,20 @@ package import Log
 ///
 /// Each atomic append holds records together with the connector's new position (``ConnectorWriter``). So after any
 /// failure, it continues exactly where the log ends, without gaps or repetitions.
-package protocol ConnectorSource: Sendable {
+package protocol ConnectorSource: SplitSource {
     /// Runs until all records are appended, an error occurs or the task is cancelled.
     func run(_ writer: ConnectorWriter) async throws(ConnectorError)
+}
+
+extension ConnectorSource {
+    package func run(_ task: SourceTask) async throws(ConnectorError) {
+        try await run(ConnectorWriter(task, task.tables[0]))
+    }
+
+    package func reset(_ table: SourceTable, _ task: SourceTask) async throws(ConnectorError) {
+        try await ConnectorWriter(task, table).forget()
+        try await task.removePositions()
+    }
 }
 
 /// Why a connector's task failed. It is tried again after a delay.
@@ -72,6 +83,34 @@ package actor ConnectorWriter {
         } catch {
             throw ConnectorError(error)
         }
+    }
+
+    /// The same position, with the writer of a task.
+    package init(_ task: SourceTask, _ table: SourceTable) async throws(ConnectorError) {
+        let (log, meter): (any EventLog, SourceMeter) = (task.host.log, task.host.meter)
+        (topic, partitionCount, writer) = (table.schema.topic, table.partitionCount, task.writer)
+        appended = { meter.count(records: $0, bytes: $1) }
+        noted = { meter.note($0) }
+        positions = TopicPartition(log.ownTopic(Self.positionTopic(topic)), 0)
+        do throws(LogError) {
+            try await log.createTopic(positions.topic, TopicConfiguration(partitions: 1))
+            let last = try await log.last(1, of: positions).last?.records.records.last
+            (position, identity) = (last?.value, last?.key)
+        } catch {
+            throw ConnectorError(error)
+        }
+    }
+
+    /// Leaves no position.
+    package func forget() async throws(ConnectorError) {
+        var state: RecordSet = RecordSet()
+        state.append(value: nil)
+        do throws(LogError) {
+            _ = try await writer.append([PartitionAppend(partition: positions, records: state)], idempotency: nil)
+        } catch {
+            throw ConnectorError(error)
+        }
+        (position, identity) = (nil, nil)
     }
 
     /// Adds a note about the source for the user.

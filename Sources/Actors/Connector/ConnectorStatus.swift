@@ -9,7 +9,7 @@ package struct ConnectorStatus: Sendable, Hashable, Codable {
         /// There is nothing more to do.
         case finished
         case stopped
-        /// A sink that an operator has paused.
+        /// An operator has paused it.
         case paused
     }
 
@@ -29,6 +29,10 @@ package struct ConnectorStatus: Sendable, Hashable, Codable {
     package var refusedAt: String?
     /// For a sink: how many rows have become dead letters since its task began. nil for none.
     package var skipped: Int64?
+    /// For a source: how far it is behind.
+    package var behind: SourceLag?
+    /// For a source with several tasks: the status of each, in order. The other fields then sum them up.
+    package var tasks: [ConnectorStatus]?
 
     /// It does not go on: ``lastError`` says why.
     package var isFailing: Bool { (state == .waiting || state == .stopped) && lastError != nil }

@@ -177,6 +177,13 @@ package struct Access: Hashable, Sendable, Codable {
         }
     }
 
+    /// And with their connections.
+    mutating func forgetConnections(besides ids: [String]) {
+        for (name, role) in roles {
+            roles[name]?.grants = role.grants.filter { !$0.isOfConnection || ids.contains($0.object ?? "") }
+        }
+    }
+
     /// It does not repeat what was given, which may be a secret.
     package static let unknownToken: AccessError = AccessError(
         .undefinedObject, "there is no token with this id", hint: "SHOW TOKENS lists the ids.")
@@ -226,6 +233,7 @@ package struct Access: Hashable, Sendable, Codable {
         let owned: [String] =
             catalog.ordered.filter { $0.owner == name }.map(\.name)
             + catalog.namespaces.values.filter { $0.owner == name }.map { "schema \($0.name)" }.sorted()
+            + catalog.connections.values.filter { $0.owner == name }.map { "connection \($0.name)" }.sorted()
         guard owned.isEmpty else {
             throw AccessError(
                 .dependentObjectsStillExist,
@@ -317,6 +325,11 @@ extension AccessOperation {
 }
 
 extension Grant {
+    /// The right to use a connection.
+    package init(using connection: Connection) { self.init(.secrets, on: connection.id) }
+
+    var isOfConnection: Bool { right == .secrets && object?.hasPrefix("connection ") == true }
+
     /// As GRANT names it.
     package func text(_ catalog: Catalog) -> String {
         switch right {
@@ -324,6 +337,8 @@ extension Grant {
             "\(right.rawValue.uppercased()) ON \(object.map { catalog.name(of: RelationID($0)) } ?? "all relations")"
         case .create:
             "CREATE ON SCHEMA \(catalog.namespaces.values.first { $0.id == object }?.name ?? Namespace.standard)"
+        case .secrets where isOfConnection:
+            "USAGE ON CONNECTION \(catalog.connections.values.first { $0.id == object }?.name ?? "")"
         case .files, .addresses, .secrets:
             "USAGE ON " + (object.map { "SECRET '\($0)'" } ?? right.rawValue.uppercased())
         case .monitor: "monitor"

@@ -24,6 +24,10 @@ package enum Demand: Hashable, Sendable {
     case create(schema: String)
     /// To change or drop the schema, and to grant rights on it.
     case ownSchema(String)
+    /// To name the connection in a table or sink.
+    case useConnection(String)
+    /// To change or drop the connection, and to grant its use.
+    case ownConnection(String)
     /// To pause or resume it.
     case steer(RelationID)
     /// To give something to this role.
@@ -187,6 +191,16 @@ package struct Rights: Sendable {
             let owns: Bool =
                 holder.roles.contains(owner) || holder.roles.contains(Access.admin) || holder.isScope && holder.canOwn
             return owns ? nil : "the ownership of schema \(name)"
+        case .useConnection(let name):
+            guard let connection: Connection = catalog.connections[name] else { return nil }
+            let grant: Grant = Grant(using: connection)
+            let isGranted: Bool = holder.roles.contains { policy.access[role: $0]?.grants.contains(grant) == true }
+            return isGranted || lack(.ownConnection(name), of: holder, catalog) == nil ? nil : grant.text(catalog)
+        case .ownConnection(let name):
+            let owner: String = catalog.connections[name]?.owner ?? Access.admin
+            let owns: Bool =
+                holder.roles.contains(owner) || holder.roles.contains(Access.admin) || holder.isScope && holder.canOwn
+            return owns ? nil : "the ownership of connection \(name)"
         case .steer(let id):
             return owns(id, holder, catalog) || holds(Grant(.operate), holder.roles)
                 ? nil : "the ownership of \(catalog.name(of: id)), or the role operator"

@@ -7,6 +7,11 @@ extension Catalog {
     func obstacle(toDropping schema: String) -> String? {
         lack(ofSchema: schema) ?? relations(in: schema).first.map { "\"\($0.name)\" is in schema \"\(schema)\"" }
     }
+
+    func obstacle(toSetting name: String, _ connection: Connection?) -> String? {
+        guard connection == nil else { return nil }
+        return users(ofConnection: name).first.map { "\"\($0.name)\" uses connection \"\(name)\"" }
+    }
 }
 
 extension [CatalogOperation] {
@@ -15,6 +20,8 @@ extension [CatalogOperation] {
         contains { operation in
             switch operation {
             case .move, .setSchema, .dropSchema, .comment, .addConstraint, .dropConstraint, .index: true
+            case .connection: true
+            case .order(_, let orders): orders.resetAt != nil
             default: false
             }
         }

@@ -179,6 +179,8 @@ extension CatalogOperation {
         case .bind(let id, let name, _): "rename \(catalog.name(of: id)) to \(name)"
         case .setDeadLetters(let id, let areDropped):
             "keep dead letters of \(catalog.name(of: id)) " + (areDropped ? "as long as their records" : "for ever")
+        case .order(let id, let orders) where orders.resetAt != catalog[id]?.orders?.resetAt:
+            "reset \(catalog.name(of: id))"
         case .order(let id, let orders):
             (orders.isPaused ? "pause " : "run ") + catalog.name(of: id)
                 + (orders.skipped.map { " without row \($0)" } ?? "")
@@ -186,6 +188,8 @@ extension CatalogOperation {
         case .move(let id, let schema, _, _): "move \(catalog.name(of: id)) to schema \(schema)"
         case .setSchema(let namespace):
             "\(catalog.namespaces[namespace.name] == nil ? "create" : "change") schema \(namespace.name)"
+        case .connection(let name, let connection):
+            "\(connection == nil ? "drop" : catalog.connections[name] == nil ? "create" : "change") connection \(name)"
         case .dropSchema(let name): "drop schema \(name)"
         case .comment(let id, _, _): "comment on \(catalog.name(of: id))"
         case .addConstraint(let id, let constraint): "add constraint \(constraint.name) to \(catalog.name(of: id))"

@@ -340,6 +340,9 @@ package struct ControlState: Sendable {
                     next.catalog.lack(ofSchema: schema)
                         ?? next.update(id, operation, naming: Namespace.fullName(name, in: schema))
                 case .setSchema(let namespace): unfit(owner: namespace.owner) ?? next.changeSchemas(operation)
+                case .connection(let name, let new):
+                    unfit(owner: new?.owner) ?? next.catalog.obstacle(toSetting: name, new)
+                        ?? next.changeSchemas(operation)
                 case .dropSchema(let name): next.catalog.obstacle(toDropping: name) ?? next.changeSchemas(operation)
                 case .comment(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _):
                     next.update(id, operation)
@@ -487,6 +490,7 @@ package struct ControlState: Sendable {
     private mutating func changeSchemas(_ operation: CatalogOperation) -> String? {
         catalog.apply(operation)
         access.forgetSchemas(besides: catalog.namespaces.values.map(\.id))
+        access.forgetConnections(besides: catalog.connections.values.map(\.id))
         return nil
     }
 

@@ -13,6 +13,8 @@ package struct Catalog: Sendable {
     private static let firstNamespaces: [String: Namespace] = [
         Namespace.standard: Namespace(name: Namespace.standard, number: 0)
     ]
+    /// By name.
+    package private(set) var connections: [String: Connection] = [:]
     /// The next operator id to assign. Ids are never reused, not even after a drop.
     package private(set) var nextOperator = 1
     /// All deployed nodes in the order of their deployment, which is a topological order. They are not encoded with the
@@ -112,6 +114,9 @@ package struct Catalog: Sendable {
             namespaces[namespace.name] = namespace
             nextOperator = max(nextOperator, namespace.number + 1)
         case .dropSchema(let name): namespaces[name] = nil
+        case .connection(let name, let connection):
+            connections[name] = connection
+            nextOperator = max(nextOperator, (connection?.number ?? 0) + 1)
         case .comment(let id, let part, let text): update(id) { $0.set(comment: text, on: part) }
         case .addConstraint(let id, let constraint):
             update(id) { $0.constraints = ($0.constraints ?? []) + [constraint] }
@@ -200,7 +205,8 @@ extension Catalog: Hashable {
     // The rest follows from these.
     package static func == (first: Catalog, second: Catalog) -> Bool {
         first.nextOperator == second.nextOperator && first.relations == second.relations && first.nodes == second.nodes
-            && first.namespaces == second.namespaces && first.releases == second.releases
+            && first.namespaces == second.namespaces && first.connections == second.connections
+            && first.releases == second.releases
     }
 
     package func hash(into hasher: inout Hasher) {
@@ -211,7 +217,7 @@ extension Catalog: Hashable {
 }
 
 extension Catalog: Codable {
-    private enum CodingKeys: String, CodingKey { case relations, nextOperator, namespaces, releases }
+    private enum CodingKeys: String, CodingKey { case relations, nextOperator, namespaces, connections, releases }
 
     package init(from decoder: any Decoder) throws {
         let values = try decoder.container(keyedBy: CodingKeys.self)
@@ -219,6 +225,7 @@ extension Catalog: Codable {
         nextOperator = try values.decode(Int.self, forKey: .nextOperator)
         namespaces = try values.decodeIfPresent([String: Namespace].self, forKey: .namespaces) ?? Self.firstNamespaces
         releases = try values.decodeIfPresent(Releases.self, forKey: .releases) ?? Releases()
+        connections = try values.decodeIfPresent([String: Connection].self, forKey: .connections) ?? [:]
         ordered = relations.values.sorted { $0.sequence < $1.sequence }
         for relation in ordered { bindings[relation.name] = relation.id }
     }
@@ -227,6 +234,7 @@ extension Catalog: Codable {
         var values = encoder.container(keyedBy: CodingKeys.self)
         try values.encode(relations, forKey: .relations)
         try values.encode(nextOperator, forKey: .nextOperator)
+        if !connections.isEmpty { try values.encode(connections, forKey: .connections) }
         if namespaces != Self.firstNamespaces { try values.encode(namespaces, forKey: .namespaces) }
         if !releases.all.isEmpty { try values.encode(releases, forKey: .releases) }
     }
@@ -256,6 +264,8 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case setSchema(Namespace)
     /// It must be empty.
     case dropSchema(String)
+    /// Creates or changes the connection with this name. nil drops it.
+    case connection(String, Connection?)
     /// nil removes the comment.
     case comment(RelationID, RelationPart, text: String?)
     case addConstraint(RelationID, Constraint)

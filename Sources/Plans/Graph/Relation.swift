@@ -73,7 +73,7 @@ package struct Relation: Hashable, Sendable, Codable {
     package var owner: String?
     /// For a sink that goes on where another one has stopped. nil if it is the first.
     package var history: SinkHistory?
-    /// For a sink. nil if it has none.
+    /// For a sink or a source. nil if it has none.
     package var orders: SinkOrders?
     package var comment: String?
     /// By the column's name. nil if there are none.

@@ -1,9 +1,11 @@
-/// What operators have told a sink.
+/// What operators have told a sink or a source.
 package struct SinkOrders: Hashable, Sendable, Codable {
     /// It writes nothing, and its changes wait.
     package var isPaused: Bool = false
     /// The place of a refused row that is to become a dead letter. No later row has the same place.
     package var skipped: String?
+    /// For a source: the catalog's version when it was last told to begin again.
+    package var resetAt: Int64?
 
     package init() {}
 }

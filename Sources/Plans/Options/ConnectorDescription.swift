@@ -5,8 +5,12 @@ package struct ConnectorDescription: Sendable {
     package var source: Source?
     /// Its use for sinks. nil if it cannot accept changes.
     package var sink: Sink?
+    /// The options that `CREATE CONNECTION` keeps: the address, TLS, and how to log in. The registry adds them to those
+    /// of the source and the sink.
+    package var connection: [ConnectorOption]
 
-    package init(name: String, source: Source? = nil, sink: Sink? = nil) {
+    package init(name: String, source: Source? = nil, sink: Sink? = nil, connection: [ConnectorOption] = []) {
+        self.connection = connection
         self.name = name
         self.source = source
         self.sink = sink
@@ -15,6 +19,11 @@ package struct ConnectorDescription: Sendable {
     /// The connector with these formats, as far as it has any.
     package func with(_ formats: [FormatDescription]) -> ConnectorDescription {
         var description = self
+        for option in connection + (connection.isEmpty ? [] : [.connection]) {
+            let isIt: (ConnectorOption) -> Bool = { $0.name == option.name }
+            if source?.options.contains(where: isIt) == false { description.source?.options.append(option) }
+            if sink?.options.contains(where: isIt) == false { description.sink?.options.append(option) }
+        }
         if source?.hasFormat == true { description.source?.formats = formats }
         if sink?.hasFormat == true {
             description.sink?.options.append(.format(among: formats.filter { $0.output != nil }))
@@ -48,14 +57,18 @@ package struct ConnectorDescription: Sendable {
             (@Sendable (_ options: inout [String: String], _ table: String) throws(OptionProblem) -> Void)?
         /// Refuses options that do not go with the table's columns.
         package var check: (@Sendable (TableSchema) throws(OptionProblem) -> Void)?
+        /// What `CREATE` tells its client, such as that records may come twice.
+        package var notice: (@Sendable (TableSchema) -> String?)?
 
         package init(
             help: String, options: [ConnectorOption] = [], storages: [Storage] = [.stored], isPushed: Bool = false,
             hasFormat: Bool = true, columnOptions: [String] = [], rules: Int = ReadingRules.lenient,
             columns: (@Sendable ([String: String]) -> FixedColumns)? = nil,
             complete: (@Sendable (inout [String: String], String) throws(OptionProblem) -> Void)? = nil,
-            check: (@Sendable (TableSchema) throws(OptionProblem) -> Void)? = nil
+            check: (@Sendable (TableSchema) throws(OptionProblem) -> Void)? = nil,
+            notice: (@Sendable (TableSchema) -> String?)? = nil
         ) {
+            self.notice = notice
             self.help = help
             self.options = options
             self.storages = storages
@@ -91,11 +104,15 @@ package struct ConnectorDescription: Sendable {
         package var formats: [FormatDescription] = []
         /// Refuses options that cannot be combined.
         package var check: (@Sendable (_ options: [String: String]) throws(OptionProblem) -> Void)?
+        /// What `CREATE` tells its client, such as that rows may arrive twice.
+        package var notice: (@Sendable (_ options: [String: String]) -> String?)?
 
         package init(
             help: String, options: [ConnectorOption] = [], hasFormat: Bool = true,
-            check: (@Sendable ([String: String]) throws(OptionProblem) -> Void)? = nil
+            check: (@Sendable ([String: String]) throws(OptionProblem) -> Void)? = nil,
+            notice: (@Sendable ([String: String]) -> String?)? = nil
         ) {
+            self.notice = notice
             self.hasFormat = hasFormat
             self.help = help
             self.options = options

@@ -81,6 +81,16 @@ package struct ConnectorOption: Sendable {
         ).kept(as: nil),
     ]
 
+    /// For sources whose splits can be read side by side.
+    package static func tasks(standard: Int = 1) -> ConnectorOption {
+        ConnectorOption(
+            "tasks", .integer(1...64), "How many [tasks](#tasks) read it. They are spread over all nodes.",
+            standard: "\(standard)")
+    }
+
+    static let connection: ConnectorOption = ConnectorOption(
+        Connection.option, .text, "The [connection](#connections) that has the address and the way to log in.")
+
     /// How often a sink writes.
     package static func interval(_ standard: String) -> ConnectorOption {
         ConnectorOption(

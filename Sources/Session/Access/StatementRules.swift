@@ -75,6 +75,16 @@ extension Caller {
         case .move(let id, let schema, _, _):
             // The new name of a schema is not in the catalog yet. Its relations follow it, whoever owns them.
             return catalog.namespaces[schema] == nil ? [] : [.own(id), .create(schema: schema)]
+        case .connection(let name, var connection):
+            let old: Connection? = catalog.connections[name]
+            if old == nil { connection?.owner = rights.owner }
+            operation = .connection(name, connection)
+            var demands: [Demand] = [old == nil ? .right(.create) : .ownConnection(name)]
+            guard let connection else { return demands }
+            if connection.owner != old?.owner {
+                demands.append(.member(connection.owner.flatMap { $0 == Access.everybody ? nil : $0 } ?? Access.admin))
+            }
+            return demands + (connection.options == old?.options ? [] : reach(connection.connector, connection.options))
         case .dropSchema(let name): return [.ownSchema(name)]
         case .setSchema(var namespace):
             if let old: Namespace = catalog.namespaces.values.first(where: { $0.number == namespace.number }) {
@@ -135,33 +145,43 @@ extension Caller {
 
     /// What a table's or a sink's connector uses outside of Dataprism.
     private func reach(of deployment: Deployment) -> [Demand] {
-        let connectors: [ConnectorDescription] = coordinator.connectors.descriptions
-        var uses: [(connector: String, given: [String: String], known: [ConnectorOption])] = []
-        if let schema: TableSchema = deployment.relation.schema {
-            let source: ConnectorDescription.Source? = connectors.first { $0.name == schema.connector }?.source
-            let name: String = source?.isPushed == true ? "" : schema.connector
-            uses.append((name, schema.options, source?.options ?? []))
+        var demands: [Demand] = []
+        if let schema: TableSchema = deployment.relation.schema,
+            coordinator.connectors.descriptions.first(where: { $0.name == schema.connector })?.source?.isPushed != true
+                || schema.options[Connection.option] != nil
+        {
+            demands += reach(schema.connector, schema.options)
         }
         for node in deployment.graph.nodes {
-            guard case .sink(let sink) = node.kind else { continue }
-            uses.append(
-                (sink.connector, sink.options, connectors.first { $0.name == sink.connector }?.sink?.options ?? []))
+            if case .sink(let sink) = node.kind { demands += reach(sink.connector, sink.options) }
         }
-        return uses.flatMap { connector, given, known -> [Demand] in
-            let secrets: [Demand] = known.compactMap { option in
-                guard case .secret = option.type else { return nil }
-                return option.key.flatMap { given[$0] }.map(Demand.secret)
-            }
-            switch connector {
-            // Pushes reach nothing outside, but a webhook has a secret.
-            case "", "generator", "blackhole": return secrets
-            case "file": return [.right(.files)] + secrets
-            // So a new connector is never open by accident.
-            default:
-                // The address may be that of the Kafka which has the log.
-                let isOwn: Bool = given.values.contains { $0.contains(Coordinator.reservedPrefix) }
-                return [.right(isOwn ? .admin : .addresses)] + secrets
-            }
+        return demands
+    }
+
+    /// What a connector with these options uses.
+    func reach(_ connector: String, _ given: [String: String]) -> [Demand] {
+        let description: ConnectorDescription? = coordinator.connectors.descriptions.first { $0.name == connector }
+        var known: [ConnectorOption] = (description?.source?.allOptions ?? []) + (description?.sink?.options ?? [])
+        // The owner of a connection has needed the rights to its address and its secrets.
+        let connection: String? = given[Connection.option]
+        if connection != nil {
+            known.removeAll { own in description?.connection.contains { $0.name == own.name } == true }
+        }
+        let secrets: [Demand] = known.compactMap { option in
+            guard case .secret = option.type else { return nil }
+            return option.key.flatMap { given[$0] }.map(Demand.secret)
+        }
+        switch connector {
+        case "generator", "blackhole": return secrets
+        case "file": return [.right(.files)] + secrets
+        // So a new connector is never open by accident.
+        default:
+            // The address may be that of the Kafka which has the log.
+            if given.values.contains(where: { $0.contains(Coordinator.reservedPrefix) }) { return [.right(.admin)] }
+            guard let connection else { return [.right(.addresses)] + secrets }
+            // An address of its own, such as a registry's, is not the connection's.
+            let hasAddress: Bool = known.contains { given[$0.key ?? ""]?.contains("://") == true }
+            return [.useConnection(connection)] + (hasAddress ? [.right(.addresses)] : []) + secrets
         }
     }
 }
@@ -178,6 +198,9 @@ extension CatalogOperation {
         }
         switch self {
         case .own(let id, let owner): return .own(id, owner: stored(owner))
+        case .connection(let name, var connection?):
+            connection.owner = stored(connection.owner)
+            return .connection(name, connection)
         case .setSchema(var namespace):
             namespace.owner = stored(namespace.owner)
             return .setSchema(namespace)

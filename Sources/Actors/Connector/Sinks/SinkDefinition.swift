@@ -43,7 +43,7 @@ package struct SinkDefinition: Sendable, Equatable {
         else { return nil }
         self.init(
             relation: relation.id, name: relation.firstName, id: relation.history?.id ?? relation.sequence,
-            connector: sink.connector, options: sink.options,
+            connector: sink.connector, options: catalog.connected(sink.options),
             columns: relation.columns, key: relation.key, isAppendOnly: relation.isAppendOnly)
         (input, forgetsUpTo) = (relation.history == nil ? nil : relation.sequence, relation.history?.forgetsUpTo)
     }

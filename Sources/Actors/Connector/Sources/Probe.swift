@@ -1,0 +1,60 @@
+package import Dataflow
+package import Reading
+
+/// A look at the other side, for `dataprism connector check` and for `CREATE SOURCE` without columns. It must change
+/// nothing there, and take no message away.
+package struct Probe: Sendable {
+    package enum Subject: Sendable {
+        /// Only the options of a connection are given.
+        case connection
+        /// The table has no columns if they are to be found.
+        case source(TableSchema)
+        case sink(SinkDefinition)
+    }
+
+    package let subject: Subject
+    /// With those of the connection.
+    package let options: OptionValues
+    package let format: any RecordFormat
+    /// How many samples are wanted.
+    package let samplesMax: Int
+
+    package init(_ subject: Subject, options: OptionValues, format: any RecordFormat, samplesMax: Int) {
+        (self.subject, self.options, self.format, self.samplesMax) = (subject, options, format, samplesMax)
+    }
+
+    /// nil unless it looks at a source.
+    package var table: TableSchema? { if case .source(let table) = subject { table } else { nil } }
+}
+
+/// What a ``Probe`` has found.
+package struct Findings: Sendable {
+    /// What is missing on the other side, such as a setting or a right. Each says what to do.
+    package var missing: [String] = []
+    /// What else is worth knowing, such as the server's version.
+    package var notes: [String] = []
+    /// The source's own schema. If it is nil, the format finds the columns in the samples.
+    package var columns: FoundColumns?
+    /// Messages in the table's format. A connector without a format gives JSON objects.
+    package var samples: [[UInt8]] = []
+    /// Instead of messages: the beginning of a file, not compressed.
+    package var beginning: [UInt8]?
+
+    package init() {}
+}
+
+/// The columns of a source.
+package struct FoundColumns: Sendable {
+    /// Their names, types, modifiers and whether they may be NULL count.
+    package var columns: [ColumnSchema]
+    /// The names of the primary key's columns.
+    package var key: [String]
+
+    package init(_ columns: [ColumnSchema], key: [String] = []) { (self.columns, self.key) = (columns, key) }
+}
+
+/// A format whose records have a schema, or name one in a registry.
+package protocol DescribedFormat: RecordFormat {
+    /// nil if these samples do not tell.
+    func columns(of table: TableSchema, in findings: Findings) async throws(ConnectorError) -> FoundColumns?
+}

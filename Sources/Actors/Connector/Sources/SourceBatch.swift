@@ -1,0 +1,79 @@
+package import Dataflow
+package import Log
+package import Reading
+
+/// Records for the tables of a group, and the positions that cover them. All of it is appended or none, and no view or
+/// query sees a part of it.
+package struct SourceBatch: Sendable {
+    struct Part: Sendable {
+        let topic: String
+        let records: RecordSet
+        /// nil if the keys decide, or else the task's number.
+        let partition: Int?
+        var origin: Origin?
+        var isMark: Bool = false
+    }
+
+    private(set) var parts: [Part] = []
+    /// nil removes a position.
+    private(set) var positions: [String: [UInt8]?] = [:]
+    /// Of the records and the positions.
+    package private(set) var bytes: Int = 0
+
+    package init() {}
+
+    package var isEmpty: Bool { parts.isEmpty && positions.isEmpty }
+
+    /// Adds records in the form that the log holds. Their order stays.
+    ///
+    /// If the table has a key, that decides each record's partition. Otherwise the `origin` does: name one for each
+    /// split that is in order, so that splits do not make each other late. `partition` overrules the origin's.
+    package mutating func add(
+        _ records: RecordSet, to table: SourceTable, from origin: Origin? = nil, partition: Int? = nil
+    ) {
+        guard records.count > 0 else { return }
+        let place: Int? = partition ?? origin?.partition(among: table.partitionCount)
+        let isKeyed: Bool = !table.schema.primaryKey.isEmpty
+        parts.append(
+            Part(topic: table.schema.topic, records: records, partition: isKeyed ? nil : place, origin: origin))
+        bytes += records.bytes.count
+    }
+
+    /// Adds a dead letter. `record` is what could not be read, if there is such a thing.
+    package mutating func refuse(_ record: [UInt8] = [], because reason: String, in table: SourceTable) {
+        var refusal: [UInt8] = []
+        record.withUnsafeBytes { RefusedRecord.append($0, because: reason, to: &refusal) }
+        add(RecordSet(bytes: refusal, lengths: [.init(key: -1, value: Int32(refusal.count))]), to: table)
+    }
+
+    /// Says that an origin begins, is idle or has ended: `.begin`, `.idle` or `.end`. An origin that has begun holds
+    /// back the watermark until one of the other two comes. See also ``SourceTask/announce(_:in:)``.
+    package mutating func mark(
+        _ mark: (Origin) -> RecordMark, _ origin: Origin, in table: SourceTable, partition: Int? = nil
+    ) {
+        guard OriginMarks(table.schema).announces else { return }
+        let place: Int = partition ?? origin.partition(among: table.partitionCount)
+        add(marks: RecordSet(marks: [mark(origin)]), to: table.schema.topic, partition: place)
+    }
+
+    mutating func add(marks: RecordSet, to topic: String, partition: Int) {
+        parts.append(Part(topic: topic, records: marks, partition: partition, isMark: true))
+    }
+
+    /// Sets the position of a split. It should name the identity of what it points into, such as a server's id.
+    ///
+    /// Names are the source's own, so it may keep other things under them, too, such as ids that it has seen. A value
+    /// has less than 1 MB. All positions are in the memory of each task: remove those that are no longer needed, with
+    /// nil.
+    package mutating func set(_ name: String, to position: [UInt8]?) {
+        positions[name] = .some(position)
+        bytes += name.utf8.count + (position?.count ?? 0)
+    }
+
+    /// Adds what comes after this batch.
+    package mutating func append(_ next: SourceBatch) {
+        parts += next.parts
+        positions.merge(next.positions) { $1 }
+        bytes += next.bytes
+    }
+}

@@ -1,0 +1,320 @@
+package import Dataflow
+package import Log
+package import Reading
+internal import Synchronization
+
+/// One of the tasks of a ``SplitSource``: a fenced writer, and the positions of all splits.
+package final class SourceTask: Sendable {
+    /// From 0.
+    package let index: Int
+    /// How many tasks the source has. When that changes, all end before any begins.
+    package let count: Int
+    /// Sixteen hexadecimal digits for names on the other side, such as a slot's. No other source of any cluster has
+    /// them. They stay until the last table of the group is dropped.
+    package let token: String
+    /// The tables of the group, in order of their topics. Most sources have one.
+    package let tables: [SourceTable]
+
+    let writer: any LogWriter
+    let stored: PositionLog
+    let host: SourceHost
+    private let state: Mutex<State> = Mutex(State())
+    private let placements: Mutex<[String: KeyPlacement]> = Mutex([:])
+    /// Rings when something was submitted.
+    private let bell: Doorbell = Doorbell()
+
+    /// Records on their way to the log.
+    private struct Pending {
+        var appends: [PartitionAppend] = []
+        var positions: [String: [UInt8]?] = [:]
+        var (records, bytes, size): (Int, Int, Int) = (0, 0, 0)
+        var synced: [@Sendable () -> Void] = []
+        var waiters: [CheckedContinuation<ConnectorError?, Never>] = []
+    }
+
+    private struct State {
+        var pending: Pending = Pending()
+        /// After a failed append, no later one may follow.
+        var failure: ConnectorError?
+        /// The offset of this task's last record among the positions.
+        var last: Int64 = -1
+    }
+
+    /// If so many bytes wait for the log, ``submit(_:synced:)`` waits, too.
+    private static let pendingBytesMax: Int = 8 << 20
+
+    init(
+        index: Int, count: Int, token: String, tables: [SourceTable], writer: any LogWriter, stored: PositionLog,
+        host: SourceHost
+    ) {
+        (self.index, self.count, self.token, self.tables) = (index, count, token, tables)
+        (self.writer, self.stored, self.host) = (writer, stored, host)
+    }
+
+    // MARK: Splits
+
+    /// Whether this task reads the split with this number. Numbers from 0 are spread evenly.
+    package func owns(_ split: Int) -> Bool { split % count == index }
+
+    /// The same for splits that have only a name.
+    package func owns(_ split: String) -> Bool { Origin(name: split).partition(among: count) == index }
+
+    /// The positions of all splits, also those of other tasks, as the log has them now. Batches that were submitted
+    /// and are not synced yet may be missing. A call reads only what is new.
+    package func positions() async throws(ConnectorError) -> [String: [UInt8]] {
+        try await stored.read(beyond: state.withLock { $0.last })
+        return await stored.positions
+    }
+
+    package func removePositions(where isRemoved: (String) -> Bool = { _ in true }) async throws(ConnectorError) {
+        var batch: SourceBatch = SourceBatch()
+        for name in try await positions().keys where isRemoved(name) { batch.set(name, to: nil) }
+        try await append(batch)
+    }
+
+    /// Announces all origins that the source knows at first, once in the table's life, so that no split makes a later
+    /// one late. Every task calls it before its first record, and it returns when they are in the log. Each origin
+    /// then holds back the watermark until it is marked as idle or ended.
+    ///
+    /// - Parameter partitions: of the origins, if they are not the origins' own.
+    package func announce(
+        _ origins: [Origin], in table: SourceTable, partitions: [Int]? = nil
+    ) async throws(ConnectorError) {
+        guard OriginMarks(table.schema).announces else { return }
+        let name: String = Self.announcement(table.schema.topic)
+        while true {
+            _ = try await positions()
+            if await stored.own(name) != nil { return }
+            if index == 0 { break }
+            try await ConnectorError.sleep(for: .milliseconds(50))
+        }
+        let places: [Int] = partitions ?? origins.map { $0.partition(among: table.partitionCount) }
+        var batch: SourceBatch = SourceBatch()
+        for (origin, place) in zip(origins, places) {
+            batch.mark(RecordMark.begin, origin, in: table, partition: place)
+        }
+        for unused in Set(0..<table.partitionCount).subtracting(places) {
+            batch.mark(RecordMark.end, .unnamed, in: table, partition: unused)
+        }
+        batch.set(PositionLog.ownPrefix + name, to: [])
+        try await append(batch)
+    }
+
+    static func announcement(_ topic: String) -> String { "announced " + topic }
+
+    /// The keys that a table with a primary key has, after all appends that have returned. Each delta has the key's
+    /// columns, in the key's order.
+    package func keys(of table: SourceTable) async throws(ConnectorError) -> [Delta] {
+        try await host.keys(table.schema.topic)
+    }
+
+    // MARK: Status
+
+    package func report(_ lag: SourceLag) { host.meter.report(lag) }
+
+    /// Adds a note for the user to the status.
+    package func note(_ text: String) { host.meter.note(text) }
+
+    // MARK: Appending
+
+    /// Returns when the batch and all earlier ones are safely in the log. Only then may the other side be told.
+    package func append(_ batch: SourceBatch) async throws(ConnectorError) {
+        try enqueue(batch, synced: nil)
+        try await flush()
+    }
+
+    /// Returns at once, unless too much waits for the log. So the task reads on while the log syncs, and batches that
+    /// wait together share an append.
+    ///
+    /// - Parameter synced: called when the batch is safely in the log, in order, on another thread. It must not block.
+    /// - Throws: the failure of an earlier batch. No batch after that one is appended.
+    package func submit(_ batch: SourceBatch, synced: (@Sendable () -> Void)? = nil) async throws(ConnectorError) {
+        if state.withLock({ $0.pending.size }) >= Self.pendingBytesMax { try await flush() }
+        try enqueue(batch, synced: synced)
+    }
+
+    /// Waits until all batches are safely in the log.
+    package func flush() async throws(ConnectorError) {
+        let failure: ConnectorError? = await withCheckedContinuation { continuation in
+            state.withLock { state in
+                guard let failure: ConnectorError = state.failure else {
+                    return state.pending.waiters.append(continuation)
+                }
+                continuation.resume(returning: failure)
+            }
+            bell.ring()
+        }
+        if let failure { throw failure }
+    }
+
+    private func enqueue(_ batch: SourceBatch, synced: (@Sendable () -> Void)?) throws(ConnectorError) {
+        var (appends, records, bytes): ([PartitionAppend], Int, Int) = ([], 0, 0)
+        for part in batch.parts {
+            guard let table: SourceTable = tables.first(where: { $0.schema.topic == part.topic }) else {
+                throw ConnectorError("topic \"\(part.topic)\" is not one of this source", isFinal: true)
+            }
+            appends += place(part, in: table)
+            if !part.isMark { (records, bytes) = (records + part.records.count, bytes + part.records.bytes.count) }
+        }
+        let failure: ConnectorError? = state.withLock { state in
+            guard state.failure == nil else { return state.failure }
+            state.pending.appends += appends
+            state.pending.positions.merge(batch.positions) { $1 }
+            state.pending.records += records
+            state.pending.bytes += bytes
+            state.pending.size += batch.bytes + PositionLog.recordCost
+            if let synced { state.pending.synced.append(synced) }
+            return nil
+        }
+        if let failure { throw failure }
+        bell.ring()
+    }
+
+    private func place(_ part: SourceBatch.Part, in table: SourceTable) -> [PartitionAppend] {
+        let schema: TableSchema = table.schema
+        if !schema.primaryKey.isEmpty, !part.isMark {
+            return placements.withLock { placements in
+                if placements[part.topic] == nil {
+                    placements[part.topic] = KeyPlacement(schema, partitionCount: table.partitionCount)
+                }
+                return placements[part.topic]?.place(part.records).appends(to: part.topic) ?? []
+            }
+        }
+        let partition: Int = (part.partition ?? index) % table.partitionCount
+        var (records, marks): (RecordSet, OriginMarks) = (part.records, OriginMarks(schema))
+        if let origin: Origin = part.origin {
+            // In Kafka, the records of two tasks may mix. Each then names its origin.
+            records =
+                count > 1 && marks.announces
+                ? records.marked(only: Array(repeating: origin, count: records.count))
+                : marks.marked(records, from: origin, in: partition)
+        }
+        return [PartitionAppend(partition: TopicPartition(part.topic, partition), records: records)]
+    }
+
+    /// Runs `body` on a thread of its own, and appends what it submits.
+    func perform(_ body: @escaping @Sendable () async throws(ConnectorError) -> Void) async throws(ConnectorError) {
+        let failure: ConnectorError? = await withTaskGroup(of: ConnectorError?.self) { group in
+            group.addTask { await self.write() }
+            group.addTask {
+                do throws(ConnectorError) {
+                    try await OwnThread().run(body)
+                    try await self.flush()
+                    return nil
+                } catch {
+                    return error
+                }
+            }
+            // A failed append also ends a source that only waits for input.
+            defer { group.cancelAll() }
+            return await group.next() ?? nil
+        }
+        if let failure { throw failure }
+    }
+
+    /// Appends what waits, until that fails or the task is cancelled.
+    private func write() async -> ConnectorError {
+        var unread: Int = 0
+        while true {
+            await bell.wait()
+            let pending: Pending = state.withLock { exchange(&$0.pending, with: Pending()) }
+            var waiters: [CheckedContinuation<ConnectorError?, Never>] = pending.waiters
+            do throws(ConnectorError) {
+                guard !Task.isCancelled else { throw .cancelled }
+                unread += try await write(pending)
+                for synced in pending.synced { synced() }
+                for waiter in exchange(&waiters, with: []) { waiter.resume(returning: nil) }
+                guard unread > PositionLog.summaryBytes else { continue }
+                unread = 0
+                try await Self.sumUp(stored, with: writer)
+            } catch {
+                waiters += state.withLock { state in
+                    state.failure = error
+                    return exchange(&state.pending, with: Pending()).waiters
+                }
+                for waiter in waiters { waiter.resume(returning: error) }
+                return error
+            }
+        }
+    }
+
+    /// Returns what its positions count as.
+    private func write(_ pending: Pending) async throws(ConnectorError) -> Int {
+        var appends: [PartitionAppend] = Self.joined(pending.appends)
+        let positions: RecordSet = PositionLog.records(pending.positions)
+        if positions.count > 0 { appends.append(PartitionAppend(partition: stored.partition, records: positions)) }
+        guard !appends.isEmpty else { return 0 }
+        do throws(LogError) {
+            let result: AppendResult = try await writer.append(appends, idempotency: nil)
+            if positions.count > 0, let first: Int64 = result.firstOffsets.last {
+                let last: Int64 = (result.runs.last?.last?.end ?? first + Int64(positions.count)) - 1
+                state.withLock { $0.last = last }
+            }
+        } catch {
+            throw ConnectorError(error)
+        }
+        host.meter.count(records: pending.records, bytes: pending.bytes)
+        return positions.bytes.count + positions.count * PositionLog.recordCost
+    }
+
+    /// Joins the small sets of each partition, because the log stores each as a batch.
+    private static func joined(_ appends: [PartitionAppend]) -> [PartitionAppend] {
+        var joined: [PartitionAppend] = []
+        var last: [TopicPartition: Int] = [:]
+        for append in appends {
+            if let place: Int = last[append.partition],
+                joined[place].records.bytes.count + append.records.bytes.count <= 1 << 20
+            {
+                joined[place].records.append(contentsOf: append.records)
+            } else {
+                last[append.partition] = joined.count
+                joined.append(append)
+            }
+        }
+        return joined
+    }
+
+    /// Appends a summary of the positions, if one is due.
+    static func sumUp(_ stored: PositionLog, with writer: any LogWriter) async throws(ConnectorError) {
+        try await stored.read()
+        guard let summary: PartitionAppend = await stored.summary() else { return }
+        do throws(LogError) {
+            _ = try await writer.append([summary], idempotency: nil)
+        } catch {
+            throw ConnectorError(error)
+        }
+    }
+}
+
+/// What the node gives a task.
+package struct SourceHost: Sendable {
+    let log: any EventLog
+    let meter: SourceMeter
+    /// See ``SourceTask/keys(of:)``.
+    let keys: @Sendable (_ topic: String) async throws(ConnectorError) -> [Delta]
+}
+
+/// What a task reports, over all its tries.
+final class SourceMeter: Sendable {
+    struct Figures {
+        var (records, bytes): (Int64, Int64) = (0, 0)
+        var notes: [String] = []
+        var lag: SourceLag?
+    }
+
+    private let state: Mutex<Figures> = Mutex(Figures())
+    /// How many notes are kept.
+    private static let notesMax: Int = 20
+
+    var figures: Figures { state.withLock { $0 } }
+
+    func count(records: Int, bytes: Int) {
+        state.withLock { ($0.records, $0.bytes) = ($0.records + Int64(records), $0.bytes + Int64(bytes)) }
+    }
+
+    func report(_ lag: SourceLag) { state.withLock { $0.lag = lag } }
+
+    func note(_ text: String) {
+        state.withLock { if $0.notes.count < Self.notesMax, !$0.notes.contains(text) { $0.notes.append(text) } }
+    }
+}

@@ -1,0 +1,60 @@
+package import Dataflow
+package import Reading
+
+/// A source whose input has *splits*: partitions, files, objects, chunks of a table, parameters of an API, consumers of
+/// a queue. Its tasks run on all nodes. Each lists the splits, as often as it likes, and reads those that it owns.
+package protocol SplitSource: Sendable {
+    /// Runs one task, until its splits have ended, an error occurs or it is cancelled. After an error, it is called
+    /// again.
+    ///
+    /// It has a thread of its own (``OwnThread``), so it may block in a C library. It must notice `Task.isCancelled`
+    /// within a moment: tasks are cancelled and run anew when they move, and when a table joins or leaves their group.
+    func run(_ task: SourceTask) async throws(ConnectorError)
+
+    /// Lets a table begin again, as if it were new. By default, all positions are removed.
+    ///
+    /// No task runs meanwhile. After a crash, it is called again.
+    func reset(_ table: SourceTable, _ task: SourceTask) async throws(ConnectorError)
+
+    /// Removes what was made for a dropped table on the other side, such as a slot. `task.tables` are those that stay.
+    /// By default, it does nothing. Positions that it leaves are there for a later table of the same topic, whose
+    /// records also stay.
+    ///
+    /// No task runs meanwhile. It is called until it has succeeded, also after a crash.
+    func drop(_ table: SourceTable, _ task: SourceTask) async throws(ConnectorError)
+}
+
+extension SplitSource {
+    package func reset(_ table: SourceTable, _ task: SourceTask) async throws(ConnectorError) {
+        try await task.removePositions()
+    }
+
+    package func drop(_ table: SourceTable, _ task: SourceTask) async throws(ConnectorError) {}
+}
+
+/// A table that a source feeds.
+package struct SourceTable: Sendable {
+    /// Its options include those of its connection. Know a table by `schema.topic`, which stays through renames and
+    /// releases.
+    package let schema: TableSchema
+    package let context: SourceContext
+    package let partitionCount: Int
+
+    package init(schema: TableSchema, context: SourceContext, partitionCount: Int) {
+        (self.schema, self.context, self.partitionCount) = (schema, context, partitionCount)
+    }
+}
+
+/// How far a task is behind. Each figure is nil if it is not known.
+package struct SourceLag: Sendable, Hashable, Codable {
+    /// The records that wait on the other side.
+    package var records: Int64?
+    /// The age of the oldest of them, or 0 if none waits.
+    package var microseconds: Int64?
+    /// What the other side must keep because of this source, such as a write-ahead log.
+    package var heldBytes: Int64?
+
+    package init(records: Int64? = nil, microseconds: Int64? = nil, heldBytes: Int64? = nil) {
+        (self.records, self.microseconds, self.heldBytes) = (records, microseconds, heldBytes)
+    }
+}

@@ -1,0 +1,45 @@
+/// The address of another system and the way to log in there, for several sources and sinks.
+package struct Connection: Hashable, Sendable, Codable {
+    package static let countMax: Int = 1_000
+    /// The option by which tables and sinks name one.
+    package static let option: String = "connection"
+
+    package var name: String
+    /// It is never used again.
+    package var number: Int
+    package var connector: String
+    /// They say where secrets are, and hold none.
+    package var options: [String: String]
+    /// nil stands for `admin`.
+    package var owner: String?
+
+    package init(name: String, number: Int, connector: String, options: [String: String]) {
+        (self.name, self.number, self.connector, self.options) = (name, number, connector, options)
+    }
+
+    /// What grants know it by.
+    package var id: String { "connection \(number)" }
+}
+
+extension Catalog {
+    /// The options of a table or sink, with those that its connection has now.
+    package func connected(_ options: [String: String]) -> [String: String] {
+        options.merging(options[Connection.option].flatMap { connections[$0]?.options } ?? [:]) { $1 }
+    }
+
+    /// The table, with the options that its connection has now.
+    package func connected(_ table: TableSchema) -> TableSchema {
+        var table: TableSchema = table
+        table.options = connected(table.options)
+        return table
+    }
+
+    /// The tables and sinks that name a connection, in order of creation.
+    package func users(ofConnection name: String) -> [Relation] {
+        var sinks: Set<RelationID> = []
+        for node in nodes {
+            if case .sink(let sink) = node.kind, sink.options[Connection.option] == name { sinks.insert(sink.id) }
+        }
+        return ordered.filter { $0.schema?.options[Connection.option] == name || sinks.contains($0.id) }
+    }
+}
