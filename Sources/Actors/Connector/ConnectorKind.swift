@@ -18,8 +18,12 @@ package protocol ConnectorKind: Sendable {
     /// must stay the same while the table exists. nil if the table has a source of its own, which is the default.
     func group(of table: TableSchema) -> String?
 
+    /// Whether the option `tasks` gives so many tasks on all nodes, which is the default. Otherwise there is one, and
+    /// it reads the option itself.
+    func spreadsTasks(of table: TableSchema) -> Bool
+
     /// The source of a group, or of one table. This does no I/O. By default, it is ``source(_:_:)``.
-    func source(for tables: [SourceTable]) throws(OptionError) -> any SplitSource
+    func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource
 
     /// Looks at the other side, on an ``OwnThread``. It throws if it cannot connect or log in.
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings
@@ -40,7 +44,9 @@ extension ConnectorKind {
 
     package func group(of table: TableSchema) -> String? { nil }
 
-    package func source(for tables: [SourceTable]) throws(OptionError) -> any SplitSource {
+    package func spreadsTasks(of table: TableSchema) -> Bool { true }
+
+    package func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {
         try source(tables[0].schema, tables[0].context)
     }
 

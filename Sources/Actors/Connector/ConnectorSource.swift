@@ -15,7 +15,7 @@ extension ConnectorSource {
         try await run(ConnectorWriter(task, task.tables[0]))
     }
 
-    package func reset(_ table: SourceTable, _ task: SourceTask) async throws(ConnectorError) {
+    package func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
         try await ConnectorWriter(task, table).forget()
         try await task.removePositions()
     }
@@ -86,7 +86,7 @@ package actor ConnectorWriter {
     }
 
     /// The same position, with the writer of a task.
-    package init(_ task: SourceTask, _ table: SourceTable) async throws(ConnectorError) {
+    package init(_ task: SourceTask, _ table: FedTable) async throws(ConnectorError) {
         let (log, meter): (any EventLog, SourceMeter) = (task.host.log, task.host.meter)
         (topic, partitionCount, writer) = (table.schema.topic, table.partitionCount, task.writer)
         appended = { meter.count(records: $0, bytes: $1) }

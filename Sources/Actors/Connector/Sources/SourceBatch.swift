@@ -1,4 +1,4 @@
-package import Dataflow
+internal import Dataflow
 package import Log
 package import Reading
 
@@ -29,7 +29,7 @@ package struct SourceBatch: Sendable {
     /// If the table has a key, that decides each record's partition. Otherwise the `origin` does: name one for each
     /// split that is in order, so that splits do not make each other late. `partition` overrules the origin's.
     package mutating func add(
-        _ records: RecordSet, to table: SourceTable, from origin: Origin? = nil, partition: Int? = nil
+        _ records: RecordSet, to table: FedTable, from origin: Origin? = nil, partition: Int? = nil
     ) {
         guard records.count > 0 else { return }
         let place: Int? = partition ?? origin?.partition(among: table.partitionCount)
@@ -40,7 +40,7 @@ package struct SourceBatch: Sendable {
     }
 
     /// Adds a dead letter. `record` is what could not be read, if there is such a thing.
-    package mutating func refuse(_ record: [UInt8] = [], because reason: String, in table: SourceTable) {
+    package mutating func refuse(_ record: [UInt8] = [], because reason: String, in table: FedTable) {
         var refusal: [UInt8] = []
         record.withUnsafeBytes { RefusedRecord.append($0, because: reason, to: &refusal) }
         add(RecordSet(bytes: refusal, lengths: [.init(key: -1, value: Int32(refusal.count))]), to: table)
@@ -49,7 +49,7 @@ package struct SourceBatch: Sendable {
     /// Says that an origin begins, is idle or has ended: `.begin`, `.idle` or `.end`. An origin that has begun holds
     /// back the watermark until one of the other two comes. See also ``SourceTask/announce(_:in:)``.
     package mutating func mark(
-        _ mark: (Origin) -> RecordMark, _ origin: Origin, in table: SourceTable, partition: Int? = nil
+        _ mark: (Origin) -> RecordMark, _ origin: Origin, in table: FedTable, partition: Int? = nil
     ) {
         guard OriginMarks(table.schema).announces else { return }
         let place: Int = partition ?? origin.partition(among: table.partitionCount)

@@ -1,5 +1,5 @@
 package import Dataflow
-package import Log
+internal import Log
 package import Reading
 internal import Synchronization
 
@@ -13,7 +13,7 @@ package final class SourceTask: Sendable {
     /// them. They stay until the last table of the group is dropped.
     package let token: String
     /// The tables of the group, in order of their topics. Most sources have one.
-    package let tables: [SourceTable]
+    package let tables: [FedTable]
 
     let writer: any LogWriter
     let stored: PositionLog
@@ -44,7 +44,7 @@ package final class SourceTask: Sendable {
     private static let pendingBytesMax: Int = 8 << 20
 
     init(
-        index: Int, count: Int, token: String, tables: [SourceTable], writer: any LogWriter, stored: PositionLog,
+        index: Int, count: Int, token: String, tables: [FedTable], writer: any LogWriter, stored: PositionLog,
         host: SourceHost
     ) {
         (self.index, self.count, self.token, self.tables) = (index, count, token, tables)
@@ -78,7 +78,7 @@ package final class SourceTask: Sendable {
     ///
     /// - Parameter partitions: of the origins, if they are not the origins' own.
     package func announce(
-        _ origins: [Origin], in table: SourceTable, partitions: [Int]? = nil
+        _ origins: [Origin], in table: FedTable, partitions: [Int]? = nil
     ) async throws(ConnectorError) {
         guard OriginMarks(table.schema).announces else { return }
         let name: String = Self.announcement(table.schema.topic)
@@ -104,11 +104,29 @@ package final class SourceTask: Sendable {
 
     /// The keys that a table with a primary key has, after all appends that have returned. Each delta has the key's
     /// columns, in the key's order.
-    package func keys(of table: SourceTable) async throws(ConnectorError) -> [Delta] {
+    package func keys(of table: FedTable) async throws(ConnectorError) -> [Delta] {
         try await host.keys(table.schema.topic)
     }
 
+    /// Where each of a table's partitions ends, after all appends that have returned.
+    package func ends(of table: FedTable) async throws(ConnectorError) -> [Int64] {
+        let partitions: [TopicPartition] = (0..<table.partitionCount).map { TopicPartition(table.schema.topic, $0) }
+        do throws(LogError) {
+            for partition in partitions { try await host.log.confirmEnd(of: partition) }
+            let bounds: [TopicPartition: PartitionBounds] = try await host.log.bounds(partitions)
+            return partitions.map { bounds[$0]?.end ?? 0 }
+        } catch {
+            throw ConnectorError(error)
+        }
+    }
+
     // MARK: Status
+
+    /// Says in one table's status what it is doing, such as a first copy, or why it gets no records while the other
+    /// tables of the group go on. It replaces what was said before, and nil takes that back.
+    package func show(_ text: String?, of table: FedTable, isFailure: Bool = false) {
+        host.meter.show(text.map { ($0, isFailure) }, of: table.schema.topic)
+    }
 
     package func report(_ lag: SourceLag) { host.meter.report(lag) }
 
@@ -150,7 +168,7 @@ package final class SourceTask: Sendable {
     private func enqueue(_ batch: SourceBatch, synced: (@Sendable () -> Void)?) throws(ConnectorError) {
         var (appends, records, bytes): ([PartitionAppend], Int, Int) = ([], 0, 0)
         for part in batch.parts {
-            guard let table: SourceTable = tables.first(where: { $0.schema.topic == part.topic }) else {
+            guard let table: FedTable = tables.first(where: { $0.schema.topic == part.topic }) else {
                 throw ConnectorError("topic \"\(part.topic)\" is not one of this source", isFinal: true)
             }
             appends += place(part, in: table)
@@ -170,7 +188,7 @@ package final class SourceTask: Sendable {
         bell.ring()
     }
 
-    private func place(_ part: SourceBatch.Part, in table: SourceTable) -> [PartitionAppend] {
+    private func place(_ part: SourceBatch.Part, in table: FedTable) -> [PartitionAppend] {
         let schema: TableSchema = table.schema
         if !schema.primaryKey.isEmpty, !part.isMark {
             return placements.withLock { placements in
@@ -300,6 +318,8 @@ final class SourceMeter: Sendable {
         var (records, bytes): (Int64, Int64) = (0, 0)
         var notes: [String] = []
         var lag: SourceLag?
+        /// By topic.
+        var shown: [String: (text: String, isFailure: Bool)] = [:]
     }
 
     private let state: Mutex<Figures> = Mutex(Figures())
@@ -313,6 +333,10 @@ final class SourceMeter: Sendable {
     }
 
     func report(_ lag: SourceLag) { state.withLock { $0.lag = lag } }
+
+    func show(_ shown: (text: String, isFailure: Bool)?, of topic: String) {
+        state.withLock { $0.shown[topic] = shown }
+    }
 
     func note(_ text: String) {
         state.withLock { if $0.notes.count < Self.notesMax, !$0.notes.contains(text) { $0.notes.append(text) } }

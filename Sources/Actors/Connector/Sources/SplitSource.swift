@@ -1,5 +1,4 @@
 package import Dataflow
-package import Reading
 
 /// A source whose input has *splits*: partitions, files, objects, chunks of a table, parameters of an API, consumers of
 /// a queue. Its tasks run on all nodes. Each lists the splits, as often as it likes, and reads those that it owns.
@@ -14,26 +13,26 @@ package protocol SplitSource: Sendable {
     /// Lets a table begin again, as if it were new. By default, all positions are removed.
     ///
     /// No task runs meanwhile. After a crash, it is called again.
-    func reset(_ table: SourceTable, _ task: SourceTask) async throws(ConnectorError)
+    func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError)
 
     /// Removes what was made for a dropped table on the other side, such as a slot. `task.tables` are those that stay.
     /// By default, it does nothing. Positions that it leaves are there for a later table of the same topic, whose
     /// records also stay.
     ///
     /// No task runs meanwhile. It is called until it has succeeded, also after a crash.
-    func drop(_ table: SourceTable, _ task: SourceTask) async throws(ConnectorError)
+    func drop(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError)
 }
 
 extension SplitSource {
-    package func reset(_ table: SourceTable, _ task: SourceTask) async throws(ConnectorError) {
+    package func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
         try await task.removePositions()
     }
 
-    package func drop(_ table: SourceTable, _ task: SourceTask) async throws(ConnectorError) {}
+    package func drop(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {}
 }
 
 /// A table that a source feeds.
-package struct SourceTable: Sendable {
+package struct FedTable: Sendable {
     /// Its options include those of its connection. Know a table by `schema.topic`, which stays through renames and
     /// releases.
     package let schema: TableSchema
