@@ -67,7 +67,7 @@ package final class SourceTask: Sendable {
     }
 
     package func removePositions(where isRemoved: (String) -> Bool = { _ in true }) async throws(ConnectorError) {
-        var batch: SourceBatch = SourceBatch()
+        var batch: TaskBatch = TaskBatch()
         for name in try await positions().keys where isRemoved(name) { batch.set(name, to: nil) }
         try await append(batch)
     }
@@ -89,7 +89,7 @@ package final class SourceTask: Sendable {
             try await ConnectorError.sleep(for: .milliseconds(50))
         }
         let places: [Int] = partitions ?? origins.map { $0.partition(among: table.partitionCount) }
-        var batch: SourceBatch = SourceBatch()
+        var batch: TaskBatch = TaskBatch()
         for (origin, place) in zip(origins, places) {
             batch.mark(RecordMark.begin, origin, in: table, partition: place)
         }
@@ -136,7 +136,7 @@ package final class SourceTask: Sendable {
     // MARK: Appending
 
     /// Returns when the batch and all earlier ones are safely in the log. Only then may the other side be told.
-    package func append(_ batch: SourceBatch) async throws(ConnectorError) {
+    package func append(_ batch: TaskBatch) async throws(ConnectorError) {
         try enqueue(batch, synced: nil)
         try await flush()
     }
@@ -146,7 +146,7 @@ package final class SourceTask: Sendable {
     ///
     /// - Parameter synced: called when the batch is safely in the log, in order, on another thread. It must not block.
     /// - Throws: the failure of an earlier batch. No batch after that one is appended.
-    package func submit(_ batch: SourceBatch, synced: (@Sendable () -> Void)? = nil) async throws(ConnectorError) {
+    package func submit(_ batch: TaskBatch, synced: (@Sendable () -> Void)? = nil) async throws(ConnectorError) {
         if state.withLock({ $0.pending.size }) >= Self.pendingBytesMax { try await flush() }
         try enqueue(batch, synced: synced)
     }
@@ -165,7 +165,7 @@ package final class SourceTask: Sendable {
         if let failure { throw failure }
     }
 
-    private func enqueue(_ batch: SourceBatch, synced: (@Sendable () -> Void)?) throws(ConnectorError) {
+    private func enqueue(_ batch: TaskBatch, synced: (@Sendable () -> Void)?) throws(ConnectorError) {
         var (appends, records, bytes): ([PartitionAppend], Int, Int) = ([], 0, 0)
         for part in batch.parts {
             guard let table: FedTable = tables.first(where: { $0.schema.topic == part.topic }) else {
@@ -188,7 +188,7 @@ package final class SourceTask: Sendable {
         bell.ring()
     }
 
-    private func place(_ part: SourceBatch.Part, in table: FedTable) -> [PartitionAppend] {
+    private func place(_ part: TaskBatch.Part, in table: FedTable) -> [PartitionAppend] {
         let schema: TableSchema = table.schema
         if !schema.primaryKey.isEmpty, !part.isMark {
             return placements.withLock { placements in

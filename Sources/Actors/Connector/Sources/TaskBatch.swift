@@ -4,7 +4,7 @@ package import Reading
 
 /// Records for the tables of a group, and the positions that cover them. All of it is appended or none, and no view or
 /// query sees a part of it.
-package struct SourceBatch: Sendable {
+package struct TaskBatch: Sendable {
     struct Part: Sendable {
         let topic: String
         let records: RecordSet
@@ -71,7 +71,7 @@ package struct SourceBatch: Sendable {
     }
 
     /// Adds what comes after this batch.
-    package mutating func append(_ next: SourceBatch) {
+    package mutating func append(_ next: TaskBatch) {
         parts += next.parts
         positions.merge(next.positions) { $1 }
         bytes += next.bytes
