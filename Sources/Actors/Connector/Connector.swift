@@ -1,53 +1,77 @@
+package import Dataflow
 package import Log
-internal import Synchronization
 
-/// Runs one connector's task, independently of all others. It restarts the task after a failure, with growing delays,
+/// Runs one task of a source, independently of all others. It restarts the task after a failure, with growing delays,
 /// and reports its status.
 package actor Connector {
-    package nonisolated let topic: String
+    /// See ``SourceTask/keys(of:)``.
+    package typealias KeyReader = @Sendable (_ topic: String) async throws(ConnectorError) -> [Delta]
+
     private let log: any EventLog
-    private let partitionCount: Int
-    private let source: any ConnectorSource
-    private let counters: Counters
+    private let work: @Sendable (SourceHost) async throws(ConnectorError) -> Void
+    private let meter: SourceMeter = SourceMeter()
     private let stopBell = Doorbell()
     private var current: ConnectorStatus
     /// Why the connector does nothing: it has stopped, or its input is missing.
     package private(set) var failure: ConnectorError?
     private let failed: @Sendable (ConnectorError?) async -> Void
     private var backoff: Backoff
+    /// Whether it tries again after it was fenced.
+    private let isPlaced: Bool
 
-    /// The writer counts, and the status reads the counts.
-    private final class Counters: Sendable {
-        let records = Atomic<Int64>(0)
-        let bytes = Atomic<Int64>(0)
-        let notes = Mutex<[String]>([])
-    }
+    private static let standardBackoff: Backoff = Backoff(first: .milliseconds(200), most: .seconds(30))
+    /// After a try that has lasted so long, the delays start over.
+    private static let steadyTime: Duration = .seconds(60)
 
-    /// How many notes are kept.
-    private static let notesMax = 20
-
+    /// - Parameter isPlaced: whether the control log says that this node runs the task, and stops it when it no longer
+    ///   does. Whoever fences it is then behind, and will give up.
     /// - Parameter failed: called when ``failure`` changes.
     package init(
-        name: String, log: any EventLog, topic: String, partitionCount: Int, source: any ConnectorSource,
-        backoff: Backoff = Backoff(first: .milliseconds(200), most: .seconds(30)),
-        failed: @escaping @Sendable (ConnectorError?) async -> Void = { _ in }
+        name: String, log: any EventLog, _ start: SourceStart, isPlaced: Bool,
+        failed: @escaping @Sendable (ConnectorError?) async -> Void
     ) {
-        self.log = log
-        self.topic = topic
-        self.partitionCount = partitionCount
-        self.source = source
-        self.backoff = backoff
-        self.failed = failed
-        counters = Counters()
+        (self.log, self.isPlaced, self.failed, backoff) = (log, isPlaced, failed, Self.standardBackoff)
+        work = { host async throws(ConnectorError) in try await start.run(host) }
         current = ConnectorStatus(connector: name, state: .starting)
     }
 
-    package var status: ConnectorStatus {
-        var status = current
-        status.records = counters.records.load(ordering: .relaxed)
-        status.bytes = counters.bytes.load(ordering: .relaxed)
-        let notes = counters.notes.withLock { $0 }
+    /// For a source with one task and one position.
+    package init(
+        name: String, log: any EventLog, topic: String, partitionCount: Int, source: any ConnectorSource,
+        backoff: Backoff? = nil
+    ) {
+        (self.log, isPlaced, self.backoff) = (log, false, backoff ?? Self.standardBackoff)
+        failed = { _ in }
+        work = { host async throws(ConnectorError) in
+            try await SourceStart.run(source, topic: topic, partitionCount: partitionCount, host)
+        }
+        current = ConnectorStatus(connector: name, state: .starting)
+    }
+
+    package var status: ConnectorStatus { status(of: nil) }
+
+    /// As one table of its group sees it. nil for all.
+    package func status(of topic: String?) -> ConnectorStatus {
+        var status: ConnectorStatus = current
+        let figures: SourceMeter.Figures = meter.figures
+        if status.state == .running, !figures.hasBegun { status.state = status.restarts == 0 ? .starting : .waiting }
+        for (name, count) in figures.counts where topic == nil || name == topic {
+            status.records += Int64(count.records)
+            status.bytes += Int64(count.bytes)
+        }
+        var notes: [String] = figures.notes
+        if let shown = topic.flatMap({ figures.shown[$0] }), status.state == .running {
+            if shown.isFailure { (status.state, status.lastError) = (.waiting, shown.text) }
+            if !shown.isFailure { notes.append(shown.text) }
+        }
         if !notes.isEmpty { status.notes = notes }
+        status.behind = status.state == .finished ? SourceLag(records: 0, microseconds: 0) : figures.lag
+        // A task that fails reports nothing, and falls behind all the same.
+        if current.state != .finished, let since: ContinuousClock.Instant = figures.failingSince {
+            let time: Int64 = Int64((.now - since) / .microseconds(1))
+            status.behind = SourceLag(
+                microseconds: (figures.lag?.microseconds ?? 0) + time, heldBytes: figures.lag?.heldBytes)
+        }
         return status
     }
 
@@ -55,37 +79,43 @@ package actor Connector {
     package nonisolated func stop() { stopBell.ring() }
 
     /// Runs until the source has no more records, ``stop()`` is called or the task is cancelled.
-    package func run() async {
+    package func run(keys: KeyReader? = nil) async {
+        let host: SourceHost = SourceHost(log: log, meter: meter, keys: keys ?? { _ in [] })
         await withTaskGroup(of: Void.self) { group in
-            group.addTask { await self.runTries() }
+            group.addTask { await self.runTries(host) }
             group.addTask { await self.stopBell.wait() }
+            group.addTask { await self.watchRecovery() }
             await group.next()
             group.cancelAll()
         }
         if current.state != .finished { current.state = .stopped }
     }
 
-    private func runTries() async {
+    private func runTries(_ host: SourceHost) async {
         while !Task.isCancelled {
-            let before = counters.records.load(ordering: .relaxed)
+            let (before, began): (Int, ContinuousClock.Instant) = (meter.figures.records, .now)
             do throws(ConnectorError) {
                 current.state = .running
-                try await runOnce()
+                try await work(host)
+                // A source may also return because it was cancelled.
+                guard !Task.isCancelled else { return }
                 current.state = .finished
                 await note(nil)
                 return
             } catch {
                 if Task.isCancelled { return }
+                let isFinal: Bool = error.isFinal && !(error.isFenced && isPlaced)
+                meter.fail()
                 current.lastError = error.message
-                await note(error.isFinal || error.isMissing ? error : nil)
+                await note(isFinal || error.isMissing ? error : nil)
                 current.state = .waiting
-                if error.isFinal {
-                    // Only ``stop()`` ends this. The error stays visible until somebody acts.
+                if isFinal {
+                    // The error stays visible until somebody acts.
                     current.state = .stopped
                     return
                 }
             }
-            if counters.records.load(ordering: .relaxed) > before { backoff.reset() }
+            if meter.figures.records > before || .now - began > Self.steadyTime { backoff.reset() }
             do {
                 try await Task.sleep(for: backoff.next())
             } catch {
@@ -95,23 +125,17 @@ package actor Connector {
         }
     }
 
+    /// Takes back that the input is missing, once a later try reads it.
+    private func watchRecovery() async {
+        while !Task.isCancelled {
+            await meter.recovered.wait()
+            if current.state == .running, !Task.isCancelled { await note(nil) }
+        }
+    }
+
     private func note(_ error: ConnectorError?) async {
         guard failure != error else { return }
         failure = error
         await failed(error)
-    }
-
-    private func runOnce() async throws(ConnectorError) {
-        let counters = counters
-        let writer = try await ConnectorWriter(
-            log: log, topic: topic, partitionCount: partitionCount,
-            appended: { records, bytes in
-                counters.records.add(Int64(records), ordering: .relaxed)
-                counters.bytes.add(Int64(bytes), ordering: .relaxed)
-            },
-            noted: { note in
-                counters.notes.withLock { if $0.count < Self.notesMax, !$0.contains(note) { $0.append(note) } }
-            })
-        try await source.run(writer)
     }
 }

@@ -20,6 +20,12 @@ package struct ConnectorRegistry: Sendable {
         return descriptions.firstIndex { $0.name == name }
     }
 
+    package func kind(named connector: String) -> (any ConnectorKind)? { index(of: connector).map { kinds[$0] } }
+
+    package func description(of connector: String) -> ConnectorDescription? {
+        index(of: connector).map { descriptions[$0] }
+    }
+
     // MARK: Tables
 
     package func shortcomings(of connector: String) -> String? {

@@ -12,11 +12,11 @@ package protocol ConnectorSource: SplitSource {
 
 extension ConnectorSource {
     package func run(_ task: SourceTask) async throws(ConnectorError) {
-        try await run(ConnectorWriter(task, task.tables[0]))
+        try await run(ConnectorWriter(task, task.tables[0], isWhole: task.count == 1))
     }
 
     package func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
-        try await ConnectorWriter(task, table).forget()
+        try await ConnectorWriter(task, table, isWhole: true).forget()
         try await task.removePositions()
     }
 }
@@ -30,6 +30,8 @@ package struct ConnectorError: Error, Sendable, Equatable, CustomStringConvertib
     package var isMissing: Bool
     /// The rows that a sink's target will not take as they are. nil for any other failure.
     package var refusal: SinkRefusal?
+    /// Whether another writer has taken the place of the task's.
+    var isFenced: Bool = false
 
     package init(_ message: String, isFinal: Bool = false, isMissing: Bool = false) {
         self.message = message
@@ -40,6 +42,7 @@ package struct ConnectorError: Error, Sendable, Equatable, CustomStringConvertib
     /// A fenced writer has a successor. Fencing it in turn would start a duel.
     init(_ error: LogError) {
         self.init(error.description, isFinal: error.code == .fenced)
+        isFenced = error.code == .fenced
     }
 
     package var description: String { message }
@@ -61,6 +64,14 @@ package actor ConnectorWriter {
     package private(set) var identity: [UInt8]?
     private let appended: @Sendable (_ records: Int, _ bytes: Int) -> Void
     private let noted: @Sendable (String) -> Void
+    private let reported: @Sendable (SourceLag) -> Void
+    /// The task, if it keeps its own copy of the position (``DividedSource``).
+    private let task: SourceTask?
+
+    /// The partitions that this task writes.
+    package nonisolated var share: TaskShare { task.map { TaskShare(index: $0.index, count: $0.count) } ?? .whole }
+
+    var whole: WholePosition? { position.map { WholePosition($0, identity: identity) } }
 
     /// The topic that keeps a connector's positions.
     package static func positionTopic(_ topic: String) -> String { "_dataprism.position." + topic }
@@ -68,12 +79,13 @@ package actor ConnectorWriter {
     /// Fences older writers and reads the last position.
     package init(
         log: any EventLog, topic: String, partitionCount: Int, appended: @escaping @Sendable (Int, Int) -> Void,
-        noted: @escaping @Sendable (String) -> Void = { _ in }
+        noted: @escaping @Sendable (String) -> Void = { _ in },
+        reported: @escaping @Sendable (SourceLag) -> Void = { _ in }
     ) async throws(ConnectorError) {
         self.topic = topic
         self.partitionCount = partitionCount
         self.appended = appended
-        self.noted = noted
+        (self.noted, self.reported, task) = (noted, reported, nil)
         positions = TopicPartition(log.ownTopic(Self.positionTopic(topic)), 0)
         do throws(LogError) {
             try await log.createTopic(positions.topic, TopicConfiguration(partitions: 1))
@@ -85,11 +97,13 @@ package actor ConnectorWriter {
         }
     }
 
-    /// The same position, with the writer of a task.
-    package init(_ task: SourceTask, _ table: FedTable) async throws(ConnectorError) {
+    /// With the writer of a task. It has the source's position if it `isWhole`, and else the task's copy.
+    init(_ task: SourceTask, _ table: FedTable, isWhole: Bool) async throws(ConnectorError) {
         let (log, meter): (any EventLog, SourceMeter) = (task.host.log, task.host.meter)
         (topic, partitionCount, writer) = (table.schema.topic, table.partitionCount, task.writer)
-        appended = { meter.count(records: $0, bytes: $1) }
+        appended = { meter.count([table.schema.topic: SourceMeter.Count(records: $0, bytes: $1)]) }
+        reported = { meter.report($0) }
+        self.task = isWhole ? nil : task
         noted = { meter.note($0) }
         positions = TopicPartition(log.ownTopic(Self.positionTopic(topic)), 0)
         do throws(LogError) {
@@ -99,10 +113,13 @@ package actor ConnectorWriter {
         } catch {
             throw ConnectorError(error)
         }
+        if !isWhole, let copy: WholePosition = WholePosition(ofTask: task.index, in: try await task.positions()) {
+            (position, identity) = (copy.bytes, copy.identity)
+        }
     }
 
     /// Leaves no position.
-    package func forget() async throws(ConnectorError) {
+    func forget() async throws(ConnectorError) {
         var state: RecordSet = RecordSet()
         state.append(value: nil)
         do throws(LogError) {
@@ -115,6 +132,8 @@ package actor ConnectorWriter {
 
     /// Adds a note about the source for the user.
     package nonisolated func note(_ text: String) { noted(text) }
+
+    package nonisolated func report(_ lag: SourceLag) { reported(lag) }
 
     /// Appends a table's records together with the position that covers them, all or none. If the table has a key, that
     /// decides each record's partition. Otherwise all go to the first one.
@@ -131,6 +150,15 @@ package actor ConnectorWriter {
         _ records: [(partition: Int, records: RecordSet)], marks: [(partition: Int, records: RecordSet)] = [],
         position: [UInt8], identity: [UInt8]? = nil
     ) async throws(ConnectorError) {
+        if let task {
+            var batch: TaskBatch = TaskBatch()
+            for (partition, set) in records { batch.add(placed: set, to: topic, partition: partition) }
+            for (partition, set) in marks { batch.add(marks: set, to: topic, partition: partition) }
+            WholePosition(position, identity: identity).set(ofTask: task.index, in: &batch)
+            try await task.append(batch)
+            (self.position, self.identity) = (position, identity)
+            return
+        }
         var appends: [PartitionAppend] = []
         var count = 0
         var bytes = 0

@@ -33,6 +33,8 @@ package struct ConnectorStatus: Sendable, Hashable, Codable {
     package var behind: SourceLag?
     /// For a source with several tasks: the status of each, in order. The other fields then sum them up.
     package var tasks: [ConnectorStatus]?
+    /// For one of these: its number, from 0.
+    package var task: Int?
 
     /// It does not go on: ``lastError`` says why.
     package var isFailing: Bool { (state == .waiting || state == .stopped) && lastError != nil }
@@ -43,5 +45,34 @@ package struct ConnectorStatus: Sendable, Hashable, Codable {
         records = 0
         bytes = 0
         restarts = 0
+    }
+}
+
+extension ConnectorStatus {
+    /// Sums up the tasks of one source. It has the state of the task that needs attention most. nil for no tasks.
+    package init?(tasks: [ConnectorStatus]) {
+        let order: [State] = [.stopped, .waiting, .starting, .running, .paused, .finished, .passive]
+        let tasks: [ConnectorStatus] = tasks.sorted { $0.task ?? 0 < $1.task ?? 0 }
+        guard let worst: ConnectorStatus = order.lazy.compactMap({ state in tasks.first { $0.state == state } }).first
+        else { return nil }
+        self = worst
+        guard worst.task != nil else { return }
+        func sum(_ values: [Int64]) -> Int64? { values.isEmpty ? nil : values.reduce(0, +) }
+        (task, self.tasks) = (nil, tasks)
+        (records, bytes, restarts) = tasks.reduce((0, 0, 0)) {
+            (all: (Int64, Int64, Int64), one: ConnectorStatus) in
+            (all.0 + one.records, all.1 + one.bytes, all.2 + one.restarts)
+        }
+        let nodes: [String] = Set(tasks.compactMap(\.node)).sorted()
+        node = nodes.isEmpty ? nil : nodes.joined(separator: ", ")
+        lastError = worst.lastError ?? tasks.lazy.compactMap(\.lastError).first
+        var seen: Set<String> = []
+        let notes: [String] = tasks.flatMap { $0.notes ?? [] }.filter { seen.insert($0).inserted }
+        self.notes = notes.isEmpty ? nil : notes
+        let lags: [SourceLag] = tasks.compactMap(\.behind)
+        guard !lags.isEmpty else { return }
+        behind = SourceLag(
+            records: sum(lags.compactMap(\.records)), microseconds: lags.compactMap(\.microseconds).max(),
+            heldBytes: sum(lags.compactMap(\.heldBytes)))
     }
 }

@@ -21,8 +21,14 @@ struct FileConnector: TopicOpener {
             ConnectorOption("follow", .boolean, "Whether to keep reading as files grow.", standard: "false"),
             // Tables with the first reading rules have this option, too.
             ConnectorOption("header", .boolean, "CSV: whether the first line holds column names."),
+            .tasks(),
         ],
-        storages: [.stored, .virtual])
+        storages: [.stored, .virtual], notice: notice)
+
+    @Sendable private static func notice(_ table: TableSchema) -> String? {
+        guard !table.primaryKey.isEmpty, table.options["tasks"] ?? "1" != "1" else { return nil }
+        return "\"\(table.name)\" has a primary key, so one task reads its files in order, and the last one wins"
+    }
 
     let description = ConnectorDescription(
         name: "file", source: Self.tables,
@@ -35,7 +41,40 @@ struct FileConnector: TopicOpener {
             ]))
 
     func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource {
-        FileSource(TableFiles(table, format: context.format, in: folders), try FileOptions(table), thread)
+        FileSource(TableFiles(table, format: context.format, in: folders), try FileOptions(table))
+    }
+
+    /// In a table with a key the last file wins, so one task reads them in order.
+    func spreadsTasks(of table: TableSchema) -> Bool { table.primaryKey.isEmpty && table.rules >= ReadingRules.origins }
+
+    func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
+        var findings: Findings = Findings()
+        guard let table: TableSchema = probe.table, let pattern: String = probe.options.text("path") else {
+            return findings
+        }
+        let paths: [String] = try folders.files(matching: pattern)
+        guard let path: String = paths.first else {
+            findings.missing = ["no file matches \"\(pattern)\""]
+            return findings
+        }
+        findings.notes = [paths.count == 1 ? "one file matches" : "\(paths.count) files match; the first is \(path)"]
+        let files: TableFiles = TableFiles(table, format: probe.format, in: folders)
+        guard table.columns.isEmpty else {
+            guard let layout: InputLayout = try files.layout(of: path, isFollowed: false) else { return findings }
+            findings.records = try FileCursor(path: path, of: files, layout, isFollowed: false, isHashing: false)
+                .read(bytesMax: 2 << 20, recordsMax: Int64(probe.samplesMax), collecting: true)
+            return findings
+        }
+        guard probe.format is any DescribedFormat || table.options["format"] != nil else {
+            // This tries the columns on the file.
+            let options: [String: String] = table.options.merging(["format": table.formatName]) { $1 }
+            findings.columns = try FileLook.describe(path, in: folders, options: options).map {
+                FoundColumns($0.schema.columns)
+            }
+            return findings
+        }
+        findings.beginning = try FileLook.beginning(of: path, in: folders, files.reading).text
+        return findings
     }
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {

@@ -29,6 +29,19 @@ struct FilePosition: Codable, Sendable, Equatable {
         self.partition = partition
     }
 
+    /// Of several tasks, the one that follows a text is chosen by its first record, which no rotation changes. These
+    /// are the texts of one task.
+    static func followed(_ positions: [FilePosition], by share: TaskShare, partitionCount: Int) -> [FilePosition] {
+        positions.compactMap { position in
+            guard let first: UInt64 = position.first else { return nil }
+            var own: FilePosition = position
+            own.partition = partition(ofFirst: first, among: partitionCount)
+            return share.has(own.partition) ? own : nil
+        }
+    }
+
+    static func partition(ofFirst hash: UInt64, among count: Int) -> Int { Origin(id: hash).partition(among: count) }
+
     /// Tables with the first reading rules keep the lines `partition bytes records hash path`, which older builds can
     /// read.
     static func encode(_ positions: [FilePosition], rules: Int) throws(ConnectorError) -> [UInt8] {

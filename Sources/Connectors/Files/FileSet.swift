@@ -26,6 +26,9 @@ package final class FileSet {
     private var notes: [String] = []
     private var marks: OriginMarks
     private var isAnnounced: Bool = false
+    private let share: TaskShare
+    /// Followed files of other tasks, by path: how each was when that was found, and when that was.
+    private var foreign: [String: (file: Found, since: ContinuousClock.Instant)] = [:]
 
     /// How many bytes and records of one file are read at once.
     private static let bytesPerRead = 2 << 20
@@ -39,13 +42,27 @@ package final class FileSet {
     private static let renamedTime = Duration.seconds(60)
 
     package init(
-        _ files: TableFiles, _ options: FileOptions, partitionCount: Int, recorded: [UInt8]?
+        _ files: TableFiles, _ options: FileOptions, partitionCount: Int, recorded: [UInt8]?,
+        share: TaskShare = .whole
     ) throws(ConnectorError) {
         self.files = files
         self.options = options
         self.partitionCount = partitionCount
         marks = OriginMarks(files.schema)
         positions = try FilePosition.decode(recorded)
+        self.share = share
+        guard share.count > 1 else { return }
+        if options.isFollowed {
+            positions = FilePosition.followed(positions, by: share, partitionCount: partitionCount)
+        } else {
+            finished = Set(positions.indices.filter { !share.has(positions[$0].partition) })
+        }
+    }
+
+    /// The position before the first record, with the files that are there now.
+    func listed() throws(ConnectorError) -> [UInt8] {
+        try findFiles()
+        return try FilePosition.encode(positions, rules: files.schema.rules)
     }
 
     /// The result of reading all files once.
@@ -90,8 +107,10 @@ package final class FileSet {
     /// Of files that are read once, all are known. Followed ones are not announced, because more may come at any time.
     private func announce() {
         guard !options.isFollowed, !exchange(&isAnnounced, with: true) else { return }
-        for place in positions.indices { marks.begin(origin(place), in: positions[place].partition) }
-        for unused in Set(0..<partitionCount).subtracting(positions.map(\.partition)) {
+        for place in positions.indices where share.has(positions[place].partition) {
+            marks.begin(origin(place), in: positions[place].partition)
+        }
+        for unused in Set(0..<partitionCount).subtracting(positions.map(\.partition)) where share.has(unused) {
             marks.end(.unnamed, in: unused)
         }
     }
@@ -124,18 +143,21 @@ package final class FileSet {
 
     // MARK: finding files
 
-    private struct Found {
+    private struct Found: Equatable {
         var path: String
         var device: UInt64
         var inode: UInt64
         var size: Int64
+        /// When it was last written to, in nanoseconds.
+        var time: Int
     }
 
     private static func look(at path: String) -> Found? {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }
         return Found(
-            path: path, device: UInt64(status.st_dev), inode: UInt64(status.st_ino), size: Int64(status.st_size))
+            path: path, device: UInt64(status.st_dev), inode: UInt64(status.st_ino), size: Int64(status.st_size),
+            time: status.st_mtim.tv_sec &* 1_000_000_000 &+ status.st_mtim.tv_nsec)
     }
 
     private func findFiles() throws(ConnectorError) {
@@ -152,7 +174,8 @@ package final class FileSet {
             throw ConnectorError("no file matches \"\(options.path)\"", isMissing: true)
         }
         try followKnown(found)
-        for file in found where !isKnown(file) {
+        if foreign.count > found.count { foreign = foreign.filter { known in found.contains { $0.path == known.key } } }
+        for file in found where !isKnown(file) && !isForeign(file) {
             guard !file.path.utf8.contains(0x0A) else {
                 throw ConnectorError("a file's name has a line end: \"\(file.path)\"", isFinal: true)
             }
@@ -163,6 +186,11 @@ package final class FileSet {
 
     private func isKnown(_ file: Found) -> Bool {
         positions.contains { !$0.isPast && $0.inode == file.inode && $0.device == file.device }
+    }
+
+    /// A file that changes may have become another text. That is looked at once a second.
+    private func isForeign(_ file: Found) -> Bool {
+        foreign[file.path].map { $0.file == file || .now - $0.since < .seconds(1) } ?? false
     }
 
     /// Notices what has happened to the known files.
@@ -208,6 +236,8 @@ package final class FileSet {
     private func beginAnew(_ place: Int) {
         let position = positions[place]
         forget(place)
+        // The new text may be another task's. It is found like a new file.
+        guard share.count == 1 else { return }
         var anew = FilePosition(path: position.path, partition: position.partition)
         (anew.device, anew.inode) = (position.device, position.inode)
         positions.append(anew)
@@ -253,6 +283,10 @@ package final class FileSet {
         }
         guard let layout = try layout(of: file.path), let first = try first(of: file.path, layout) else { return }
         (position.layout, position.first) = (layout, first)
+        if share.count > 1 {
+            position.partition = FilePosition.partition(ofFirst: first, among: partitionCount)
+            guard share.has(position.partition) else { return foreign[file.path] = (file, .now) }
+        }
         var isDoubtful = false
         for (place, other) in positions.enumerated()
         where other.first == first && other.mark.records > 0 && Self.isRelated(other.path, file.path) {
@@ -391,6 +425,10 @@ package final class FileSet {
         let cursor = try FileCursor(
             path: position.path, of: files, layout, isFollowed: options.isFollowed, isHashing: true)
         try Self.pass(cursor, to: position.mark.records)
+        if share.count > 1, options.isFollowed, try first(of: position.path, layout) != position.first {
+            forget(place)
+            return nil
+        }
         let isShorter = cursor.mark.records < position.mark.records
         if isShorter || position.mark.records > 0 && cursor.mark.hash != position.mark.hash {
             if options.isFollowed {

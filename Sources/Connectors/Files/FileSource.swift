@@ -3,10 +3,9 @@ internal import Dataflow
 internal import Log
 
 /// Appends the records of files to a stored topic, either once or also new data and new files (``FileSet``).
-struct FileSource: ConnectorSource {
+struct FileSource: DividedSource {
     private let options: FileOptions
     private let files: TableFiles
-    private let thread: FileThread
 
     /// How many bytes one batch in the log has.
     private static let bytesPerPiece = 2 << 20
@@ -16,8 +15,25 @@ struct FileSource: ConnectorSource {
     /// How often followed files are checked.
     private static let poll: Duration = .milliseconds(100)
 
-    init(_ files: TableFiles, _ options: FileOptions, _ thread: FileThread) {
-        (self.files, self.options, self.thread) = (files, options, thread)
+    init(_ files: TableFiles, _ options: FileOptions) { (self.files, self.options) = (files, options) }
+
+    /// Files that are read once are listed once, for all tasks.
+    func start(from position: WholePosition?, partitionCount: Int) throws(ConnectorError) -> WholePosition? {
+        guard position == nil, !options.isFollowed else { return nil }
+        return WholePosition(try FileSet(files, options, partitionCount: partitionCount, recorded: nil).listed())
+    }
+
+    func joined(_ positions: [WholePosition?], partitionCount: Int) throws(ConnectorError) -> WholePosition {
+        var all: [FilePosition] = options.isFollowed ? [] : try FilePosition.decode(positions[0]?.bytes)
+        for (index, position) in positions.enumerated() {
+            let share: TaskShare = TaskShare(index: index, count: positions.count)
+            let known: [FilePosition] = try FilePosition.decode(position?.bytes)
+            if options.isFollowed { all += FilePosition.followed(known, by: share, partitionCount: partitionCount) }
+            for (place, file) in zip(all.indices, known) where !options.isFollowed && share.has(file.partition) {
+                all[place] = file
+            }
+        }
+        return WholePosition(try FilePosition.encode(all, rules: files.schema.rules))
     }
 
     /// Records on their way to the log, in batches of about this size.
@@ -43,11 +59,13 @@ struct FileSource: ConnectorSource {
     }
 
     func run(_ writer: ConnectorWriter) async throws(ConnectorError) {
-        let (schema, topic) = (files.schema, files.schema.topic)
+        let schema: TableSchema = files.schema
         let placement = schema.primaryKey.isEmpty ? nil : KeyPlacement(schema, partitionCount: writer.partitionCount)
         // A failed try may have left open files at any position, so they are opened again.
-        try await thread.openSet(
-            files, options, partitionCount: writer.partitionCount, recorded: await writer.position)
+        let set: FileSet = try FileSet(
+            files, options, partitionCount: writer.partitionCount, recorded: await writer.position, share: writer.share)
+        // When it was last at the end of all files.
+        var caughtUp: ContinuousClock.Instant = .now
         // The first append is small, so that the first rows appear soon.
         var rounds = 1
         // A start that finds nothing new appends nothing.
@@ -58,7 +76,7 @@ struct FileSource: ConnectorSource {
             var count = 0
             var marks: [(partition: Int, records: RecordSet)] = []
             for _ in 0..<rounds {
-                let step = try await thread.nextOfSet(topic)
+                let step = try set.next()
                 for note in step.notes { writer.note(note) }
                 marks += step.marks
                 guard !step.records.isEmpty else { break }
@@ -78,11 +96,13 @@ struct FileSource: ConnectorSource {
             if !list.isEmpty {
                 try await writer.append(list, marks: marks, position: last.position)
                 appended = last.position
+                writer.report(SourceLag(microseconds: Int64((.now - caughtUp) / .microseconds(1))))
                 rounds = min(2 * rounds, max(1, Self.piecesPerAppend / last.records.count))
                 continue
             }
             if let appended, !marks.isEmpty { try await writer.append([], marks: marks, position: appended) }
-            rounds = 1
+            (rounds, caughtUp) = (1, .now)
+            writer.report(SourceLag(records: 0, microseconds: 0))
             guard options.isFollowed else { break }
             do {
                 try await Task.sleep(for: Self.poll)
@@ -90,6 +110,5 @@ struct FileSource: ConnectorSource {
                 break
             }
         }
-        await thread.closeSet(topic)
     }
 }

@@ -3,13 +3,11 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// The thread that reads files. It also holds the open virtual topics.
+/// The thread that reads the files of virtual topics, and holds those that are open.
 package actor FileThread {
     private nonisolated let executor: WorkerExecutor
     private let folders: FileFolders
     private var topics: [String: FileIndex] = [:]
-    /// The connectors' files, by topic.
-    private var sets: [String: FileSet] = [:]
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
@@ -66,21 +64,4 @@ package actor FileThread {
         guard let topic = topics[name] else { throw ConnectorError("\(name)/\(partition) is not open", isFinal: true) }
         return try topic.read(FileIndex.Reader(lane: lane, partition: partition), from: offset, bytesMax: bytesMax)
     }
-
-    // MARK: connectors
-
-    /// Opens a connector's files at their recorded position.
-    func openSet(
-        _ files: TableFiles, _ options: FileOptions, partitionCount: Int, recorded: [UInt8]?
-    ) throws(ConnectorError) {
-        sets[files.schema.topic] = try FileSet(
-            files, options, partitionCount: partitionCount, recorded: recorded)
-    }
-
-    func nextOfSet(_ topic: String) throws(ConnectorError) -> FileSet.Step {
-        guard let set = sets[topic] else { preconditionFailure("the files of \(topic) are not open") }
-        return try set.next()
-    }
-
-    func closeSet(_ topic: String) { sets[topic] = nil }
 }

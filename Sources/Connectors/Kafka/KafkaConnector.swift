@@ -5,7 +5,7 @@ internal import Reading
 
 /// Copies records from a Kafka topic or reads them in place, and writes changes to one.
 struct KafkaConnector: ConnectorKind {
-    private let secrets: Secrets
+    let secrets: Secrets
 
     init(secrets: Secrets) { self.secrets = secrets }
 
@@ -24,6 +24,7 @@ struct KafkaConnector: ConnectorKind {
                 "on_gap", .oneOf(["stop", "continue"]),
                 "What to do if records were deleted before they were read. `continue` reports the gap as a dead letter.",
                 standard: "stop"),
+            .tasks(),
         ] + KafkaPart.allCases.map(\.option) + KafkaAccess.properties,
         storages: [.stored, .virtual], columnOptions: KafkaPart.allCases.map(\.name), rules: ReadingRules.messages,
         complete: complete, check: check)
@@ -41,7 +42,8 @@ struct KafkaConnector: ConnectorKind {
                     "`exactly_once` needs readers of committed records. It creates the topic `_dataprism.sinks`.",
                     standard: "exactly_once"),
                 .interval("100 milliseconds"), .onError,
-            ] + KafkaAccess.writing + KafkaAccess.properties))
+            ] + KafkaAccess.writing + KafkaAccess.properties),
+        connection: [KafkaAccess.brokers] + KafkaAccess.properties)
 
     @Sendable private static func complete(_ options: inout [String: String], _ table: String) throws(OptionProblem) {
         if let start = options["start"], start != "earliest", start != "latest", OptionType.time(start) == nil {

@@ -46,6 +46,13 @@ package struct KafkaPosition: Equatable, Sendable {
         }
     }
 
+    /// The same for some partitions, all of which it has.
+    mutating func move(to cursors: [KafkaCursor]) {
+        var read: [KafkaPlace] = places
+        for cursor in cursors { read[cursor.partition] = cursor.place }
+        move(to: read)
+    }
+
     /// Says what was lost, with the partition. A topic that was made anew is told once.
     package func gaps(_ losses: [Int: KafkaLoss]) -> [(partition: Int, text: String)] {
         if losses.values.contains(.madeAnew) {

@@ -4,7 +4,7 @@ internal import Log
 internal import Reading
 
 /// Copies the records of a Kafka topic to the table's topic, each batch with its ``KafkaPosition``.
-struct KafkaSource: ConnectorSource {
+struct KafkaSource: DividedSource {
     private let schema: TableSchema
     private let format: any RecordFormat
     private let access: KafkaAccess
@@ -29,6 +29,21 @@ struct KafkaSource: ConnectorSource {
         continuesAfterGaps = options.text("on_gap") == "continue"
     }
 
+    /// Each partition is where its own task has it.
+    func joined(_ positions: [WholePosition?], partitionCount: Int) throws(ConnectorError) -> WholePosition {
+        let all: [KafkaPosition] = try positions.map { position throws(ConnectorError) in
+            try KafkaPosition(position?.bytes, identity: position?.identity)
+        }
+        var joined: KafkaPosition = all.max { $0.places.count < $1.places.count } ?? KafkaPosition(places: [])
+        for (index, position) in all.enumerated() {
+            let share: TaskShare = TaskShare(index: index, count: all.count)
+            for (partition, place) in position.places.enumerated() where share.has(partition % partitionCount) {
+                joined.places[partition] = place
+            }
+        }
+        return WholePosition(joined.bytes, identity: joined.identity)
+    }
+
     func run(_ writer: ConnectorWriter) async throws(ConnectorError) {
         let consumer: KafkaConsumer
         // Its questions do not wait behind those for records.
@@ -37,7 +52,8 @@ struct KafkaSource: ConnectorSource {
             let settings = try access.settings()
             asker = try KafkaConsumer.asker(settings)
             let partitions = try await asker.partitionCounts(of: schema.topic)[schema.topic] ?? 1
-            consumer = try KafkaConsumer(settings, aheadBytes: Self.share(of: Self.aheadBytes, among: partitions))
+            consumer = try KafkaConsumer(
+                settings, aheadBytes: Self.share(of: Self.aheadBytes, among: partitions / writer.share.count))
         } catch {
             throw ConnectorError(kafka: error)
         }
@@ -71,23 +87,28 @@ struct KafkaSource: ConnectorSource {
         var looked: ContinuousClock.Instant?
         var marks: OriginMarks = OriginMarks(schema)
         // For each partition, since when it has had no record. nil once the log says that it is idle.
-        var silentSince: [ContinuousClock.Instant?] = []
+        var silentSince: [Int: ContinuousClock.Instant] = [:]
+        // How many of the topic's partitions were looked at. Some may be other tasks'.
+        var seen: Int = 0
+        var gauge: KafkaLag = KafkaLag()
         let idleTimeout: Duration? = marks.announces ? .microseconds(schema.idleTimeout) : nil
         while !Task.isCancelled {
             var batches: [(partition: Int, records: RecordSet)] = []
             var isDue = false
             if looked.map({ ContinuousClock.now - $0 > Self.partitionsInterval }) ?? true {
                 let known: Int = cursors.count
-                for gap in try await open(&cursors, &position, consumer, asker) {
+                for gap in try await open(&cursors, &seen, &position, consumer, asker, writer) {
                     writer.note(gap.text)
                     batches.append((gap.partition % writer.partitionCount, KafkaMessages.refusal(gap.text)))
                 }
-                for new in known..<cursors.count { marks.begin(Self.origin(new), in: new % writer.partitionCount) }
                 looked = ContinuousClock.now
-                silentSince += repeatElement(looked, count: cursors.count - known)
+                for new in cursors[known...].map(\.partition) {
+                    marks.begin(Self.origin(new), in: new % writer.partitionCount)
+                    silentSince[new] = looked
+                }
                 // Where a table begins is settled before its first record comes. And the end of a transaction is no
                 // record: once it is deleted, it must not look like one that was missed.
-                position.move(to: cursors.map(\.place))
+                position.move(to: cursors)
                 isDue = position != written || !batches.isEmpty
             }
             if !isDue {
@@ -95,8 +116,9 @@ struct KafkaSource: ConnectorSource {
                 for (cursor, records) in zip(cursors, try await next(cursors, withHeaders: messages.hasHeaders))
                 where records.records.count > 0 {
                     silentSince[cursor.partition] = .now
+                    gauge.note(records, of: cursor.partition)
                     if let broker = cursor.broker { senders.insert(broker) }
-                    let records = messages.records(records, partition: cursor.partition, isOnly: cursors.count == 1)
+                    let records = messages.records(records, partition: cursor.partition, isOnly: seen == 1)
                     if let placement {
                         let placed = placement.place(records, from: count)
                         count += records.count
@@ -109,6 +131,7 @@ struct KafkaSource: ConnectorSource {
                 }
                 try await check(position.id, knownTo: senders, asker)
             }
+            if let lag: SourceLag = await gauge.look(at: cursors, asker) { writer.report(lag) }
             var hasIdle: Bool = false
             // A partition that cannot be reached is not idle: it may have records of any age.
             for cursor in cursors where idleTimeout != nil && cursor.isCaughtUp {
@@ -119,7 +142,7 @@ struct KafkaSource: ConnectorSource {
                 (silentSince[cursor.partition], hasIdle) = (nil, true)
             }
             guard isDue || hasIdle || !batches.isEmpty else { continue }
-            position.move(to: cursors.map(\.place))
+            position.move(to: cursors)
             try await writer.append(
                 batches, marks: hasIdle || !batches.isEmpty ? marks.takeRest() : [], position: position.bytes,
                 identity: position.identity)
@@ -142,23 +165,26 @@ struct KafkaSource: ConnectorSource {
 
     /// Begins to read partitions that are not read yet; what is missing there.
     private func open(
-        _ cursors: inout [KafkaCursor], _ position: inout KafkaPosition, _ consumer: KafkaConsumer,
-        _ asker: KafkaConsumer
+        _ cursors: inout [KafkaCursor], _ seen: inout Int, _ position: inout KafkaPosition, _ consumer: KafkaConsumer,
+        _ asker: KafkaConsumer, _ writer: ConnectorWriter
     ) async throws(ConnectorError) -> [(partition: Int, text: String)] {
         do throws(LogError) {
-            let places = cursors.isEmpty ? position.places : []
+            func isOwn(_ partition: Int) -> Bool { writer.share.has(partition % writer.partitionCount) }
+            let places = seen == 0 ? position.places : []
             let (state, losses) = try await asker.losses(of: schema.topic, id: position.id, at: places)
-            guard cursors.isEmpty || !state.isOther(than: position.id) else {
+            guard seen == 0 || !state.isOther(than: position.id) else {
                 throw LogError(.busy, "the topic \"\(schema.topic)\" seems to be another one than before")
             }
-            let gaps = position.gaps(losses)
+            let gaps = position.gaps(losses).filter {
+                isOwn($0.partition) || !continuesAfterGaps && losses[0] == .madeAnew
+            }
             guard continuesAfterGaps || gaps.isEmpty else {
                 throw LogError(
                     .offsetOutOfRange,
                     gaps.map(\.text).joined(separator: "; ")
                         + ". Create the source anew, with on_gap = 'continue' if it shall go on next time")
             }
-            let new = (cursors.count..<max(state.partitions.count, cursors.count)).map {
+            let new = (seen..<max(state.partitions.count, seen)).map {
                 TopicPartition(schema.topic, $0)
             }
             // What was added while the table was read is read from its beginning.
@@ -174,6 +200,8 @@ struct KafkaSource: ConnectorSource {
                     if case .truncated(let offset) = loss { place.next = max(place.next, offset) }
                     position.places[number] = place
                 }
+                seen += 1
+                guard isOwn(number) else { continue }
                 cursors.append(try await consumer.cursor(schema.topic, number, from: position.places[number].next))
             }
             return gaps

@@ -21,7 +21,6 @@ extension [CatalogOperation] {
             switch operation {
             case .move, .setSchema, .dropSchema, .comment, .addConstraint, .dropConstraint, .index: true
             case .connection: true
-            case .order(_, let orders): orders.resetAt != nil
             default: false
             }
         }

@@ -142,7 +142,7 @@ package struct ControlHistory: Sendable {
             line.why = move.reason
         case .place(let place):
             line.kind = "place"
-            line.what = place.tasks.map { "\(state.catalog.name(of: RelationID($0.task))) on \($0.node)" }.joined(
+            line.what = place.tasks.map { "\(state.name(ofTask: $0.task)) on \($0.node)" }.joined(
                 separator: ", ")
             line.why = place.reason
         case .rebalance(let rebalance):

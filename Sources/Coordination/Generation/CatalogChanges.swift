@@ -204,7 +204,8 @@ internal import Log
                 continue
             }
             guard let virtual = plan.origin.topic else {
-                let count = try await makeTopic(schema.topic, partitions: plan.partitions, &existing)
+                let count = try await makeTopic(
+                    schema.topic, partitions: plan.partitions ?? partitions(of: schema), &existing)
                 deploy.partitions[schema.topic] = count
                 start = try await earliest((0..<count).map { TopicPartition(schema.topic, $0) }, into: start)
                 continue
@@ -230,9 +231,14 @@ internal import Log
         deploy.start = start.token
     }
 
+    /// For a new topic: enough for each task to have its own.
+    private func partitions(of table: TableSchema) -> Int {
+        max(context.configuration.partitionsDefault, context.connectors.taskCount(of: table))
+    }
+
     /// The number of partitions of a topic that exists now.
     private func makeTopic(
-        _ name: String, partitions: Int?, _ existing: inout [String: Int]?
+        _ name: String, partitions count: Int, _ existing: inout [String: Int]?
     ) async throws(CoordinationError) -> Int {
         if existing == nil {
             let topics = try await context.once { () async throws(LogError) in try await context.log.topics() }
@@ -244,7 +250,6 @@ internal import Log
             throw CoordinationError(
                 .refused, "topic \"\(name)\" was deleted after it was read; choose another name with topic = '…'")
         }
-        let count = partitions ?? context.configuration.partitionsDefault
         try await context.once { () async throws(LogError) in
             try await context.log.createTopic(name, TopicConfiguration(partitions: count))
         }

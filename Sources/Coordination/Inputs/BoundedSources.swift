@@ -45,11 +45,11 @@ internal import Logging
                 guard let look = outside.lastLook(at: topic), look.isComplete else { return nil }
                 for (partition, count) in zip(topic.partitions, look.ends) { end[partition] = count }
             } else {
-                for table in topic.tables where context.connectors.hasTask(table.schema) {
-                    guard let connector = connectors.running[table.schema.id] else { continue }
+                for connector in connectors.connectors(of: topic.plan.name) {
                     if let failure = await connector.failure {
                         throw CoordinationError(
-                            .sourceFailed, "source \"\(table.schema.name)\" cannot be read: \(failure.message)")
+                            .sourceFailed,
+                            "source \"\(topic.tables.last?.schema.name ?? "")\" cannot be read: \(failure.message)")
                     }
                     guard await connector.status.state == .finished else { return nil }
                 }

@@ -4,22 +4,43 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// The connectors of tables that this node runs.
+/// The tasks of sources that this node runs.
 @NodeActor final class SourceTasks {
     let context: NodeContext
     private let control: ControlLog
     private let seat: NodeSeat
     private let generation: CurrentGeneration
     private let served: Served
-    /// By the table that each feeds.
-    private(set) var running: [RelationID: Connector] = [:]
-    /// Why a connector of this node cannot start, by table.
-    private(set) var failures: [RelationID: String] = [:]
+    private var tasks: [Key: Placed] = [:]
+    /// The tasks that have begun and not ended, by source. New ones wait for those that were told to stop.
+    private var active: [String: [Connector]] = [:]
+    /// Sources whose tables were all dropped, and that have still to clean up. The driver runs them.
+    private var left: Set<String> = []
+    /// The topics with the positions of all sources that were there since the last look for such ones.
+    private var recent: Set<String> = []
     /// Tables whose connectors on this node have nothing more to read, with the reason.
     private(set) var idle: [RelationID: String] = [:]
     var holds: Holds
     /// Rings when other connectors must run.
     private nonisolated let bell = Doorbell()
+
+    private struct Key: Hashable {
+        let source: String
+        let index: Int
+    }
+
+    /// A task that the control log has given to this node.
+    private struct Placed {
+        let group: SourceGroup
+        /// nil while it is paused or held.
+        var connector: Connector?
+        /// Why it must not run.
+        var hold: String?
+        var hasBegun: Bool = false
+        var failure: String?
+        /// The connector that ran before the pause.
+        var former: Connector?
+    }
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
@@ -32,57 +53,84 @@ internal import Logging
         self.served = served
         served.relationsChanged.listen(self) { connectors, _ in connectors.update() }
         seat.events.listen(self) { connectors, event in
-            if event == .adopted || event == .read { connectors.update() }
+            if event == .adopted || event == .read || event == .ended { connectors.update() }
+        }
+        control.accepted.listen(self) { connectors, accepted in
+            if case .change = accepted.record { connectors.noteChange() }
         }
     }
 
     var state: ControlState { control.state }
 
-    /// Starts the connectors of active tables, and stops those of dropped tables.
-    func update() {
-        var wanted: [RelationID: (table: ControlState.Topic.Table, topic: ControlState.Topic)] = [:]
-        for topic in state.orderedTopics {
-            for table in topic.tables
-            where context.connectors.hasTask(table.schema) && served.serving?.activeSince[table.schema.id] != nil
-                && seat.runsTask(of: table.schema.id)
-            {
-                wanted[table.schema.id] = (table, topic)
-            }
-        }
-        failures = failures.filter { wanted[$0.key] != nil }
-        for name in running.keys.sorted() where wanted[name] == nil {
-            running.removeValue(forKey: name)?.stop()
-            idle[name] = nil
-        }
-        for name in wanted.keys.sorted() where running[name] == nil {
-            guard let (table, topic) = wanted[name] else { continue }
-            if let reason = state.catalog[name].flatMap({ holds.reasons[$0.sequence] }) {
-                failures[name] = reason
-                continue
-            }
-            do throws(OptionError) {
-                running[name] = Connector(
-                    name: table.schema.connector, log: context.log, topic: topic.plan.name,
-                    partitionCount: topic.partitionCount,
-                    source: try context.connectors.source(table.schema, created: topic.createdTime),
-                    failed: { [weak self] error in await self?.noteFailure(of: name, error) })
-                failures[name] = nil
-            } catch {
-                failures[name] = "\(error)"
-                context.logger.error(
-                    "the connector cannot start",
-                    metadata: ["table": "\(state.catalog.name(of: name))", "error": "\(error)"])
-            }
-        }
+    /// Whether the catalog has changed since the last update. While the log is folded, it does so many times.
+    private var isOutdated: Bool = false
+
+    private func noteChange() {
+        isOutdated = true
         bell.ring()
     }
 
-    private func noteFailure(of table: RelationID, _ error: ConnectorError?) {
-        idle[table] = error?.message
+    /// Starts the tasks that this node is to run, and stops all others.
+    func update() {
+        isOutdated = false
+        var wanted: [Key: Placed] = [:]
+        let own: Set<String>? = seat.ownTasks
+        for group in state.sourceGroups {
+            left.remove(group.id)
+            if generation.leads { recent.insert(PositionLog.topic(of: group.id, in: context.log)) }
+            guard state.tables(of: group).contains(where: { served.serving?.activeSince[$0.id] != nil }) else {
+                continue
+            }
+            let hold: String? = group.tables.lazy.compactMap { [state, holds] in
+                state.catalog[$0].flatMap { holds.reasons[$0.sequence] }
+            }.first
+            for index in 0..<group.taskCount where own?.contains(group.name(ofTask: index)) != false {
+                wanted[Key(source: group.id, index: index)] = Placed(group: group, hold: hold)
+            }
+        }
+        if !generation.leads { left = [] }
+        for id in left {
+            wanted[Key(source: id, index: 0)] = Placed(group: SourceGroup(id: id, members: [], taskCount: 1))
+        }
+        for (key, old) in tasks {
+            guard wanted[key]?.group != old.group || wanted[key]?.hold != old.hold else {
+                wanted[key] = old
+                continue
+            }
+            old.connector?.stop()
+            if wanted[key]?.group.isPaused == true { wanted[key]?.former = old.connector ?? old.former }
+        }
+        for (key, task) in wanted where task.connector == nil && task.hold == nil && !task.group.isPaused {
+            wanted[key]?.connector = connector(key, of: task.group)
+        }
+        tasks = wanted
+        noteFailures()
+        bell.ring()
+    }
+
+    private func connector(_ key: Key, of group: SourceGroup) -> Connector {
+        Connector(
+            name: group.members.first?.schema.connector ?? "", log: context.log,
+            SourceStart(group, task: key.index, version: state.catalogVersion, context.connectors),
+            isPlaced: context.cluster != nil,
+            failed: { [weak self] error in await self?.note(error, of: key, group) })
+    }
+
+    private func note(_ error: ConnectorError?, of key: Key, _ group: SourceGroup) {
+        guard tasks[key]?.group == group else { return }
+        tasks[key]?.failure = error?.message
+        noteFailures()
         guard let error else { return }
+        let names: String = state.catalog.names(of: group.tables).joined(separator: ", ")
         context.logger.error(
-            "a source has nothing to read",
-            metadata: ["table": "\(state.catalog.name(of: table))", "error": "\(error.message)"])
+            "a source has nothing to read", metadata: ["table": "\(names)", "error": "\(error.message)"])
+    }
+
+    private func noteFailures() {
+        idle = [:]
+        for task in tasks.values where task.failure != nil {
+            for table in state.tables(of: task.group) { idle[table.id] = task.failure }
+        }
     }
 
     /// The names of the tables under a relation that get no more records. They make the relation stale.
@@ -93,20 +141,108 @@ internal import Logging
         return state.catalog.names(of: Set(stopped + state.tables(under: name).map(\.id).filter { idle[$0] != nil }))
     }
 
+    /// This node's tasks that append to a topic.
+    func connectors(of topic: String) -> [Connector] {
+        tasks.values.filter { $0.group.members.contains { $0.schema.topic == topic } }.compactMap(\.connector)
+    }
+
+    /// The status of this node's tasks, by table. Tasks have their numbers if their source has several.
+    func status() async -> [RelationID: [ConnectorStatus]] {
+        var found: [RelationID: [ConnectorStatus]] = [:]
+        for (key, task) in tasks {
+            for table in state.tables(of: task.group) {
+                var status: ConnectorStatus =
+                    await (task.connector ?? task.former)?.status(of: table.topic)
+                    ?? ConnectorStatus(connector: table.connector, state: .starting)
+                if let hold: String = task.hold {
+                    (status.state, status.lastError) = (.stopped, hold)
+                } else if task.group.isPaused {
+                    status.state = active[key.source] == nil ? .paused : .running
+                    status.behind = nil
+                }
+                (status.node, status.task) = (seat.own?.name.text, task.group.taskCount > 1 ? key.index : nil)
+                found[table.id, default: []].append(status)
+            }
+        }
+        return found
+    }
+
+    /// Why the clean-up after dropped sources does not end.
+    func warnings() async -> [String] {
+        var found: [String] = []
+        for task in tasks.values where task.group.members.isEmpty {
+            guard let status: ConnectorStatus = await task.connector?.status, status.state != .finished,
+                let error: String = status.lastError
+            else { continue }
+            found.append("a source cannot clean up \(error)")
+        }
+        return found.sorted()
+    }
+
+    // MARK: Running
+
     /// Runs the connectors, each in its own task, until the task is cancelled.
-    func run() async {
+    func run(keys: @escaping Connector.KeyReader) async {
         await withDiscardingTaskGroup { group in
-            var begun: [Connector] = []
+            group.addTask { await self.findLeftSources() }
             while !Task.isCancelled {
-                begun.removeAll { old in !running.values.contains { $0 === old } }
-                for name in running.keys.sorted() {
-                    guard let connector = running[name], !begun.contains(where: { $0 === connector }) else {
-                        continue
+                if isOutdated { update() }
+                for (key, task) in tasks where !task.hasBegun {
+                    guard let connector: Connector = task.connector, !isEnding(key.source) else { continue }
+                    tasks[key]?.hasBegun = true
+                    active[key.source, default: []].append(connector)
+                    group.addTask {
+                        await connector.run(keys: keys)
+                        await self.end(connector, key)
                     }
-                    begun.append(connector)
-                    group.addTask { await connector.run() }
                 }
                 await bell.wait()
+            }
+        }
+    }
+
+    private func isEnding(_ source: String) -> Bool {
+        active[source]?.contains { old in !tasks.values.contains { $0.connector === old } } == true
+    }
+
+    private func end(_ connector: Connector, _ key: Key) {
+        active[key.source]?.removeAll { $0 === connector }
+        if active[key.source]?.isEmpty == true { active[key.source] = nil }
+        if tasks[key]?.connector === connector, tasks[key]?.failure == nil, left.remove(key.source) != nil {
+            isOutdated = true
+        }
+        bell.ring()
+    }
+
+    /// On the driver, looks for the positions of sources that have no tables any more.
+    private func findLeftSources() async {
+        var version: Int64?
+        // Topics that were looked at since their source last had tables.
+        var seen: Set<String> = []
+        while true {
+            do { try await Task.sleep(for: .milliseconds(500)) } catch { return }
+            guard generation.leads, generation.progress.isCaughtUp else {
+                (version, seen) = (nil, [])
+                continue
+            }
+            guard version != state.catalogVersion else { continue }
+            let present: Int64 = state.catalogVersion
+            let needed: Set<String> = Set(state.sourceGroups.map { PositionLog.topic(of: $0.id, in: context.log) })
+            // A source may come and go between two looks.
+            seen.subtract(needed.union(recent))
+            recent = needed
+            do {
+                for topic in try await context.log.topics().map(\.name)
+                where topic.hasPrefix(PositionLog.topicPrefix) && !needed.contains(topic) && !seen.contains(topic) {
+                    if let group: SourceGroup = try await SourceStart.source(withPositionsIn: topic, context.log) {
+                        left.insert(group.id)
+                        noteChange()
+                    }
+                    seen.insert(topic)
+                }
+                version = present
+            } catch {
+                context.logger.debug("dropped sources were not looked for", metadata: ["error": "\(error)"])
             }
         }
     }

@@ -79,13 +79,11 @@ internal import Logging
         return "the pipeline is paused, because --safe was given to \(names). \(remedy) every node without"
     }
 
-    /// Whether this node runs a table's connector task.
-    func runsTask(of table: RelationID) -> Bool {
-        guard let seat else { return true }
-        guard let own = seat.own, let assignment = control.state.cluster.assignment,
-            assignment.generation == seat.adopted?.generation
-        else { return false }
-        return assignment.tasks(of: own).contains(table.rawValue)
+    /// The names of the tasks of sources that this node runs. nil stands for all.
+    var ownTasks: Set<String>? {
+        guard let seat else { return nil }
+        guard let own = seat.own, let assignment = control.state.cluster.assignment else { return [] }
+        return Set(assignment.tasks(of: own))
     }
 
     // MARK: Running
@@ -262,10 +260,9 @@ internal import Logging
         context.cluster?.located(seat?.own, Dictionary(uniqueKeysWithValues: nodes))
     }
 
-    /// The tables whose connectors have a task.
+    /// The tasks of all sources.
     private var tasks: [String] {
-        control.state.orderedTopics.flatMap(\.tables).filter { context.connectors.hasTask($0.schema) }
-            .map(\.schema.id.rawValue).sorted()
+        control.state.sourceGroups.flatMap { (0..<$0.taskCount).map($0.name(ofTask:)) }.sorted()
     }
 
     /// Puts this life and its generation on all later log lines.

@@ -21,14 +21,14 @@ extension Reports {
                     ? served.serving?.epoch ?? 0 : Epoch(member?.vitals.committedEpoch ?? 0))
         }
         let tasks =
-            cluster.assignment?.tasks.map { (state.catalog.name(of: RelationID($0.task)), $0.node.name.text) } ?? []
+            cluster.assignment?.tasks.map { (state.name(ofTask: $0.task), $0.node.name.text) } ?? []
         let digits = String(state.hash, radix: 16)
         return ClusterStatus(
             id: cluster.id, node: seat.own?.name.text, coordinator: cluster.currentLead?.node.name.text,
             term: cluster.term, generation: cluster.generation, controlVersion: state.version,
             controlHash: String(repeating: "0", count: 16 - digits.count) + digits, epoch: served.serving?.epoch ?? 0,
             isReady: served.isReady, members: members,
-            tasks: Dictionary(uniqueKeysWithValues: tasks))
+            tasks: Dictionary(tasks) { $1 })
     }
 
     /// nil for a node that never joins a cluster.

@@ -8,10 +8,8 @@ extension Reports {
     /// The status of the tasks that this node runs, including those of sinks.
     func ownConnectors() async -> [String: ConnectorStatus] {
         var found = await sinks.status()
-        for (table, connector) in connectors.running {
-            var status = await connector.status
-            status.node = seat.own?.name.text
-            found[state.catalog.name(of: table)] = status
+        for (table, tasks) in await connectors.status() {
+            found[state.catalog.name(of: table)] = ConnectorStatus(tasks: tasks)
         }
         for topic in state.orderedTopics {
             guard let failure = sources.outside.lastLook(at: topic)?.outage else { continue }
@@ -22,46 +20,46 @@ extension Reports {
                 found[state.catalog.name(of: table.schema.id)] = status
             }
         }
-        for (table, failure) in connectors.failures where seat.runsTask(of: table) {
-            guard case .table(let schema) = state.catalog[table]?.kind else { continue }
-            var status = ConnectorStatus(connector: schema.connector, state: .stopped)
-            status.node = seat.own?.name.text
-            status.lastError = failure
-            found[state.catalog.name(of: table)] = status
-        }
         return found
     }
 
     /// The status of connectors on other nodes, by table. If a node does not answer, the status says so.
     func connectorsElsewhere() async -> [String: ConnectorStatus] {
         guard let own = seat.own, let assignment = state.cluster.assignment else { return [:] }
-        var elsewhere = assignment.tasks.map { (node: $0.node, task: state.catalog.name(of: RelationID($0.task))) }
-        if let driver = seat.gate?.driver { elsewhere += sinks.names.map { (driver, $0) } }
+        var elsewhere: [(node: NodeID, name: String, connector: String, task: Int?)] = []
+        let nodes: [String: NodeID] = Dictionary(assignment.tasks.map { ($0.task, $0.node) }) { $1 }
+        for group in state.sourceGroups {
+            for index in 0..<group.taskCount {
+                guard let node: NodeID = nodes[group.name(ofTask: index)] else { continue }
+                elsewhere += state.tables(of: group).map {
+                    (node, state.catalog.name(of: $0.id), $0.connector, group.taskCount > 1 ? index : nil)
+                }
+            }
+        }
+        if let driver = seat.gate?.driver {
+            elsewhere += sinks.names.map { (driver, $0, sinks.connector(of: $0) ?? "", nil) }
+        }
         elsewhere.removeAll { $0.node == own }
         guard !elsewhere.isEmpty else { return [:] }
         let reports = await ask(Set(elsewhere.map(\.node)))
-        var found: [String: ConnectorStatus] = [:]
+        var found: [String: [ConnectorStatus]] = [:]
         for report in reports {
             guard let member = report.node else { continue }
             for task in elsewhere where task.node == member {
-                guard let connector = connector(of: task.task) else { continue }
-                var status = ConnectorStatus(connector: connector, state: .starting)
+                var status = ConnectorStatus(connector: task.connector, state: .starting)
                 switch report.answer {
-                case .success(let answer): status = answer.connectors[task.task] ?? status
+                case .success(let answer):
+                    let told: ConnectorStatus? = answer.connectors[task.name]
+                    status = (task.task == nil ? told : told?.tasks?.first { $0.task == task.task }) ?? status
                 case .failure(let error):
                     status.state = .waiting
                     status.lastError = "its node does not answer: \(error.message)"
                 }
-                status.node = member.name.text
-                found[task.task] = status
+                (status.node, status.task) = (member.name.text, task.task)
+                found[task.name, default: []].append(status)
             }
         }
-        return found
-    }
-
-    private func connector(of name: String) -> String? {
-        if case .table(let schema) = state.catalog[named: name]?.kind { return schema.connector }
-        return sinks.connector(of: name)
+        return found.compactMapValues(ConnectorStatus.init(tasks:))
     }
 
     /// The status of every table and sink with a connector. `others` holds the answers of other nodes.
@@ -76,7 +74,8 @@ extension Reports {
                 var status = ConnectorStatus(connector: table.schema.connector, state: state)
                 let notes = sources.outside.lastLook(at: topic)?.notes ?? []
                 if !notes.isEmpty { status.notes = notes }
-                found[name] = own[name] ?? others[name] ?? status
+                let tasks: [ConnectorStatus] = [own[name], others[name]].flatMap { $0?.tasks ?? [] }
+                found[name] = ConnectorStatus(tasks: tasks) ?? own[name] ?? others[name] ?? status
             }
         }
         for (name, status) in found {

@@ -6,6 +6,8 @@ package struct SinkOrders: Hashable, Sendable, Codable {
     package var skipped: String?
     /// For a source: the catalog's version when it was last told to begin again.
     package var resetAt: Int64?
+    /// For a source: the same for the last time that it was told to try again after it had stopped.
+    package var retriedAt: Int64?
 
     package init() {}
 }

@@ -1,4 +1,5 @@
 package import Dataflow
+package import Log
 package import Reading
 
 /// A look at the other side, for `dataprism connector check` and for `CREATE SOURCE` without columns. It must change
@@ -39,6 +40,10 @@ package struct Findings: Sendable {
     package var samples: [[UInt8]] = []
     /// Instead of messages: the beginning of a file, not compressed.
     package var beginning: [UInt8]?
+    /// Instead of both, if the table has its columns: records as the log would hold them.
+    package var records: RecordSet?
+    /// The columns that the connector fills itself, because options name them.
+    package var given: [ColumnSchema] = []
 
     package init() {}
 }

@@ -27,7 +27,9 @@ package final class SourceTask: Sendable {
     private struct Pending {
         var appends: [PartitionAppend] = []
         var positions: [String: [UInt8]?] = [:]
-        var (records, bytes, size): (Int, Int, Int) = (0, 0, 0)
+        /// By topic.
+        var counts: [String: SourceMeter.Count] = [:]
+        var size: Int = 0
         var synced: [@Sendable () -> Void] = []
         var waiters: [CheckedContinuation<ConnectorError?, Never>] = []
     }
@@ -166,20 +168,21 @@ package final class SourceTask: Sendable {
     }
 
     private func enqueue(_ batch: TaskBatch, synced: (@Sendable () -> Void)?) throws(ConnectorError) {
-        var (appends, records, bytes): ([PartitionAppend], Int, Int) = ([], 0, 0)
+        var (appends, counts): ([PartitionAppend], [String: SourceMeter.Count]) = ([], [:])
         for part in batch.parts {
             guard let table: FedTable = tables.first(where: { $0.schema.topic == part.topic }) else {
                 throw ConnectorError("topic \"\(part.topic)\" is not one of this source", isFinal: true)
             }
             appends += place(part, in: table)
-            if !part.isMark { (records, bytes) = (records + part.records.count, bytes + part.records.bytes.count) }
+            guard !part.isMark else { continue }
+            counts[part.topic, default: .init()].records += part.records.count
+            counts[part.topic, default: .init()].bytes += part.records.bytes.count
         }
         let failure: ConnectorError? = state.withLock { state in
             guard state.failure == nil else { return state.failure }
             state.pending.appends += appends
             state.pending.positions.merge(batch.positions) { $1 }
-            state.pending.records += records
-            state.pending.bytes += bytes
+            state.pending.counts.merge(counts, uniquingKeysWith: +)
             state.pending.size += batch.bytes + PositionLog.recordCost
             if let synced { state.pending.synced.append(synced) }
             return nil
@@ -190,7 +193,7 @@ package final class SourceTask: Sendable {
 
     private func place(_ part: TaskBatch.Part, in table: FedTable) -> [PartitionAppend] {
         let schema: TableSchema = table.schema
-        if !schema.primaryKey.isEmpty, !part.isMark {
+        if !schema.primaryKey.isEmpty, part.partition == nil {
             return placements.withLock { placements in
                 if placements[part.topic] == nil {
                     placements[part.topic] = KeyPlacement(schema, partitionCount: table.partitionCount)
@@ -264,14 +267,11 @@ package final class SourceTask: Sendable {
         guard !appends.isEmpty else { return 0 }
         do throws(LogError) {
             let result: AppendResult = try await writer.append(appends, idempotency: nil)
-            if positions.count > 0, let first: Int64 = result.firstOffsets.last {
-                let last: Int64 = (result.runs.last?.last?.end ?? first + Int64(positions.count)) - 1
-                state.withLock { $0.last = last }
-            }
+            if positions.count > 0 { state.withLock { $0.last = result.lastOffset(of: positions) } }
         } catch {
             throw ConnectorError(error)
         }
-        host.meter.count(records: pending.records, bytes: pending.bytes)
+        host.meter.count(pending.counts)
         return positions.bytes.count + positions.count * PositionLog.recordCost
     }
 
@@ -301,44 +301,5 @@ package final class SourceTask: Sendable {
         } catch {
             throw ConnectorError(error)
         }
-    }
-}
-
-/// What the node gives a task.
-package struct SourceHost: Sendable {
-    let log: any EventLog
-    let meter: SourceMeter
-    /// See ``SourceTask/keys(of:)``.
-    let keys: @Sendable (_ topic: String) async throws(ConnectorError) -> [Delta]
-}
-
-/// What a task reports, over all its tries.
-final class SourceMeter: Sendable {
-    struct Figures {
-        var (records, bytes): (Int64, Int64) = (0, 0)
-        var notes: [String] = []
-        var lag: SourceLag?
-        /// By topic.
-        var shown: [String: (text: String, isFailure: Bool)] = [:]
-    }
-
-    private let state: Mutex<Figures> = Mutex(Figures())
-    /// How many notes are kept.
-    private static let notesMax: Int = 20
-
-    var figures: Figures { state.withLock { $0 } }
-
-    func count(records: Int, bytes: Int) {
-        state.withLock { ($0.records, $0.bytes) = ($0.records + Int64(records), $0.bytes + Int64(bytes)) }
-    }
-
-    func report(_ lag: SourceLag) { state.withLock { $0.lag = lag } }
-
-    func show(_ shown: (text: String, isFailure: Bool)?, of topic: String) {
-        state.withLock { $0.shown[topic] = shown }
-    }
-
-    func note(_ text: String) {
-        state.withLock { if $0.notes.count < Self.notesMax, !$0.notes.contains(text) { $0.notes.append(text) } }
     }
 }

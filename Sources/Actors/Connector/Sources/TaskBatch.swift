@@ -60,6 +60,13 @@ package struct TaskBatch: Sendable {
         parts.append(Part(topic: topic, records: marks, partition: partition, isMark: true))
     }
 
+    /// Adds records whose partition is settled, whatever keys they have.
+    mutating func add(placed records: RecordSet, to topic: String, partition: Int) {
+        guard records.count > 0 else { return }
+        parts.append(Part(topic: topic, records: records, partition: partition))
+        bytes += records.bytes.count
+    }
+
     /// Sets the position of a split. It should name the identity of what it points into, such as a server's id.
     ///
     /// Names are the source's own, so it may keep other things under them, too, such as ids that it has seen. A value

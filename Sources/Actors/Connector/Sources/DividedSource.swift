@@ -1,0 +1,70 @@
+internal import Dataflow
+
+/// A source with one position for all its splits, which several tasks can share: files, and Kafka.
+///
+/// Each task has the splits of some of the table's partitions (``ConnectorWriter/share``). It begins at the source's
+/// position, and keeps a copy of its own from then on. When the number of tasks changes, the copies are joined again. So
+/// a source with one task has the position that it has always had.
+package protocol DividedSource: ConnectorSource {
+    /// The position from which the tasks begin, if they must agree on more than `position` says. By default, nil.
+    func start(from position: WholePosition?, partitionCount: Int) throws(ConnectorError) -> WholePosition?
+
+    /// One position of those of all tasks, in their order. nil stands for a task that has read nothing.
+    func joined(_ positions: [WholePosition?], partitionCount: Int) throws(ConnectorError) -> WholePosition
+}
+
+/// The position of a ``ConnectorSource``.
+package struct WholePosition: Sendable, Equatable {
+    package var bytes: [UInt8]
+    package var identity: [UInt8]?
+
+    package init(_ bytes: [UInt8], identity: [UInt8]? = nil) { (self.bytes, self.identity) = (bytes, identity) }
+
+    /// A task's copy. nil if it has none.
+    init?(ofTask index: Int, in positions: [String: [UInt8]]) {
+        guard let bytes: [UInt8] = positions["position \(index)"] else { return nil }
+        self.init(bytes, identity: positions["identity \(index)"])
+    }
+
+    func set(ofTask index: Int, in batch: inout TaskBatch) {
+        batch.set("position \(index)", to: bytes)
+        batch.set("identity \(index)", to: identity)
+    }
+}
+
+/// The partitions of a table that one task writes. Each has one writer, so the marks of origins never mix.
+package struct TaskShare: Sendable {
+    package let index: Int
+    package let count: Int
+
+    package static let whole: TaskShare = TaskShare(index: 0, count: 1)
+
+    package init(index: Int, count: Int) { (self.index, self.count) = (index, count) }
+
+    package func has(_ partition: Int) -> Bool { partition % count == index }
+}
+
+extension DividedSource {
+    package func start(from position: WholePosition?, partitionCount: Int) throws(ConnectorError) -> WholePosition? {
+        nil
+    }
+
+    @Sendable func divide(_ task: SourceTask) async throws(ConnectorError) {
+        let writer: ConnectorWriter = try await ConnectorWriter(task, task.tables[0], isWhole: true)
+        guard let start: WholePosition = try start(from: await writer.whole, partitionCount: writer.partitionCount)
+        else { return }
+        try await writer.append([], position: start.bytes, identity: start.identity)
+    }
+
+    @Sendable func join(_ task: SourceTask) async throws(ConnectorError) {
+        let copies: [String: [UInt8]] = try await task.positions()
+        guard !copies.isEmpty else { return }
+        let writer: ConnectorWriter = try await ConnectorWriter(task, task.tables[0], isWhole: true)
+        let whole: WholePosition? = await writer.whole
+        let joined: WholePosition = try joined(
+            (0..<task.count).map { WholePosition(ofTask: $0, in: copies) ?? whole },
+            partitionCount: writer.partitionCount)
+        try await writer.append([], position: joined.bytes, identity: joined.identity)
+        try await task.removePositions()
+    }
+}

@@ -1,0 +1,104 @@
+package import Dataflow
+
+/// The tables that one source feeds, as the control log has them.
+package struct SourceGroup: Sendable, Equatable, Codable {
+    /// The topic, if the table has a source of its own.
+    package var id: String
+    /// In order of their topics.
+    package var members: [Member]
+    package var taskCount: Int
+
+    package struct Member: Sendable, Equatable, Codable {
+        /// With the options of its connection.
+        package var schema: TableSchema
+        package var partitionCount: Int
+        /// The offset and the time of the control record that made the first table of its topic.
+        package var createdVersion: Int64
+        package var createdTime: Int64
+        package var orders: SinkOrders?
+
+        package init(
+            schema: TableSchema, partitionCount: Int, createdVersion: Int64, createdTime: Int64, orders: SinkOrders?
+        ) {
+            (self.schema, self.partitionCount, self.orders) = (schema, partitionCount, orders)
+            (self.createdVersion, self.createdTime) = (createdVersion, createdTime)
+        }
+
+        /// Whether both stand for one table, or for two versions of it.
+        func isSame(as other: Member) -> Bool {
+            schema.topic == other.schema.topic && createdVersion == other.createdVersion
+        }
+
+        /// Whether it was told to begin again after this version of the catalog.
+        func isReset(after version: Int64) -> Bool { orders?.resetAt.map { $0 >= version } == true }
+    }
+
+    package init(id: String, members: [Member], taskCount: Int) {
+        (self.id, self.members, self.taskCount) = (id, members, taskCount)
+    }
+
+    /// The tables share their positions, so none can wait alone.
+    package var isPaused: Bool { members.contains { $0.orders?.isPaused == true } }
+
+    package var tables: [RelationID] { members.map(\.schema.id) }
+
+    /// What the control log calls a task: the id of the oldest table, and for later tasks a slash and their number.
+    package func name(ofTask index: Int) -> String {
+        let oldest: Member? = members.min { $0.createdVersion < $1.createdVersion }
+        return (oldest?.schema.id.rawValue ?? id) + (index == 0 ? "" : "/\(index)")
+    }
+
+    /// Whether its tasks can go on from positions that were written for `earlier`, at this version of the catalog.
+    func goesOn(from earlier: SourceGroup, at version: Int64) -> Bool {
+        taskCount == earlier.taskCount
+            && members.elementsEqual(earlier.members) { $0.isSame(as: $1) && !$0.isReset(after: version) }
+    }
+}
+
+extension ConnectorRegistry {
+    /// Sorts tables with tasks into groups, in order of their ids.
+    package func groups(of members: [SourceGroup.Member]) -> [SourceGroup] {
+        var groups: [String: SourceGroup] = [:]
+        for member in members.sorted(by: { $0.schema.topic < $1.schema.topic }) {
+            let table: TableSchema = member.schema
+            guard let kind: any ConnectorKind = kind(named: table.connector) else { continue }
+            // No topic has a blank in its name.
+            let id: String = kind.group(of: table).map { "\(table.connector) \($0)" } ?? table.topic
+            var group: SourceGroup = groups.removeValue(forKey: id) ?? SourceGroup(id: id, members: [], taskCount: 1)
+            group.members.append(member)
+            group.taskCount = max(group.taskCount, taskCount(of: table))
+            groups[id] = group
+        }
+        return groups.values.sorted { $0.id < $1.id }
+    }
+
+    /// How many tasks a table wants.
+    package func taskCount(of table: TableSchema) -> Int {
+        guard hasTask(table), kind(named: table.connector)?.spreadsTasks(of: table) == true else { return 1 }
+        let standard: String? = description(of: table.connector)?.source?.options.first { $0.name == "tasks" }?.standard
+        return max(1, (table.options["tasks"] ?? standard).flatMap { Int($0) } ?? 1)
+    }
+
+    func tables(of members: [SourceGroup.Member]) throws(ConnectorError) -> [FedTable] {
+        try members.map { member throws(ConnectorError) in
+            guard let source: ConnectorDescription.Source = description(of: member.schema.connector)?.source else {
+                throw ConnectorError("the connector \"\(member.schema.connector)\" is not known", isFinal: true)
+            }
+            let context: SourceContext = SourceContext(
+                options: OptionValues(member.schema, source), format: formats.format(of: member.schema),
+                created: member.createdTime)
+            return FedTable(schema: member.schema, context: context, partitionCount: member.partitionCount)
+        }
+    }
+
+    func source(for tables: [FedTable]) throws(ConnectorError) -> any SplitSource {
+        guard let kind: any ConnectorKind = tables.first.flatMap({ kind(named: $0.schema.connector) }) else {
+            throw ConnectorError("the source has no table", isFinal: true)
+        }
+        do throws(OptionError) {
+            return try kind.source(for: tables)
+        } catch {
+            throw ConnectorError(error.description, isFinal: true)
+        }
+    }
+}

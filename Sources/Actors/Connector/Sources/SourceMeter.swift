@@ -1,0 +1,68 @@
+internal import Dataflow
+internal import Log
+internal import Synchronization
+
+/// What the node gives a task.
+struct SourceHost: Sendable {
+    let log: any EventLog
+    let meter: SourceMeter
+    let keys: Connector.KeyReader
+}
+
+/// What a task reports, over all its tries.
+final class SourceMeter: Sendable {
+    struct Count {
+        var records: Int = 0
+        var bytes: Int = 0
+
+        static func + (first: Count, second: Count) -> Count {
+            Count(records: first.records + second.records, bytes: first.bytes + second.bytes)
+        }
+    }
+
+    struct Figures {
+        /// By topic.
+        var counts: [String: Count] = [:]
+        var shown: [String: (text: String, isFailure: Bool)] = [:]
+        var notes: [String] = []
+        var lag: SourceLag?
+        /// Whether the present try has come as far as the source's own code.
+        var hasBegun: Bool = false
+        /// When a try failed, if no later one has appended or reported anything.
+        var failingSince: ContinuousClock.Instant?
+
+        var records: Int { counts.values.reduce(0) { $0 + $1.records } }
+    }
+
+    private let state: Mutex<Figures> = Mutex(Figures())
+    /// Rings when a try works after one that has failed.
+    let recovered: Doorbell = Doorbell()
+    /// How many notes are kept.
+    private static let notesMax: Int = 20
+
+    var figures: Figures { state.withLock { $0 } }
+
+    func begin() { state.withLock { $0.hasBegun = true } }
+
+    func fail() { state.withLock { ($0.hasBegun, $0.failingSince) = (false, $0.failingSince ?? .now) } }
+
+    func count(_ counts: [String: Count]) { progress { $0.counts.merge(counts, uniquingKeysWith: +) } }
+
+    func report(_ lag: SourceLag) { progress { $0.lag = lag } }
+
+    private func progress(_ change: (inout Figures) -> Void) {
+        let hasRecovered: Bool = state.withLock { figures in
+            change(&figures)
+            return figures.hasBegun && figures.failingSince.take() != nil
+        }
+        if hasRecovered { recovered.ring() }
+    }
+
+    func show(_ shown: (text: String, isFailure: Bool)?, of topic: String) {
+        state.withLock { $0.shown[topic] = shown }
+    }
+
+    func note(_ text: String) {
+        state.withLock { if $0.notes.count < Self.notesMax, !$0.notes.contains(text) { $0.notes.append(text) } }
+    }
+}

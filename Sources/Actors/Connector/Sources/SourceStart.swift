@@ -1,0 +1,265 @@
+internal import Dataflow
+internal import FoundationEssentials
+package import Log
+
+/// One try of one task of a source.
+///
+/// Among the positions is a *plan*: the tables and the number of tasks for which they were written. If that is no longer
+/// true, task 0 fences all other tasks, cleans up after dropped tables, resets tables, and writes the new plan. The other
+/// tasks wait for it. So two tasks never own the same split.
+package struct SourceStart: Sendable {
+    let group: SourceGroup
+    let index: Int
+    /// Of the catalog that the group is from. It keeps a node that is behind from undoing a later plan.
+    let version: Int64
+    let connectors: ConnectorRegistry
+
+    /// This is a stored format.
+    private struct Plan: Codable, Equatable {
+        var group: SourceGroup
+        var version: Int64
+        var token: String
+    }
+
+    private static let planName: String = "plan"
+
+    /// A group without tables only cleans up.
+    package init(_ group: SourceGroup, task index: Int, version: Int64, _ connectors: ConnectorRegistry) {
+        (self.group, self.index, self.version, self.connectors) = (group, index, version, connectors)
+    }
+
+    /// The source whose positions are in this topic, if it has had tables that were not cleaned up after.
+    package static func source(withPositionsIn topic: String, _ log: any EventLog) async throws(ConnectorError)
+        -> SourceGroup?
+    {
+        let stored: PositionLog = PositionLog(topic: topic, log: log)
+        try await stored.read()
+        return try await plan(in: stored).flatMap { $0.group.members.isEmpty ? nil : $0.group }
+    }
+
+    func run(_ host: SourceHost) async throws(ConnectorError) {
+        let stored: PositionLog = PositionLog(topic: PositionLog.topic(of: group.id, in: host.log), log: host.log)
+        let tables: [FedTable] = try connectors.tables(of: group.members)
+        let source: (any SplitSource)? = tables.isEmpty ? nil : try connectors.source(for: tables)
+        if let source = source as? any ConnectorSource, try await needsNoPlan(stored, host.log) {
+            let table: FedTable = tables[0]
+            return try await Self.run(source, topic: table.schema.topic, partitionCount: table.partitionCount, host)
+        }
+        do throws(LogError) {
+            try await host.log.createTopic(stored.partition.topic, TopicConfiguration(partitions: 1))
+        } catch {
+            throw ConnectorError(error)
+        }
+        // Opening a writer would fence the task that has this number in the present plan.
+        try await stored.read()
+        while index > 0, try await !isCurrent(Self.plan(in: stored)) {
+            try await ConnectorError.sleep(for: .milliseconds(50))
+            try await stored.read()
+        }
+        if index == 0 { _ = try await isCurrent(Self.plan(in: stored)) }
+        let writer: any LogWriter = try await writer(ofTask: index, host.log)
+        try await catchUp(stored, writer)
+        var plan: Plan? = try await Self.plan(in: stored)
+        if try !isCurrent(plan) {
+            guard index == 0 else { throw ConnectorError("the source's tasks are changing") }
+            plan = try await change(from: plan, writer, stored, host)
+        } else if index == 0, let known: Plan = plan, known.group != group, known.version < version {
+            try await write(Plan(group: group, version: version, token: known.token), writer, stored)
+        }
+        try await SourceTask.sumUp(stored, with: writer)
+        guard let source, let plan else { return }
+        let task: SourceTask = SourceTask(
+            index: index, count: group.taskCount, token: plan.token, tables: tables, writer: writer, stored: stored,
+            host: host)
+        host.meter.begin()
+        try await task.perform { () async throws(ConnectorError) in try await source.run(task) }
+    }
+
+    /// Runs a source that has one task and one position.
+    static func run(
+        _ source: any ConnectorSource, topic: String, partitionCount: Int, _ host: SourceHost
+    ) async throws(ConnectorError) {
+        let meter: SourceMeter = host.meter
+        let writer: ConnectorWriter = try await ConnectorWriter(
+            log: host.log, topic: topic, partitionCount: partitionCount,
+            appended: { meter.count([topic: SourceMeter.Count(records: $0, bytes: $1)]) }, noted: { meter.note($0) },
+            reported: { meter.report($0) })
+        meter.begin()
+        try await OwnThread().run { () async throws(ConnectorError) in try await source.run(writer) }
+    }
+
+    /// Such a source keeps what it had before there were tasks, until somebody divides or resets it.
+    private func needsNoPlan(_ stored: PositionLog, _ log: any EventLog) async throws(ConnectorError) -> Bool {
+        guard group.taskCount == 1, group.members.allSatisfy({ $0.orders?.resetAt == nil }) else { return false }
+        do throws(LogError) {
+            return try await !log.topics().contains { $0.name == stored.partition.topic }
+        } catch {
+            throw ConnectorError(error)
+        }
+    }
+
+    /// - Throws: if a node that knows a later catalog has written it.
+    private func isCurrent(_ plan: Plan?) throws(ConnectorError) -> Bool {
+        guard let plan else { return false }
+        if group.goesOn(from: plan.group, at: plan.version) { return true }
+        guard plan.version < version else { throw ConnectorError("the source has changed, and this node is behind") }
+        return false
+    }
+
+    private func writer(ofTask index: Int, _ log: any EventLog) async throws(ConnectorError) -> any LogWriter {
+        let isFirstOfTopic: Bool = index == 0 && !group.id.contains(" ")
+        do throws(LogError) {
+            return try await log.openWriter(
+                isFirstOfTopic
+                    ? "_dataprism.connector." + group.id : log.ownTopic("_dataprism.task.\(index).\(group.id)"))
+        } catch {
+            throw ConnectorError(error)
+        }
+    }
+
+    /// Reads all that fenced writers have appended.
+    private func catchUp(_ stored: PositionLog, _ writer: any LogWriter) async throws(ConnectorError) {
+        try await append(PositionLog.barrier(), writer, stored)
+    }
+
+    private func append(_ records: RecordSet, _ writer: any LogWriter, _ stored: PositionLog)
+        async throws(ConnectorError)
+    {
+        let result: AppendResult
+        do throws(LogError) {
+            result = try await writer.append(
+                [PartitionAppend(partition: stored.partition, records: records)], idempotency: nil)
+        } catch {
+            throw ConnectorError(error)
+        }
+        try await stored.read(beyond: result.lastOffset(of: records))
+    }
+
+    // MARK: Plans
+
+    private static func plan(in stored: PositionLog) async throws(ConnectorError) -> Plan? {
+        guard let bytes: [UInt8] = await stored.own(planName) else { return nil }
+        do {
+            var plan: Plan = try JSONDecoder().decode(Plan.self, from: Data(bytes))
+            for name in await stored.ownNames.sorted() where name.hasPrefix(memberPrefix) {
+                let member: Data = Data(await stored.own(name) ?? [])
+                plan.group.members.append(try JSONDecoder().decode(SourceGroup.Member.self, from: member))
+            }
+            return plan
+        } catch {
+            throw ConnectorError("the source's plan cannot be read: \(error)", isFinal: true)
+        }
+    }
+
+    /// Each table is an entry of its own, because a group may have hundreds.
+    private static let memberPrefix: String = "table "
+
+    private func write(
+        _ plan: Plan, removing names: [String] = [], _ writer: any LogWriter, _ stored: PositionLog
+    ) async throws(ConnectorError) {
+        var entries: [String: [UInt8]?] = [:]
+        for name in names + (await stored.ownNames.filter { $0.hasPrefix(Self.memberPrefix) }) {
+            entries[PositionLog.ownPrefix + name] = .some(nil)
+        }
+        do {
+            var head: Plan = plan
+            head.group.members = []
+            entries[PositionLog.ownPrefix + Self.planName] = Array(try JSONEncoder().encode(head))
+            for member in plan.group.members {
+                entries[PositionLog.ownPrefix + Self.memberPrefix + member.schema.topic] = Array(
+                    try JSONEncoder().encode(member))
+            }
+        } catch {
+            throw ConnectorError("the source's plan cannot be written: \(error)", isFinal: true)
+        }
+        try await append(PositionLog.records(entries), writer, stored)
+    }
+
+    /// Each step can be done again, until the new plan is written.
+    private func change(
+        from old: Plan?, _ writer: any LogWriter, _ stored: PositionLog, _ host: SourceHost
+    ) async throws(ConnectorError) -> Plan {
+        let (former, formerCount): ([SourceGroup.Member], Int) = (old?.group.members ?? [], old?.group.taskCount ?? 1)
+        for other in 1..<max(1, formerCount) { _ = try await self.writer(ofTask: other, host.log) }
+        try await catchUp(stored, writer)
+        let staying: [SourceGroup.Member] = group.members.filter { former.contains(where: $0.isSame) }
+        let token: String =
+            (staying.isEmpty ? nil : old?.token) ?? String(UInt64.random(in: 1 << 60 ... .max), radix: 16)
+        func perform(
+            _ members: [SourceGroup.Member], count: Int, _ token: String,
+            _ step: @escaping @Sendable (SourceTask) async throws(ConnectorError) -> Void
+        ) async throws(ConnectorError) {
+            let task: SourceTask = SourceTask(
+                index: 0, count: count, token: token, tables: try connectors.tables(of: members), writer: writer,
+                stored: stored, host: host)
+            try await task.perform { () async throws(ConnectorError) in try await step(task) }
+            try await catchUp(stored, writer)
+        }
+        var unannounced: [String] = []
+        if let old, !former.isEmpty {
+            let tables: [FedTable] = try connectors.tables(of: former)
+            let source: any SplitSource = try connectors.source(for: tables)
+            if let source = source as? any DividedSource, formerCount > 1 {
+                try await perform(former, count: formerCount, old.token, source.join)
+            }
+            for (member, table) in zip(former, tables) where !staying.contains(where: member.isSame) {
+                unannounced.append(member.schema.topic)
+                do throws(ConnectorError) {
+                    try await perform(staying, count: formerCount, old.token) { task async throws(ConnectorError) in
+                        try await source.drop(table, task)
+                    }
+                } catch {
+                    // A server that is gone for good must not hold up tables that read from another one.
+                    guard !Task.isCancelled, !error.isFenced, !group.members.isEmpty, !reads(fromServerOf: member)
+                    else {
+                        throw ConnectorError("after \"\(member.schema.name)\" was dropped: \(error.message)")
+                    }
+                    host.meter.note("what the dropped \"\(member.schema.name)\" had on its server stays: \(error)")
+                }
+            }
+        }
+        let tables: [FedTable] = try connectors.tables(of: group.members)
+        if !tables.isEmpty {
+            let source: any SplitSource = try connectors.source(for: tables)
+            let connector: [UInt8] = Array(tables[0].schema.connector.utf8)
+            if let earlier: [UInt8] = await stored.own(Self.connectorName), earlier != connector {
+                try await perform(group.members, count: 1, token) { task async throws(ConnectorError) in
+                    try await task.removePositions()
+                }
+            }
+            try await append(
+                PositionLog.records([PositionLog.ownPrefix + Self.connectorName: connector]), writer, stored)
+            for (member, table) in zip(group.members, tables)
+            where member.isReset(after: old?.version ?? -1) {
+                unannounced.append(member.schema.topic)
+                try await perform(group.members, count: group.taskCount, token) { task async throws(ConnectorError) in
+                    try await source.reset(table, task)
+                }
+            }
+            if let source = source as? any DividedSource, group.taskCount > 1 {
+                try await perform(group.members, count: group.taskCount, token, source.divide)
+            }
+        }
+        let plan: Plan = Plan(group: group, version: version, token: token)
+        try await write(plan, removing: unannounced.map(SourceTask.announcement), writer, stored)
+        return plan
+    }
+
+    /// The entry that says whose positions these are. They stay when a table is dropped.
+    private static let connectorName: String = "connector"
+
+    private func reads(fromServerOf other: SourceGroup.Member) -> Bool {
+        let keys: [String] = connectors.description(of: other.schema.connector)?.connection.compactMap(\.key) ?? []
+        return group.members.contains { member in
+            member.schema.connector == other.schema.connector
+                && keys.allSatisfy { member.schema.options[$0] == other.schema.options[$0] }
+        }
+    }
+}
+
+extension AppendResult {
+    /// The offset of the last record of the last of the appends, which had these records.
+    func lastOffset(of records: RecordSet) -> Int64 {
+        (runs.last?.last?.end ?? (firstOffsets.last ?? 0) + Int64(records.count)) - 1
+    }
+}

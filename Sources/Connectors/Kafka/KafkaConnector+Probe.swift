@@ -1,0 +1,76 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+extension KafkaConnector {
+    /// How long a probe waits for records.
+    private static let patience: Duration = .seconds(5)
+
+    func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
+        let asker: KafkaConsumer
+        do {
+            asker = try KafkaConsumer(KafkaAccess(probe.options, secrets).settings())
+        } catch {
+            throw ConnectorError("\(error)")
+        }
+        let result: Result<Findings, LogError>
+        do throws(LogError) { result = .success(try await look(probe, asker)) } catch { result = .failure(error) }
+        await asker.close()
+        return try result.mapError(ConnectorError.init(kafka:)).get()
+    }
+
+    private func look(_ probe: Probe, _ consumer: KafkaConsumer) async throws(LogError) -> Findings {
+        var findings: Findings = Findings()
+        guard let topic: String = probe.table?.topic ?? probe.options.text("topic") else {
+            findings.notes = ["the brokers have \(try await consumer.partitionCounts().count) topics"]
+            return findings
+        }
+        guard let count: Int = try await consumer.partitionCount(of: topic) else {
+            findings.missing = ["there is no topic \"\(topic)\": create it, or allow this user to describe it"]
+            return findings
+        }
+        findings.notes = ["topic \"\(topic)\" has \(count) partitions"]
+        guard let table: TableSchema = probe.table else { return findings }
+        findings.given = KafkaPart.allCases.compactMap { part in
+            table.options[part.name].map { ColumnSchema(name: $0, type: part.standardType) }
+        }
+        let partitions: [TopicPartition] = (0..<count).map { TopicPartition(topic, $0) }
+        let starts: [TopicPartition: Int64] = try await consumer.offsets(partitions, at: .earliest)
+        let ends: [TopicPartition: Int64] = try await consumer.offsets(partitions, at: .end)
+        let end: ContinuousClock.Instant = .now + Self.patience
+        var records: [RecordSet] = []
+        for partition in partitions where starts[partition] != ends[partition] && .now < end {
+            let cursor: KafkaCursor = try await consumer.cursor(
+                topic, partition.partition, from: starts[partition] ?? 0)
+            var found: KafkaRecords = KafkaRecords()
+            do throws(LogError) {
+                while found.records.count == 0, !cursor.isCaughtUp, .now < end {
+                    found = try await cursor.next(bytesMax: 256 << 10, atMost: .milliseconds(200), withHeaders: true)
+                }
+            } catch {
+                findings.missing.append("partition \(partition.partition) cannot be read: \(error.message)")
+            }
+            await consumer.end(cursor)
+            findings.samples += found.records.records.compactMap(\.value)
+            if !table.columns.isEmpty {
+                records.append(KafkaMessages(table, probe.format).records(found, partition: partition.partition))
+            }
+            if findings.samples.count >= probe.samplesMax { break }
+        }
+        if !records.isEmpty { findings.records = RecordSet(joining: records) }
+        return findings
+    }
+}
+
+extension KafkaPart {
+    /// The type of its column, if no statement declares one.
+    fileprivate var standardType: DataType {
+        switch self {
+        case .key: .text
+        case .headers: .jsonb
+        case .partition: .integer
+        case .offset: .bigint
+        case .time: .timestamptz
+        }
+    }
+}

@@ -1,0 +1,43 @@
+internal import Actors
+internal import Dataflow
+
+extension ControlState {
+    /// The sources of all tables that have tasks.
+    var sourceGroups: [SourceGroup] {
+        connectors.groups(
+            of: orderedTopics.compactMap { topic in
+                guard let table: TableSchema = fedTable(of: topic) else { return nil }
+                return SourceGroup.Member(
+                    schema: catalog.connected(table), partitionCount: topic.partitionCount,
+                    createdVersion: topic.createdVersion, createdTime: topic.createdTime,
+                    orders: orders(of: topic))
+            })
+    }
+
+    /// The table whose options and columns the topic's source follows. nil if it has no task.
+    private func fedTable(of topic: Topic) -> TableSchema? {
+        topic.tables.last { connectors.hasTask($0.schema) }?.schema
+    }
+
+    /// What any version of a topic's table was told.
+    private func orders(of topic: Topic) -> SinkOrders? {
+        let all: [SinkOrders] = topic.tables.compactMap { catalog[$0.schema.id]?.orders }
+        guard var orders: SinkOrders = all.first else { return nil }
+        orders.isPaused = all.contains(where: \.isPaused)
+        (orders.resetAt, orders.retriedAt) = (all.compactMap(\.resetAt).max(), all.compactMap(\.retriedAt).max())
+        return orders
+    }
+
+    /// All tables that a source feeds, with their versions.
+    func tables(of group: SourceGroup) -> [TableSchema] {
+        group.members.flatMap { topics[$0.schema.topic]?.tables.map(\.schema) ?? [] }
+    }
+
+    /// What users call a task of an assignment: its table's name, and for later tasks a slash and their number.
+    func name(ofTask task: String) -> String {
+        guard catalog[RelationID(task)] == nil, let slash: String.Index = task.lastIndex(of: "/"),
+            Int(task[slash...].dropFirst()) != nil
+        else { return catalog.name(of: RelationID(task)) }
+        return catalog.name(of: RelationID(String(task[..<slash]))) + task[slash...]
+    }
+}
