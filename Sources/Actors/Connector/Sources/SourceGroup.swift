@@ -1,4 +1,5 @@
 package import Dataflow
+internal import Reading
 
 /// The tables that one source feeds, as the control log has them.
 package struct SourceGroup: Sendable, Equatable, Codable {
