@@ -28,7 +28,7 @@ package final class Subscription: Sendable {
         (self.view, self.caller) = (view, caller)
         do throws(CoordinationError) {
             subscriber = try await caller.coordinator.subscribe(
-                to: view.id, from: options.start, budget: options.budget, timeout: options.timeout)
+                to: view, from: options.start, budget: options.budget, timeout: options.timeout)
         } catch {
             var error: SessionError = SessionError(ofThePast: error)
             if [.snapshotTooOld, .invalidParameterValue].contains(error.code) {
@@ -76,8 +76,10 @@ package final class Subscription: Sendable {
                 hint: "Log in, and subscribe after the last token that you got.")
         }
         // The end of a dropped view has its own error.
-        guard policy.catalog[view.id] != nil else { return }
-        if let reason: String = rights.refusal(of: .read(view.id)) {
+        let own: Relation? = policy.catalog[view.id] ?? policy.catalog[named: view.name]
+        // After a release, it is the version that serves that counts.
+        guard let id: RelationID = view.standby == nil ? own?.standby?.serving ?? own?.id : own?.id else { return }
+        if let reason: String = rights.refusal(of: .read(id)) {
             throw SessionError(.statement, .insufficientPrivilege, "permission denied: \(reason)")
         }
         last.withLock { ($0.policy, $0.until) = (policy, rights.expires) }

@@ -24,6 +24,9 @@ extension Lane {
         add(shards.deadLetters, .deadLetters) { _ in .anywhere }
         for (name, shard) in shards.sinks.sorted(by: { $0.key < $1.key }) {
             tables.append(shard.changeTable("sinks/\(name.rawValue)", place: places[name] ?? .unmovable))
+            for (shape, former) in shard.assumeIsolated({ $0.formers }).sorted(by: { $0.key < $1.key }) {
+                tables.append(former.changeTable("sinks/\(name.rawValue)/\(shape)", place: .anywhere))
+            }
         }
         for (name, totals) in sinks.sorted(by: { $0.key < $1.key }) {
             tables.append(totals.stateTable(name: "totals/\(name.rawValue)"))

@@ -1,5 +1,10 @@
 internal import Dataflow
 
+/// Drops all rows.
+final class Nowhere: Outlet {
+    func consume(_ delta: Delta) {}
+}
+
 /// Creates the shards and sinks for the operators that a lane installs.
 final class LaneOutlets: OutletProvider {
     private let worker: Int
@@ -9,11 +14,7 @@ final class LaneOutlets: OutletProvider {
     /// Views that keep no rows.
     private let copies: Set<RelationID>
     /// The shards that sinks go on with.
-    private let inherited: [RelationID: ViewShard]
-
-    private final class Nowhere: Outlet {
-        func consume(_ delta: Delta) {}
-    }
+    var inherited: [RelationID: ViewShard]
 
     init(worker: Int, executor: WorkerExecutor, copies: Set<RelationID>, inherited: [RelationID: ViewShard]) {
         self.worker = worker
@@ -31,9 +32,8 @@ final class LaneOutlets: OutletProvider {
 
     func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet {
         guard sink.connector == BlackholeConnector.name else {
-            let shard =
-                inherited[sink.id]
-                ?? ViewShard(id: sink.id, worker: worker, types: types, key: [], home: .backlog, executor: executor)
+            let shard: ViewShard = .ofSink(
+                sink, types: types, after: inherited[sink.id], worker: worker, executor: executor)
             shards.sinks[sink.id] = shard
             return ShardOutlet(shard)
         }

@@ -18,6 +18,8 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     package var baseline: Baseline?
     /// Sinks that go on with the changes that another lane has left, and that lane.
     package var inherited: [RelationID: LaneID]?
+    /// Set if the nodes are those of a sink that goes on where another one of the main lane stops.
+    package var handover: SinkHandover?
 
     /// Views that a lane computes only to feed its own relations.
     package struct Copies: Hashable, Sendable, Codable {

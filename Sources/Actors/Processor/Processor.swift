@@ -268,7 +268,10 @@ package actor Processor {
         lane.copies = setup.copies
         let outlets = LaneOutlets(
             worker: index, executor: executor, copies: setup.copies?.views ?? [], inherited: inherited)
-        try lane.worker.install(setup.nodes, spread: setup.spread ?? [], outlets: outlets)
+        let install: () throws(GraphError) -> Void = { () throws(GraphError) in
+            try lane.worker.install(setup.nodes, spread: setup.spread ?? [], outlets: outlets)
+        }
+        if let handover = setup.handover { try lane.handOver(handover, to: outlets, install) } else { try install() }
         // Other lanes also have copies of the main lane's tables.
         let own: Set<RelationID> = Set(setup.sources.flatMap(\.tables).filter(\.keepsDeadLetters).map(\.schema.id))
         for node in setup.nodes where id == .main || own.contains(node.owner) {

@@ -54,6 +54,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var departs: Bool?
     /// Whether rows of views are still to be fed in. Until then, watermarks say nothing about what is final. nil if not.
     package var awaitsSeeds: Bool?
+    /// Views and tables whose names go to other versions with this epoch. nil for none.
+    package var superseded: Set<RelationID>?
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {

@@ -67,6 +67,7 @@ package actor ViewShard {
     func follow(_ clock: ShardClock) {
         self.clock = clock
         if hasHistory { clock.note(self) }
+        forEachFormer { $0.follow(clock) }
     }
 
     /// Forgets the versions that will never be read again. Returns whether it keeps any.
@@ -75,6 +76,7 @@ package actor ViewShard {
         forgotten = max(forgotten, forget)
         table.forget(before: forget.rawValue)
         upserted?.forget(before: forget.rawValue)
+        if !formers.isEmpty { forEachFormer { _ = $0.catchUp() } }
         return hasHistory
     }
 
@@ -154,7 +156,10 @@ package actor ViewShard {
     }
 
     /// Before the first epoch: what a snapshot has are the rows at the end of this one.
-    func resume(at epoch: Epoch) { forgotten = epoch }
+    func resume(at epoch: Epoch) {
+        forgotten = epoch
+        forEachFormer { $0.resume(at: epoch) }
+    }
 
     /// The changes that a sink has not written, as a table of a snapshot: each row with the epoch of its change.
     nonisolated func changeTable(_ name: String, place: StatePlace) -> StateTable {
@@ -200,6 +205,23 @@ package actor ViewShard {
     /// Changes that a sink has taken: those up to an epoch. They are older than all in `table`.
     private var taken: (table: ViewTable, upTo: Epoch)?
 
+    /// The changes in columns that the sink had before, by ``SinkShape/lastInput``.
+    var formers: [Int64: ViewShard] = [:]
+
+    /// Where the changes were cut last, and what is forgotten. Only a shard without rows may be given these.
+    var cuts: (taken: Epoch?, forgotten: Epoch) {
+        get { (taken?.upTo, forgotten) }
+        set {
+            taken = newValue.taken.map { (ViewTable(types: table.types, key: table.key, in: table.home), $0) }
+            forgotten = newValue.forgotten
+        }
+    }
+
+    /// Between two steps: adds changes of the next epoch.
+    func add(_ changes: [Delta], epoch: Epoch) {
+        for delta in changes { table.apply(delta, epoch: epoch.rawValue) }
+    }
+
     /// All rows that an input has given, if the sink is to leave it.
     private var given: ViewTable?
 
@@ -214,13 +236,20 @@ package actor ViewShard {
     }
 
     /// All changes that were not taken will be taken together.
-    func forgetVersions() { table.forget(before: .max) }
+    func forgetVersions() {
+        table.forget(before: .max)
+        forEachFormer { $0.forgetVersions() }
+    }
 
     /// The net change after one epoch, up to another. nil if the latter was forgotten.
     ///
     /// It is kept until later changes are requested. So after a failure, the same changes can be requested again, or
     /// more.
     package func take(after epoch: Epoch, upTo end: Epoch) -> [Delta]? {
+        withFormers { $0.takeOwn(after: epoch, upTo: end) }
+    }
+
+    private func takeOwn(after epoch: Epoch, upTo end: Epoch) -> [Delta]? {
         if let taken, epoch < taken.upTo {
             if end == taken.upTo { return taken.table.backlog(asOf: end.rawValue) }
             guard end >= forgotten else { return nil }
@@ -229,12 +258,14 @@ package actor ViewShard {
         taken = nil
         guard epoch < end else { return [] }
         guard end >= forgotten else { return nil }
-        cut(upTo: end)
+        cutOwn(upTo: end)
         return taken?.table.backlog(asOf: end.rawValue)
     }
 
     /// The net change that was not taken, up to an epoch. nil if that was forgotten.
-    package func untaken(upTo end: Epoch) -> [Delta]? { end >= forgotten ? table.backlog(asOf: end.rawValue) : nil }
+    package func untaken(upTo end: Epoch) -> [Delta]? {
+        withFormers { end >= $0.forgotten ? $0.table.backlog(asOf: end.rawValue) : nil }
+    }
 
     /// Adds older changes back to the later ones.
     private func putBack(_ changes: [Delta], epoch: Epoch) {
@@ -248,6 +279,11 @@ package actor ViewShard {
 
     /// Separates the changes up to an epoch from later ones.
     func cut(upTo end: Epoch) {
+        cutOwn(upTo: end)
+        forEachFormer { $0.cutOwn(upTo: end) }
+    }
+
+    private func cutOwn(upTo end: Epoch) {
         let newer = ViewTable(types: table.types, key: table.key, in: table.home)
         table.copyChanges(after: end.rawValue, to: newer)
         table.forget(before: end.rawValue)
@@ -355,7 +391,9 @@ package actor ViewShard {
 
     /// What waits in a shard of dead letters or of a sink. Changes count whether they add or remove a row.
     private var backlogSize: Size {
-        [table, taken?.table].reduce(into: Size()) {
+        var size: Size = Size()
+        forEachFormer { size += $0.backlogSize }
+        return [table, taken?.table].reduce(into: size) {
             $0 += Size(rows: $1?.distinctCount ?? 0, bytes: $1?.usedByteCount ?? 0)
         }
     }

@@ -37,7 +37,7 @@ struct FileConnector: TopicOpener {
             options: [
                 ConnectorOption(
                     "path", .text, "The folder. All nodes must see the same one.", example: "path = '/data/revenue'"),
-                .interval("10 seconds"),
+                .interval("10 seconds"), .sinkTasks,
             ]))
 
     func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource {

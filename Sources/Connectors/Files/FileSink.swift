@@ -7,7 +7,8 @@ internal import Reading
 ///
 /// A batch is first written to a hidden file and synced. Then the log records it, and the file gets its name. So for
 /// each recorded file, either the hidden or the finished one exists, unless somebody has taken the finished one away. A
-/// file's name has the number of its last epoch: `<sink>-000000000042.ndjson`.
+/// file's name has the number of its last epoch: `<sink>-000000000042.ndjson`. With several tasks, each writes a file of
+/// its own, whose name ends with the task's number: `<sink>-000000000042-1.ndjson`.
 actor FileSink: SinkTarget {
     private let sink: SinkDefinition
     private let folder: String
@@ -54,13 +55,15 @@ actor FileSink: SinkTarget {
     private func path(of record: SinkRecord) -> String {
         let number = "\(record.to.epoch)"
         let zeros = String(repeating: "0", count: max(0, 12 - number.utf8.count))
-        return "\(folder)/\(name)-\(zeros)\(number)\(format.description.output?.ending ?? "")"
+        return "\(folder)/\(name)-\(zeros)\(number)\(task)\(format.description.output?.ending ?? "")"
     }
 
     /// Different writers use different names. So a writer that was wrongly thought dead does no harm.
     private func hiddenPath(of record: SinkRecord) -> String {
-        "\(hiddenStart)\(record.to.epoch).\(record.writer).part"
+        "\(hiddenStart)\(record.to.epoch)\(task).\(record.writer).part"
     }
+
+    private var task: String { sink.task.map { "-\($0)" } ?? "" }
 
     private var hiddenStart: String { "\(folder)/.\(name).\(sink.id)." }
     /// This file marks the folder that the sink writes to, on any machine.
@@ -76,7 +79,7 @@ actor FileSink: SinkTarget {
         }
         if let last {
             try publish(last)
-        } else {
+        } else if sink.task == nil {
             let descriptor = Glibc.open(markPath, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o644)
             guard descriptor >= 0 else { throw failure("create", markPath) }
             close(descriptor)
@@ -88,7 +91,7 @@ actor FileSink: SinkTarget {
 
     func prepare(_ batch: SinkBatch) throws(ConnectorError) -> String? {
         try checkFolder()
-        if mayHaveLeftovers { removeLeftovers(upTo: batch.record.writer) }
+        if mayHaveLeftovers { removeLeftovers(before: batch.record) }
         let path = path(of: batch.record)
         guard access(path, F_OK) != 0 else {
             throw ConnectorError("\"\(path)\" exists already, so another sink writes to this folder, too")
@@ -159,11 +162,12 @@ actor FileSink: SinkTarget {
     }
 
     /// Removes files that earlier writers prepared but the log did not record. Those of later writers stay, because
-    /// this one may have been replaced while it stood still.
-    private func removeLeftovers(upTo writer: Int64) {
+    /// this one may have been replaced while it stood still. So do those that other tasks have prepared for this batch.
+    private func removeLeftovers(before record: SinkRecord) {
         for path in FilePattern.files(matching: hiddenStart + "*.part") {
             let number = path.split(separator: ".").dropLast().last.flatMap { Int64($0) }
-            if let number, number <= writer { unlink(path) }
+            let isOfBatch: Bool = number == record.writer && path.hasPrefix("\(hiddenStart)\(record.to.epoch)-")
+            if let number, number <= record.writer, !isOfBatch { unlink(path) }
         }
         mayHaveLeftovers = false
     }

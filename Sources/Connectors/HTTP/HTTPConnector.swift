@@ -25,7 +25,7 @@ struct HTTPConnector: ConnectorKind {
                 ConnectorOption(
                     "batch_rows", .integer(1...100_000), "About how many rows one request may have.",
                     standard: "1000"),
-                .onError,
+                .onError, .sinkTasks,
             ],
             check: Self.check))
 

@@ -41,7 +41,7 @@ struct KafkaConnector: ConnectorKind {
                     "delivery", .oneOf(["exactly_once", "at_least_once"]),
                     "`exactly_once` needs readers of committed records. It creates the topic `_dataprism.sinks`.",
                     standard: "exactly_once"),
-                .interval("100 milliseconds"), .onError,
+                .interval("100 milliseconds"), .onError, .sinkTasks,
             ] + KafkaAccess.writing + KafkaAccess.properties),
         connection: [KafkaAccess.brokers] + KafkaAccess.properties)
 

@@ -7,15 +7,26 @@ package struct NameSwitch: Sendable {
     package let version: Int64
     /// As they were before the change, in order of creation, and what the change has given their names to.
     let former: [(relation: Relation, heir: RelationID?)]
+    /// For the switch or the rollback of a release: the version that takes the place of each.
+    let versions: [RelationID: RelationID]
 
     /// Builds take long, but few such changes wait at once.
     static let keptMax: Int = 16
 
     /// nil if nobody has to wait for anything.
     init?(_ operations: [CatalogOperation], version: Int64, before: Catalog, after: Catalog) {
-        guard !operations.onlyCreate, !operations.deployments.isEmpty else { return nil }
+        guard !operations.onlyCreate, !operations.deployments.isEmpty || operations.versions != nil else { return nil }
+        versions = operations.versions ?? [:]
         self.version = version
         former = before.ordered.filter { after[$0.id]?.name != $0.name }.map { ($0, after[named: $0.name]?.id) }
+    }
+}
+
+extension [CatalogOperation] {
+    /// See ``NameSwitch/versions``. nil unless it is a switch or a rollback.
+    var versions: [RelationID: RelationID]? {
+        guard contains(where: { if case .standBy = $0 { true } else { false } }) else { return nil }
+        return Dictionary(handovers.map { ($0.from, $0.to) }) { $1 }
     }
 }
 

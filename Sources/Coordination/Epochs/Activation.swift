@@ -19,6 +19,10 @@ package struct Activation: Sendable {
     /// For a change that creates relations and also drops or renames others: those that it drops. They go on until the
     /// new ones have their rows.
     var replaced: [RelationID]?
+    /// See ``NameSwitch/versions``. nil unless it is a switch or a rollback.
+    var versions: [RelationID: RelationID]?
+    /// Whether an epoch has told the workers which versions it supersedes.
+    var isTold: Bool = false
     /// The catalog right after the record.
     let catalog: Catalog
     /// For a sink, what its last lane has left.
@@ -35,15 +39,17 @@ package struct Activation: Sendable {
                 after.catalog[$0] != nil
             }
             let dropped: [RelationID] = made.operations.dropped.filter { before.catalog[$0] != nil }
-            guard !created.isEmpty || !dropped.isEmpty else { return nil }
+            versions = made.operations.versions
+            let waits: Bool = !created.isEmpty || versions != nil
+            guard waits || !dropped.isEmpty else { return nil }
             // Nodes that other relations share stay.
             if !dropped.isEmpty {
                 let kept: Set<OperatorID> = Set(after.nodes.map(\.id))
                 removed = before.nodes.filter { !kept.contains($0.id) }
             }
             let first: Int = after.nodes.lastIndex { $0.id.rawValue < before.catalog.nextOperator }.map { $0 + 1 } ?? 0
-            change = created.isEmpty ? .drop(dropped) : .deploy(created, Array(after.nodes[first...]))
-            if !created.isEmpty, !made.operations.onlyCreate { replaced = dropped }
+            change = waits ? .deploy(created, Array(after.nodes[first...])) : .drop(dropped)
+            if waits, !made.operations.onlyCreate { replaced = dropped }
         case .resume:
             let ids = before.idle.subtracting(after.idle)
             guard !ids.isEmpty else { return nil }

@@ -85,6 +85,7 @@ extension EpochDriver {
             finish(activation.version, nil, &turn)
             return .done
         }
+        if let outcome: Outcome = handOver(activation, &turn) { return outcome }
         var batches: [RelationID: SinkRecord] = [:]
         for relation in relations {
             switch written(relation, fold) {

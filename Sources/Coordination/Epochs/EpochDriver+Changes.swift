@@ -42,7 +42,11 @@ extension EpochDriver {
             return
         }
         if change.replaced == nil { dropReplaced(reading: change.removed) } else { switching[change.version] = change }
-        changes += separateExchanges(of: resuming(change, turn.fold))
+        // A switch may need nothing but its epoch.
+        if change.versions != nil { isForced = true }
+        if change.versions == nil || !change.ids.isEmpty {
+            changes += separateExchanges(of: resuming(change, turn.fold))
+        }
         turn.effects.append(.hurry)
     }
 
@@ -91,7 +95,7 @@ extension EpochDriver {
             seed(inputs.views)
             activate(Set(activation.ids), atNextEpoch: !activation.holdsTablesOnly)
             keepUp(activation.ids, turn.now)
-            if activation.holdsTablesOnly {
+            if activation.holdsTablesOnly, activation.versions == nil {
                 publish(&turn)
                 finish(activation.version, nil, &turn)
             }
@@ -128,7 +132,8 @@ extension EpochDriver {
         guard refusals.isEmpty else { return }
         for version in pending.sorted() {
             guard !changes.contains(where: { $0.version == version }),
-                !builds.values.contains(where: { $0.version == version }), !isAwaited(version, turn.fold)
+                !builds.values.contains(where: { $0.version == version }), !isAwaited(version, turn.fold),
+                switching[version]?.versions == nil
             else { continue }
             // Sinks with another input are built in changes of their own.
             let stopped: RelationID? = turn.fold.suspended.keys.sorted().first { id in

@@ -36,6 +36,8 @@ package struct SinkRoster: Sendable {
     package fileprivate(set) var awaitingSnapshot: Set<Int64> = []
     /// Sinks whose last batch could not be read. No snapshot has them, because it would not know what they have written.
     fileprivate(set) var unreadable: Set<RelationID> = []
+    /// Sinks whose changes have stayed in the main lane while their log is opened again.
+    var keptUp: Set<Int64> = []
     /// The versions of the catalog, the control state and the active relations at the last review, or nil if the next
     /// event must be followed by one.
     fileprivate var reviewed: [Int64]?
@@ -78,7 +80,9 @@ extension EpochDriver {
         case .failure(let error): roster.states[id] = .failed(error.message, since: nil)
         case .success(let last):
             // A sink that did not wait for this answer was built as one that has written nothing.
-            if let sink = roster.sinks.first(where: { $0.id == id }), sink.written(last) != nil, since(sink) != nil {
+            if let sink = roster.sinks.first(where: { $0.id == id }), sink.written(last) != nil, since(sink) != nil,
+                !roster.keptUp.contains(id)
+            {
                 return sinkEnded(id, .fenced, &turn)
             }
             roster.states[id] = state(after: last, reached: committed.epoch)
@@ -94,6 +98,9 @@ extension EpochDriver {
             let name = roster.sinks.first { $0.id == id }.map { turn.fold.catalog.name(of: $0.relation) } ?? "\(id)"
             end(CoordinationError(.superseded, "another node has opened sink \"\(name)\""), &turn)
         case (.failed(let reason), .running(let since)): roster.states[id] = .failed(reason, since: since)
+        case (.stopped, .running):
+            roster.keptUp.insert(id)
+            roster.states[id] = nil
         default: roster.states[id] = nil
         }
     }
@@ -111,6 +118,7 @@ extension EpochDriver {
         roster.read(turn.fold)
         let ids = Set(roster.sinks.map(\.id))
         roster.awaitingSnapshot.formIntersection(ids)
+        roster.keptUp.formIntersection(ids)
         for (id, state) in roster.states.sorted(by: { $0.key < $1.key }) where !ids.contains(id) {
             switch state {
             case .running: stopSink(id, &turn)
@@ -135,6 +143,7 @@ extension EpochDriver {
                 return
             }
             roster.awaitingSnapshot.remove(sink.id)
+            roster.keptUp.remove(sink.id)
             roster.states[sink.id] = .running(since: since)
             turn.effects.append(.runSink(sink, since: since, nets: resumesBuilds))
         case .opening, .running, .stopping, .failed: break

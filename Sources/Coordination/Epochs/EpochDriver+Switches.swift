@@ -13,6 +13,15 @@ extension EpochDriver {
         publish(&turn)
     }
 
+    /// An epoch is committed. Its notice says that these names have gone to other versions.
+    mutating func endSwitchesOfVersions(_ turn: inout Turn) {
+        for version in switches(dueAt: committed.epoch, turn.fold) where switching[version]?.isTold == true {
+            dropReplaced(of: version)
+            switching[version] = nil
+        }
+        if switching.values.contains(where: { $0.versions != nil && !$0.isTold }) { isForced = true }
+    }
+
     /// Has the relations removed that a change has dropped.
     private mutating func dropReplaced(of version: Int64) {
         guard var drop: Activation = switching[version], let ids = drop.replaced, !ids.isEmpty else { return }

@@ -545,6 +545,7 @@ package struct EpochDriver: Sendable {
         plan.deadBelow = takeDeadBelow()
         plan.snapshot = beginSnapshot(turn)
         plan.memoryLimits = memoryLimits(turn.fold)
+        plan.superseded = takeSuperseded()
         // While a change waits, the lane may still feed a table that the fold no longer has.
         if sparesUnchanged, changes.isEmpty, switching.isEmpty {
             plan.changed = changedSources(upTo: frontier, turn.fold)
@@ -571,6 +572,7 @@ package struct EpochDriver: Sendable {
         save(&turn)
         turn.effects.append(.committed(after: before, isLive: isCaughtUp))
         if isCovered(startEnds) { catchUp(&turn) }
+        endSwitchesOfVersions(&turn)
         publish(&turn)
         finishChanges(&turn)
         changeOrLook(&turn)

@@ -43,6 +43,9 @@ struct Serving: Sendable {
         (controlVersion, switching) = (notice.controlVersion, notice.switching ?? [])
     }
 
+    /// Whether the names of a change have not switched yet.
+    func awaits(_ version: Int64) -> Bool { version > controlVersion || switching.contains(version) }
+
     func isActive(_ name: RelationID) -> Bool { activeSince[name].map { $0 <= epoch } ?? false }
 }
 

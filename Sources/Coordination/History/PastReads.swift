@@ -254,7 +254,10 @@ extension Coordinator {
 
     /// All rows of one view at a committed moment.
     func rows(of view: RelationID, at moment: Moment) async throws(CoordinationError) -> [Delta] {
-        if let serving: Serving = served.serving, serving.hasSeen(moment.epoch, of: view) {
+        // Shards keep a version that a release has dropped for a while. Later generations never had it.
+        if let serving: Serving = served.serving,
+            serving.hasSeen(moment.epoch, of: view) || state.catalog[view] == nil && moment.epoch <= serving.epoch
+        {
             do throws(CoordinationError) {
                 return try await serving.group.rows(.views, of: view, asOf: moment.epoch)
             } catch {

@@ -27,7 +27,7 @@ extension Coordinator {
     /// Close the subscriber when its client has gone.
     ///
     /// - Throws: as a read of the view; `refused` if the token is too old; `conflict` if it is none of this view.
-    package func subscribe(to view: RelationID, from start: SubscriptionStart, budget: Int, timeout: Duration)
+    package func subscribe(to view: Relation, from start: SubscriptionStart, budget: Int, timeout: Duration)
         async throws(CoordinationError) -> Subscriber
     {
         try await subscriptions.subscribe(to: view, from: start, budget: budget, timeout: timeout)
@@ -42,17 +42,25 @@ extension Coordinator {
     private let generation: CurrentGeneration
     private let served: Served
     private let past: PastReads
-    private var feeds: [RelationID: Feed] = [:]
+    private var feeds: [Feed] = []
     /// A late resume compares two whole versions of a view. After a restart, all subscribers want that at once.
     private nonisolated let comparisons: WaitingLine = WaitingLine()
     private let merger: ChangeMerger
 
     /// One view's way through the epochs.
     @NodeActor private final class Feed {
-        let view: RelationID
+        /// The version that it follows now.
+        var view: RelationID
         let name: String
-        let width: Int
-        let tokens: ResumeTokens
+        /// Those that its subscribers get.
+        let columns: [ColumnSchema]
+        /// Finds them among the view's. nil if they are the same.
+        var map: ColumnMap?
+        var tokens: ResumeTokens
+        /// The last switch that it has looked at.
+        var version: Int64
+        /// The epoch from which it has followed this version.
+        var since: Epoch = .min
         /// How far the subscribers have got the changes. Its epoch is pinned.
         var moment: Moment
         /// The moment of their last token.
@@ -67,12 +75,17 @@ extension Coordinator {
         nonisolated let bell: Doorbell = Doorbell()
         nonisolated let gate: CommitGate = CommitGate()
 
-        init(_ view: Relation, _ state: ControlState, at moment: Moment, in memory: MemoryBudget) {
+        init(_ view: Relation, _ state: ControlState, version: Int64, at moment: Moment, in memory: MemoryBudget) {
             recent = RecentChanges(after: moment.epoch, in: memory)
             (self.view, name, tokens) = (view.id, view.name, ResumeTokens(for: view, state))
-            (self.moment, told, width) = (moment, moment, view.columns.count)
+            (self.moment, told, columns, self.version) = (moment, moment, view.columns, version)
             gate.commit(moment.frontier, isOpen: true)
         }
+
+        var width: Int { columns.count }
+
+        /// Rows of the view's shards in the subscribers' columns, and maybe others behind them.
+        func shown(_ rows: [Delta]) -> [Delta] { map?.apply(rows) ?? rows }
 
         var isWanted: Bool { joining > 0 || subscribers.contains { !$0.isOver } }
     }
@@ -94,10 +107,10 @@ extension Coordinator {
         self.past = past
         merger = ChangeMerger(in: context.configuration.memory)
         served.committed.listen(self) { part, _ in
-            for feed in part.feeds.values { feed.bell.ring() }
+            for feed in part.feeds { feed.bell.ring() }
         }
         control.accepted.listen(self) { part, accepted in
-            for feed in part.feeds.values {
+            for feed in part.feeds {
                 if case .access = accepted.record { feed.isWakeDue = true }
                 feed.bell.ring()
             }
@@ -107,32 +120,42 @@ extension Coordinator {
     private var state: ControlState { control.state }
 
     var lines: [SubscriptionLine] {
-        feeds.values.compactMap { feed in
-            let waiting: [Int] = feed.subscribers.filter { !$0.isOver }.map(\.waitingBytes)
+        Dictionary(grouping: feeds, by: \.view).compactMap { view, feeds in
+            let waiting: [Int] = feeds.flatMap(\.subscribers).filter { !$0.isOver }.map(\.waitingBytes)
+            let epoch: Epoch = feeds.map(\.moment.epoch).min() ?? 0
             return waiting.max().map {
-                SubscriptionLine(
-                    view: feed.view, subscribers: waiting.count, epoch: feed.moment.epoch, waitingBytesMax: $0)
+                SubscriptionLine(view: view, subscribers: waiting.count, epoch: epoch, waitingBytesMax: $0)
             }
         }
     }
 
     // MARK: Beginning
 
-    func subscribe(to view: RelationID, from start: SubscriptionStart, budget: Int, timeout: Duration)
+    func subscribe(to named: Relation, from start: SubscriptionStart, budget: Int, timeout: Duration)
         async throws(CoordinationError) -> Subscriber
     {
-        let serving: Serving = try serving(of: view, named: state.catalog.name(of: view))
-        let feed: Feed = try feed(of: view, at: serving.moment)
+        // A release may have given its name to another version since the client's statement was bound.
+        var view: Relation = named
+        if let heir: Relation = served.catalog[named: named.name], heir.id != named.id,
+            state.otherVersions(of: heir.id).contains(where: { $0.id == named.id })
+        {
+            guard ColumnMap(from: heir.columns, to: named.columns).isSame else { throw Self.reshaped(named.name) }
+            view = heir
+        }
+        let serving: Serving = try serving(of: view.id, named: view.name)
+        let feed: Feed = try feed(of: view, at: serving)
         feed.joining += 1
         defer { feed.joining -= 1 }
-        var since: Moment?
+        var since: Place?
         if case .after(let token) = start {
-            since = feed.tokens.moment(of: token)
+            since = place(of: token, view)
             guard since != nil else {
                 throw CoordinationError(.conflict, "\"\(token.prefix(60))\" is not a token of \"\(feed.name)\"")
             }
         }
-        guard await feed.gate.wait(for: serving.frontier.merging(since?.frontier ?? Frontier()), atMost: timeout) else {
+        // Another version may have read topics that this one does not.
+        let wanted: Frontier = since.map { feed.tokens.lineage.part(of: $0.moment).frontier } ?? Frontier()
+        guard await feed.gate.wait(for: serving.frontier.merging(wanted), atMost: timeout) else {
             throw feed.end ?? CoordinationError(.timeout, "this node did not reach that epoch within \(timeout)")
         }
         if let subscriber: Subscriber = try await join(feed, start, since: since, compares: false, budget: budget) {
@@ -145,12 +168,40 @@ extension Coordinator {
         return late
     }
 
+    /// What a token stands for: the rows of a version of a view at a moment.
+    private struct Place: Sendable {
+        let view: Relation
+        let moment: Moment
+    }
+
+    /// nil unless it is a token of this view, or of another version of it.
+    private func place(of token: String, _ view: Relation) -> Place? {
+        for version in [view] + state.otherVersions(of: view.id) {
+            guard let moment: Moment = ResumeTokens(for: version, like: view.id, state).moment(of: token) else { continue }
+            return Place(view: version, moment: moment)
+        }
+        return nil
+    }
+
+    private func rows(at place: Place, for feed: Feed) async throws(CoordinationError) -> [Delta] {
+        let rows: [Delta]
+        do throws(CoordinationError) {
+            rows = try await past.rows(of: place.view.id, at: place.moment)
+        } catch  where error.code == .relationUnknown && place.view.id != feed.view {
+            throw CoordinationError(.refused, "the version of \"\(feed.name)\" that the token is of is no longer kept")
+        }
+        let map: ColumnMap = ColumnMap(from: place.view.columns, to: feed.columns)
+        return map.isSame ? rows : map.apply(rows)
+    }
+
     /// Adds a subscriber at the feed's moment. nil if the shards have forgotten `since`, unless it `compares` rows.
-    private func join(_ feed: Feed, _ start: SubscriptionStart, since: Moment?, compares: Bool, budget: Int)
+    private func join(_ feed: Feed, _ start: SubscriptionStart, since: Place?, compares: Bool, budget: Int)
         async throws(CoordinationError) -> Subscriber?
     {
         if let end: CoordinationError = feed.end { throw end }
         let (subscriber, now): (Subscriber, Moment) = (Subscriber(budget: budget, merger: merger), feed.moment)
+        // The feed may go on to another version meanwhile.
+        let (view, tokens, map): (RelationID, ResumeTokens, ColumnMap?) = (feed.view, feed.tokens, feed.map)
         var hasBegun: Bool = false
         feed.subscribers.append(subscriber)
         served.pin(now.epoch)
@@ -159,20 +210,26 @@ extension Coordinator {
             if !hasBegun { subscriber.close(CoordinationError(.stopped, "it has not begun")) }
         }
         var (rows, before): ([Delta], [Delta]) = ([], [])
-        if start == .rows || compares { rows = try await past.rows(of: feed.view, at: now) }
+        var isShown: Bool = false
+        if start == .rows || compares { rows = try await past.rows(of: view, at: now) }
         if let since, compares {
-            before = try await past.rows(of: feed.view, at: since)
-        } else if let since, since.epoch <= now.epoch, let recent: [Delta] = feed.recent.rows(after: since.epoch) {
-            rows = recent
-        } else if let since, !feed.tokens.lineage.part(of: now).hasInput(of: since) {
-            guard let kept: [Delta] = try await keptChanges(of: feed.view, after: since.epoch, upTo: now.epoch) else {
+            before = try await self.rows(at: since, for: feed)
+        } else if let since, since.view.id != view {
+            return nil
+        } else if let from: Moment = since?.moment, feed.since <= from.epoch, from.epoch <= now.epoch,
+            let recent: [Delta] = feed.recent.rows(after: from.epoch)
+        {
+            (rows, isShown) = (recent, true)
+        } else if let from: Moment = since?.moment, !tokens.lineage.part(of: now).hasInput(of: from) {
+            guard let kept: [Delta] = try await keptChanges(of: view, after: from.epoch, upTo: now.epoch) else {
                 return nil
             }
             rows = kept
         }
-        let epoch: Epoch = max(now.epoch, since?.epoch ?? .min)
+        if let map, !isShown { rows = map.apply(rows) }
+        let epoch: Epoch = max(now.epoch, since?.moment.epoch ?? .min)
         let first: ViewChanges = await ViewChanges.make(
-            rows, without: before, width: feed.width, epoch: epoch, token: feed.tokens.token(of: now), in: memory)
+            rows, without: before, width: feed.width, epoch: epoch, token: tokens.token(of: now), in: memory)
         guard first.fits else { throw CoordinationError(.tooLarge, first.memory.refusal("the subscription's start")) }
         subscriber.begin(with: first)
         hasBegun = true
@@ -181,15 +238,17 @@ extension Coordinator {
 
     private var memory: MemoryBudget { context.configuration.memory }
 
-    /// A new one begins at `moment`.
-    private func feed(of view: RelationID, at moment: Moment) throws(CoordinationError) -> Feed {
-        if let feed: Feed = feeds[view] { return feed }
-        guard let relation: Relation = state.catalog[view] else {
-            throw CoordinationError(.notReady, "\"\(view.label)\" is being replaced")
+    /// A new one begins with what is served.
+    private func feed(of view: Relation, at serving: Serving) throws(CoordinationError) -> Feed {
+        let fits: (Feed) -> Bool = { $0.view == view.id && $0.map == nil && self.successor(of: $0).view == view.id }
+        if let feed: Feed = feeds.first(where: fits) { return feed }
+        guard state.catalog[view.id] != nil else {
+            throw CoordinationError(.notReady, "\"\(view.name)\" is being replaced")
         }
-        let feed: Feed = Feed(relation, state, at: moment, in: memory)
-        feeds[view] = feed
-        served.pin(moment.epoch)
+        let version: Int64 = state.successor(of: view.id, after: -1, isPending: serving.awaits).version
+        let feed: Feed = Feed(view, state, version: version, at: serving.moment, in: memory)
+        feeds.append(feed)
+        served.pin(serving.epoch)
         Task { await self.follow(feed) }
         return feed
     }
@@ -239,7 +298,8 @@ extension Coordinator {
             }
             await feed.bell.wait(atMost: wait)
         }
-        (feeds[feed.view], feed.end) = (nil, end)
+        feeds.removeAll { $0 === feed }
+        feed.end = end
         served.release(feed.moment.epoch)
         feed.gate.close()
         for subscriber in feed.subscribers { subscriber.end(end) }
@@ -247,6 +307,9 @@ extension Coordinator {
 
     /// Brings the subscribers to the newest epoch.
     private func advance(_ feed: Feed) async throws(CoordinationError) {
+        let (heir, version): (RelationID, Int64) = successor(of: feed)
+        guard heir == feed.view else { return try await move(feed, to: heir, version: version) }
+        feed.version = version
         var next: Moment = try serving(of: feed.view, named: feed.name).moment
         guard next.epoch > feed.moment.epoch else { return }
         served.pin(next.epoch)
@@ -256,16 +319,18 @@ extension Coordinator {
         if lineage.part(of: next).hasInput(of: lineage.part(of: feed.moment)) {
             // Only other views have changed.
         } else if let kept: [Delta] = try await keptChanges(of: feed.view, after: feed.moment.epoch, upTo: next.epoch) {
-            rows = kept
+            rows = feed.shown(kept)
         } else {
+            guard successor(of: feed).view == feed.view else { return feed.bell.ring() }
             guard feed.isWanted else { throw CoordinationError(.stopped, "nobody subscribes any more") }
-            before = try await past.rows(of: feed.view, at: feed.moment)
+            before = feed.shown(try await past.rows(of: feed.view, at: feed.moment))
             // That may have taken longer than shards keep an epoch.
+            guard successor(of: feed).view == feed.view else { return feed.bell.ring() }
             let newest: Serving = try serving(of: feed.view, named: feed.name)
             served.release(next.epoch)
             next = newest.moment
             served.pin(next.epoch)
-            rows = try await newest.group.rows(.views, of: feed.view, asOf: next.epoch)
+            rows = feed.shown(try await newest.group.rows(.views, of: feed.view, asOf: next.epoch))
         }
         var changes: ViewChanges?
         if !rows.isEmpty || !before.isEmpty {
@@ -282,6 +347,47 @@ extension Coordinator {
             feed.recent.add(changes, after: former.epoch)
         }
         feed.gate.commit(next.frontier, isOpen: true)
+    }
+
+    // MARK: Releases
+
+    /// The version that serves in the place of the feed's, or else that one.
+    private func successor(of feed: Feed) -> (view: RelationID, version: Int64) {
+        guard let serving: Serving = served.serving else { return (feed.view, feed.version) }
+        return state.successor(of: feed.view, after: feed.version, isPending: serving.awaits)
+    }
+
+    /// Gives the subscribers the difference between what they have and the newest rows of another version.
+    private func move(_ feed: Feed, to heir: RelationID, version: Int64) async throws(CoordinationError) {
+        guard feed.isWanted else { throw CoordinationError(.stopped, "nobody subscribes any more") }
+        let before: [Delta] = feed.shown(try await past.rows(of: feed.view, at: feed.moment))
+        guard successor(of: feed).version == version else { return feed.bell.ring() }
+        let serving: Serving = try serving(of: heir, named: feed.name)
+        guard let view: Relation = served.catalog[heir] else { return }
+        let map: ColumnMap = ColumnMap(from: view.columns, to: feed.columns)
+        // Columns that were added or renamed do no harm, although these subscribers do not see that.
+        guard zip(map.places, feed.columns).allSatisfy({ place, own in place.map { view.columns[$0].type } == own.type })
+        else { throw Self.reshaped(feed.name) }
+        served.pin(serving.epoch)
+        defer { served.release(serving.epoch) }
+        let rows: [Delta] = try await serving.group.rows(.views, of: heir, asOf: serving.epoch)
+        let tokens: ResumeTokens = ResumeTokens(for: view, state)
+        let changes: ViewChanges = await ViewChanges.make(
+            map.isSame ? rows : map.apply(rows), without: before, width: feed.width, epoch: serving.epoch,
+            token: tokens.token(of: serving.moment), in: memory)
+        // From here on, nothing is awaited.
+        served.pin(serving.epoch)
+        served.release(feed.moment.epoch)
+        (feed.view, feed.map, feed.tokens, feed.version) = (heir, map.isSame ? nil : map, tokens, version)
+        (feed.moment, feed.since) = (serving.moment, serving.epoch)
+        // Even if no row differs, they need a token that outlives the former version.
+        tell(changes, feed)
+        feed.gate.commit(serving.frontier, isOpen: true)
+        feed.bell.ring()
+    }
+
+    private static func reshaped(_ name: String) -> CoordinationError {
+        CoordinationError(.notWritable, "a release has changed the columns of \"\(name)\"")
     }
 
     /// nil if the shards do not have the first epoch.

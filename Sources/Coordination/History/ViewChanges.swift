@@ -65,8 +65,9 @@ struct ResumeTokens: Sendable {
     /// Tells the view from all others, also from those of other logs.
     private let identity: UInt64
 
-    init(for view: Relation, _ state: ControlState) {
-        lineage = Lineage(of: [view.id], state)
+    /// - Parameter heir: for a version that was dropped, a later one that reads the same topics.
+    init(for view: Relation, like heir: RelationID? = nil, _ state: ControlState) {
+        lineage = Lineage(of: [state.catalog[view.id] == nil ? heir ?? view.id : view.id], state)
         let created: [String] = lineage.topics.map { "\($0.createdTime)" }.sorted()
         identity = Self.hash("\(view.id.rawValue) \(view.sequence) \(created)", from: 0xcbf2_9ce4_8422_2325)
     }

@@ -14,6 +14,10 @@ package actor LocalMember: Member {
     var shards: [ShardSet]
     /// Of lanes that build aside.
     var aside: [LaneID: [ShardSet]] = [:]
+    nonisolated let sinks: SinkHost
+    /// The shards of versions that no longer serve, and since when. Subscribers read them even if they are dropped at once.
+    private var superseded: [RelationID: (shards: [ViewShard], since: ContinuousClock.Instant)] = [:]
+    private static let supersededTime: Duration = .seconds(10)
 
     package init(
         _ pool: WorkerPool, memory: MemoryBudget = MemoryBudget(), snapshots: SnapshotStore? = nil,
@@ -23,12 +27,24 @@ package actor LocalMember: Member {
         self.memory = memory
         self.snapshots = snapshots
         self.pool = pool
+        sinks = SinkHost(pool.connectors)
         shards = Array(repeating: ShardSet(), count: pool.local.count)
     }
 
     func perform<Command: MemberCommand>(_ command: Command) async throws(CoordinationError) -> Command.Answer {
         try await command.perform(by: self)
     }
+
+    /// See ``StepPlan/superseded``.
+    func keep(superseded ids: Set<RelationID>) {
+        for id in ids { superseded[id] = (shards.compactMap { $0.shard(.views, of: id) }, .now) }
+        Task { [weak self] in
+            await Doorbell().wait(atMost: Self.supersededTime)
+            await self?.forgetSuperseded()
+        }
+    }
+
+    private func forgetSuperseded() { superseded = superseded.filter { .now - $0.value.since < Self.supersededTime * 0.9 } }
 
     func merge(_ made: [ShardSet]) {
         for index in made.indices { shards[index].merge(made[index]) }
@@ -39,11 +55,11 @@ package actor LocalMember: Member {
     ) async throws(CoordinationError) -> [Delta] {
         var rows: [Delta] = []
         // A view that was just dropped has no shards. That must not look like a view without rows.
-        guard kind != .views || shards.allSatisfy({ $0.shard(.views, of: name) != nil }) else {
-            throw Self.dropped(name)
-        }
+        var own: [ViewShard] = shards.compactMap { $0.shard(kind, of: name) }
+        if kind == .views, own.isEmpty { own = superseded[name]?.shards ?? [] }
+        guard kind != .views || own.count == shards.count else { throw Self.dropped(name) }
         let room = memory.share(.queries)
-        for shard in shards.compactMap({ $0.shard(kind, of: name) }) {
+        for shard in own {
             // Made at once, so there must be room before.
             // The changes of a sink have a budget of their own.
             if kind != .sinks, !room.set(room.bytes + (await shard.size.bytes)) {
@@ -160,7 +176,10 @@ package actor LocalMember: Member {
     }
 
     /// Ends the generation: its steps fail and its state goes. Rows of committed epochs can still be read.
-    package func close(_ reason: String) async { await pool.close(reason) }
+    package func close(_ reason: String) async {
+        await sinks.close()
+        await pool.close(reason)
+    }
 }
 
 extension ViewShard {

@@ -173,6 +173,10 @@ struct InstallNodes: MemberCommand {
 
     func perform(by member: isolated LocalMember) async throws(CoordinationError) {
         let made: [ShardSet]
+        // Late calls for the former sink must not cut the changes of the next one.
+        if let former: RelationID = setup.handover?.former.sink {
+            for index in member.shards.indices { member.shards[index].remove([former]) }
+        }
         do throws(GraphError) {
             made = try await member.pool.install(setup, into: lane)
         } catch {
@@ -225,6 +229,7 @@ struct RunStep: MemberCommand {
     static let limit = Duration.seconds(3_600)
 
     func perform(by member: isolated LocalMember) async throws(CoordinationError) -> [StepReport] {
+        if let ids: Set<RelationID> = plan.superseded { member.keep(superseded: ids) }
         do throws(StepFailure) {
             return try await member.pool.run(plan)
         } catch {

@@ -1,3 +1,4 @@
+package import Actors
 package import Cluster
 package import Distributed
 package import Log
@@ -55,6 +56,7 @@ package distributed actor MemberPort {
         await table.method("member.report", of: Self.self) { _ = try await $0.report() }
         await table.method("member.understands", of: Self.self) { _ = try await $0.understands("") }
         await table.method("member.write", of: Self.self) { _ = try await $0.write(.isOpen(holder: 0)) }
+        await table.method("member.sink", of: Self.self) { _ = try await $0.sink(0, .example) }
         table.error("coordination", CoordinationError.self)
         return table
     }
@@ -77,6 +79,12 @@ package distributed actor MemberPort {
     /// Takes note of what is committed.
     package distributed func commit(_ notice: CommitNotice) async throws {
         try await generations.take(notice, from: ClusterActorSystem.caller)
+    }
+
+    /// Has this node's task of a sink do its next step.
+    package distributed func sink(_ generation: Generation, _ request: SinkRequest) async throws -> SinkAnswer {
+        let part: Part = try await part(generation)
+        return await part.member.sinks.perform(request, in: part.group)
     }
 
     /// Does what the generation's driver commands (``MemberCommand``).

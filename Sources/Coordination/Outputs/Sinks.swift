@@ -16,6 +16,8 @@ internal import Logging
     private var runs: [Int64: Run] = [:]
     /// When this node first saw each sink without a task, in nanoseconds of the monotonic clock. It is behind since then.
     private var due: [Int64: Int64] = [:]
+    /// The number of each sink's writer, and the last batch when that was opened.
+    private var opened: [Int64: (writer: Int64, last: SinkRecord?)] = [:]
     var holds: Holds { didSet { committed() } }
 
     private struct Run {
@@ -26,7 +28,13 @@ internal import Logging
         var isStopping = false
         /// nil until it has begun.
         var task: SinkTask?
+        /// Why it has stopped, until an operator gives it orders or changes its connection.
+        var failure: String?
+        var hasNewOrders: Bool = false
     }
+
+    /// How long a batch may still take when its sink goes on with another input. Else it goes out again.
+    private static let endingTime: Duration = .seconds(2)
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
@@ -38,7 +46,11 @@ internal import Logging
         self.generation = generation
         self.served = served
         control.accepted.listen(self) { sinks, accepted in
-            guard case .change = accepted.record else { return }
+            guard case .change(let change) = accepted.record else { return }
+            for case .order(let id, _) in change.operations {
+                guard let sink: Relation = sinks.state.catalog[id] else { continue }
+                sinks.runs[sink.history?.id ?? sink.sequence]?.hasNewOrders = true
+            }
             for run in sinks.runs.values { run.told.ring() }
         }
     }
@@ -56,7 +68,7 @@ internal import Logging
     /// Takes over all sinks, so that no earlier driver can continue. Returns the last batch of each, and why it cannot be
     /// read for some.
     func open() async throws(CoordinationError) -> (last: [RelationID: SinkRecord], unreadable: [Int64: String]) {
-        (logs, runs, due) = ([:], [:], [:])
+        (logs, runs, due, opened) = ([:], [:], [:], [:])
         var records: [RelationID: SinkRecord] = [:]
         var unreadable: [Int64: String] = [:]
         for sink in state.sinks {
@@ -74,13 +86,14 @@ internal import Logging
     private func openLog(of sink: SinkDefinition) async throws(CoordinationError) -> SinkRecord? {
         _ = behindSince(sink)
         let log = try await context.retrying { () async throws(LogError) in try await SinkLog(sink, context.log) }
-        logs[sink.id] = log
+        (logs[sink.id], opened[sink.id]) = (log, (log.number, log.last))
         return log.last
     }
 
     func open(_ sink: SinkDefinition, _ part: Part) async -> EpochDriver.Event {
         let ids = Set(generation.progress.sinks.sinks.map(\.id))
         (logs, due) = (logs.filter { ids.contains($0.key) }, due.filter { ids.contains($0.key) })
+        opened = opened.filter { ids.contains($0.key) }
         // Opening it would fence the sink of a later driver.
         if context.cluster != nil {
             await control.readNews()
@@ -89,7 +102,11 @@ internal import Logging
             }
         }
         do throws(CoordinationError) {
-            return .sinkOpened(sink.id, .success(try await openLog(of: sink)))
+            let before: (writer: Int64, last: SinkRecord?)? = opened[sink.id]
+            let last: SinkRecord? = try await openLog(of: sink)
+            // A former driver has woken up, and the workers do not know what it has written.
+            if let before, last != before.last, last?.writer != before.writer { return .sinkEnded(sink.id, .fenced) }
+            return .sinkOpened(sink.id, .success(last))
         } catch {
             noteFailure(of: sink, error.message)
             return .sinkOpened(sink.id, .failure(error))
@@ -112,10 +129,13 @@ internal import Logging
         }
         let target: any SinkTarget
         do {
-            target = try context.connectors.target(sink)
+            let nodes: SinkTasks? = sink.tasks > 1 && nets ? SinkTasks(of: sink, in: part) : nil
+            target =
+                nodes == nil && sink.input == nil
+                ? try context.connectors.target(sink) : try SinkWriters(sink, context.connectors, nodes: nodes)
         } catch {
             noteFailure(of: sink, "\(error)")
-            return .failed("\(error)")
+            return await waitForRemedy(run, of: sink, "\(error)")
         }
         let feed = CommittedChanges(
             sink: sink.relation, input: sink.input, since: since, control: control, generation: generation,
@@ -126,19 +146,36 @@ internal import Logging
             netsBefore: nets ? since : .min)
         runs[sink.id]?.task = task
         due[sink.id] = nil
-        while await !task.hasEnded, !Task.isCancelled, runs[sink.id]?.isStopping == false {
+        while await !task.hasEnded, goesOn(sink) {
             let orders: SinkOrders? = orders(of: sink)
             await withTaskGroup(of: Void.self) { [sink] group in
                 if let orders, !orders.isPaused { group.addTask { await task.run(skipping: orders.skipped) } }
-                group.addTask { await self.wait(run, of: sink, while: orders) }
+                group.addTask { await self.wait(run, task, while: orders) }
                 await group.next()
                 group.cancelAll()
             }
         }
+        await (target as? SinkWriters)?.close()
         if await task.isFenced { return .fenced }
         let status = await task.status
         due[sink.id] = MonotonicClock.nanoseconds - (status.lag ?? 0) * 1_000
-        return status.state == .stopped ? .failed(status.lastError ?? "it has stopped") : .stopped
+        guard status.state == .stopped else { return .stopped }
+        return await waitForRemedy(run, of: sink, status.lastError ?? "it has stopped")
+    }
+
+    /// False once the run has to stop, or to begin again because its connection has changed.
+    private func goesOn(_ sink: SinkDefinition) -> Bool {
+        guard !Task.isCancelled, runs[sink.id]?.isStopping == false else { return false }
+        let now: SinkDefinition? = state.catalog[sink.relation].flatMap { SinkDefinition($0, state.catalog) }
+        return now?.options ?? sink.options == sink.options
+    }
+
+    /// A sink that has failed for good begins again when it is resumed, or when its connection changes.
+    private func waitForRemedy(_ run: Run, of sink: SinkDefinition, _ reason: String) async -> SinkRoster.Ending {
+        runs[sink.id]?.failure = reason
+        runs[sink.id]?.hasNewOrders = false
+        while goesOn(sink), runs[sink.id]?.hasNewOrders == false { await run.told.wait() }
+        return .stopped
     }
 
     /// nil if the sink was dropped, or goes on with another input.
@@ -147,10 +184,13 @@ internal import Logging
     }
 
     /// Until the run has to stop, or has other orders. A sink that is gone keeps its orders until it is stopped.
-    private func wait(_ run: Run, of sink: SinkDefinition, while given: SinkOrders?) async {
-        while !Task.isCancelled, runs[sink.id]?.isStopping == false, (orders(of: sink) ?? given) == given {
-            await run.told.wait()
-        }
+    private func wait(_ run: Run, _ task: SinkTask, while given: SinkOrders?) async {
+        let sink: SinkDefinition = task.sink
+        while goesOn(sink), (orders(of: sink) ?? given) == given { await run.told.wait() }
+        guard !goesOn(sink), given?.isPaused == false, state.sinks.contains(where: { $0.id == sink.id }) else { return }
+        await task.endSoon()
+        let end: ContinuousClock.Instant = .now + Self.endingTime
+        while !Task.isCancelled, .now < end, await task.isWriting { await run.told.wait(atMost: .milliseconds(5)) }
     }
 
     func stop(_ id: Int64) {
@@ -164,7 +204,8 @@ internal import Logging
 
     /// Why the sink does not go on by itself. nil if it does.
     private func failure(of sink: SinkDefinition) -> String? {
-        if case .failed(let reason, _) = generation.progress.sinks.states[sink.id] { reason } else { hold(of: sink) }
+        if case .failed(let reason, _) = generation.progress.sinks.states[sink.id] { return reason }
+        return runs[sink.id]?.failure ?? hold(of: sink)
     }
 
     /// An epoch was committed.
@@ -286,6 +327,17 @@ private struct CommittedChanges: SinkFeed {
         // The input may have been built again meanwhile.
         _ = try newest()
         return (point, changes)
+    }
+
+    @NodeActor func holdingNewest(_ take: @Sendable (SinkPoint) async throws(ConnectorError) -> Int64)
+        async throws(ConnectorError) -> (upTo: SinkPoint, count: Int64)
+    {
+        let point: SinkPoint = try newest()
+        served.pin(point.epoch)
+        defer { served.release(point.epoch) }
+        let count: Int64 = try await take(point)
+        _ = try newest()
+        return (point, count)
     }
 
     @NodeActor func laterChanges(after epoch: Epoch) async throws(ConnectorError) -> [Delta] {

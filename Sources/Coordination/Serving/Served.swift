@@ -122,7 +122,7 @@ internal import Log
     var catalog: Catalog {
         guard let serving, !control.state.switches.isEmpty else { return control.state.catalog }
         return control.state.catalogForQueries(
-            isPending: { $0 > serving.controlVersion || serving.switching.contains($0) }, hasRows: serving.isActive)
+            isPending: serving.awaits, hasRows: serving.isActive)
     }
 
     /// The oldest epoch that a query is reading now.

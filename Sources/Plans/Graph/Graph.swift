@@ -195,6 +195,11 @@ package enum OperatorKind: Hashable, Sendable, Codable {
         package var options: [String: String]
         /// Set if it takes dead letters instead of the rows of its inputs. Its node has their types.
         package var deadLetters: DeadLetters?
+        /// The columns that it had with former inputs, the oldest first. nil if it has had no others.
+        package var shapes: [SinkShape]?
+
+        /// Whether each node writes its own rows. An exchange before the sink then brings those of one key together.
+        package var hasTasks: Bool { deadLetters == nil && Int(options["tasks"] ?? "") ?? 1 > 1 }
 
         package enum DeadLetters: String, Hashable, Sendable, Codable {
             /// What its inputs, which are sources, refuse.
@@ -205,7 +210,7 @@ package enum OperatorKind: Hashable, Sendable, Codable {
 
         private enum CodingKeys: String, CodingKey {
             case id = "name"
-            case connector, options, deadLetters
+            case connector, options, deadLetters, shapes
         }
 
         package init(id: RelationID, connector: String, options: [String: String]) {

@@ -99,6 +99,11 @@ package struct ConnectorOption: Sendable {
             standard: standard)
     }
 
+    /// For sinks whose target takes a batch from several writers.
+    package static let sinkTasks: ConnectorOption = ConnectorOption(
+        "tasks", .integer(1...64), "How many [nodes write](#sinks-on-several-nodes) at most, each the rows that it has.",
+        standard: "1")
+
     /// For sinks whose target can refuse single rows.
     package static let onError: ConnectorOption = ConnectorOption(
         "on_error", .oneOf(["retry", "skip"]),

@@ -9,7 +9,7 @@ struct AlterSink: OwnStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) {
         name = try parser.name()
-        if parser.take("RESYNC") || parser.take("RESTART") { return }
+        if parser.take("RESYNC") || parser.take("RESTART") || parser.take("RESET") { return }
         try parser.expect("SET FROM")
         input = try parser.name()
     }
@@ -36,7 +36,7 @@ struct AlterSink: OwnStatement {
             new.relation.isAppendOnly = false
         }
         new.relation.key = old.key
-        new.relation.follow(old, beginsAnew: input == nil, binder.catalog)
+        new.follow(old, beginsAnew: input == nil, binder.catalog)
         return .change([.drop([old.id]), .create(new)], tag: "ALTER SINK")
     }
 

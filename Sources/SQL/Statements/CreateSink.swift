@@ -46,12 +46,18 @@ struct CreateSink: OwnStatement {
     ) throws(Failure) -> (Deployment, Lowering) {
         let id: RelationID = catalog.newID(for: name)
         let lowering = Lowering(mode: .maintained, owner: id, catalog: catalog)
-        let source: SinkSource =
+        var source: SinkSource =
             if let dead = try DeadLetterInput(input, catalog) { dead.lower(lowering) } else {
                 try rows(of: input, lowering)
             }
         var sink = OperatorKind.Sink(id: id, connector: connector, options: options)
         sink.deadLetters = source.deadLetters
+        if sink.hasTasks {
+            let key: [Int] = source.key.isEmpty ? Array(source.columns.indices) : source.key
+            source.inputs = [
+                lowering.node(.exchange(key: key), source.inputs, source.columns.map(\.type), "Exchange to the tasks")
+            ]
+        }
         let node = lowering.node(.sink(sink), source.inputs, source.columns.map(\.type), "Sink \(name): \(connector)")
         lowering.finish(node)
         let relation = Relation(

@@ -18,6 +18,9 @@ struct OrderSink: OwnStatement {
     /// How long SKIP waits for the sink to pass the row.
     private static let skipPatience: Duration = .seconds(10)
 
+    /// How long RESUME waits to see whether a sink that has failed does so again.
+    private static let retryPatience: Duration = .milliseconds(500)
+
     init(_ parser: inout StatementParser) throws(Failure) {
         name = try parser.name()
         let found: Verb? = Verb.allCases.first { parser.take($0.rawValue) }
@@ -62,7 +65,13 @@ struct OrderSink: OwnStatement {
             _ = try await context.coordinator.resume(sink.id)
             return nil
         }
-        if let status: ConnectorStatus = await status(of: sink, context), status.state == .stopped {
+        if await status(of: sink, context)?.state == .stopped {
+            // Any order lets a sink that has failed try again.
+            if !isPaused { try await order(sink, context) { _ in } }
+            try await Task.sleep(for: retryPatience)
+            guard let status: ConnectorStatus = await status(of: sink, context), status.state == .stopped else {
+                return nil
+            }
             throw SessionError(
                 .execution, .objectNotInPrerequisiteState,
                 "sink \"\(sink.name)\" has stopped: \(status.lastError ?? "")")

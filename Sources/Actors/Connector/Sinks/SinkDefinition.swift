@@ -1,7 +1,7 @@
 package import Dataflow
 
 /// A sink as it was created.
-package struct SinkDefinition: Sendable, Equatable {
+package struct SinkDefinition: Sendable, Equatable, Codable {
     package var relation: RelationID
     /// The name that it was created with. Its files, topics and keys have it, so it never changes.
     package var name: String
@@ -20,6 +20,13 @@ package struct SinkDefinition: Sendable, Equatable {
     package var forgetsUpTo: Int64?
     /// Whether a node of wire version 6 or earlier may take the sink over. Its records then stay as that node knows them.
     package var hasOlderNodes: Bool = false
+    /// The columns that it had with former inputs, the oldest first.
+    package var shapes: [SinkShape] = []
+    /// How many nodes write at most.
+    package var tasks: Int = 1
+    /// For the target of one of several tasks: its number, from 0. The target gets only that task's share of each batch,
+    /// and must tell it from the others. All changes of one key in a batch are in one share.
+    package var task: Int?
 
     /// The last batch, unless the sink has begun anew since.
     package func written(_ last: SinkRecord?) -> SinkRecord? {
@@ -46,6 +53,7 @@ package struct SinkDefinition: Sendable, Equatable {
             connector: sink.connector, options: catalog.connected(sink.options),
             columns: relation.columns, key: relation.key, isAppendOnly: relation.isAppendOnly)
         (input, forgetsUpTo) = (relation.history == nil ? nil : relation.sequence, relation.history?.forgetsUpTo)
+        (shapes, tasks) = (sink.shapes ?? [], sink.hasTasks ? Int(sink.options["tasks"] ?? "") ?? 1 : 1)
     }
 
     package init(

@@ -111,7 +111,7 @@ package actor SinkLog {
     }
 
     /// The number of this writer.
-    nonisolated var number: Int64 { writer.epoch }
+    package nonisolated var number: Int64 { writer.epoch }
 
     // MARK: Appends
 

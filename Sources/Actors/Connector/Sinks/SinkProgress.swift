@@ -121,6 +121,12 @@ package struct SinkProgress: Sendable {
     /// Whether the changes that were taken last are still needed.
     package var hasBatch: Bool { pendingCount != nil }
 
+    /// The input that the sink had at the end of a recorded batch, or at its beginning.
+    func input(at epoch: Epoch) -> Int64? { recorded?.to.epoch == epoch ? recorded?.to.input : recorded?.from?.input }
+
+    /// How many rows of the batch on its way have not arrived.
+    package var rowsOnTheirWay: Int64 { pendingCount ?? 0 }
+
     package func status(now: Int64) -> ConnectorStatus {
         var status = report
         status.lag = isBehind ? (now - complete) / 1_000 : 0
@@ -189,7 +195,7 @@ package struct SinkProgress: Sendable {
     }
 
     private mutating func takeNext(_ now: Int64) -> Step {
-        let nets: Bool = position.map { $0.epoch < settings.netsBefore } ?? false
+        let nets: Bool = position.map { $0.epoch < settings.netsBefore } ?? (sink.input != nil && settings.netsBefore > 0)
         afterPause = .take(after: position?.epoch ?? 0, upTo: nil, nets: nets)
         let rest: Duration = taken.map { settings.interval - .nanoseconds(now - $0) } ?? .zero
         return rest > .zero ? .pause(rest) : afterPause
@@ -247,7 +253,7 @@ package struct SinkProgress: Sendable {
         var batch = batch
         if batch.part == nil, !sink.isAppendOnly, let part: SinkPart = error.refusal?.part {
             // The numbers of its rows count only once it is netted.
-            batch.part = SinkPart(slices: part.slices, slice: part.slice)
+            batch.part = SinkPart(slices: part.slices, slice: part.slice, task: part.task)
             return step = .open(batch)
         }
         batch.part = error.refusal?.part

@@ -10,33 +10,36 @@ package struct SinkPart: Sendable, Hashable {
     package var rows: Range<Int>?
     /// How many rows the slice has. 0 without ``rows``.
     package var size: Int = 0
+    /// The task whose share this is a part of. The shares of earlier tasks have arrived. nil if the batch is not divided.
+    package var task: Int?
 
-    package init(slices: Int, slice: Int, rows: Range<Int>? = nil, size: Int = 0) {
-        (self.slices, self.slice, self.rows, self.size) = (slices, slice, rows, size)
+    package init(slices: Int, slice: Int, rows: Range<Int>? = nil, size: Int = 0, task: Int? = nil) {
+        (self.slices, self.slice, self.rows, self.size, self.task) = (slices, slice, rows, size, task)
     }
 
     var firstHalf: SinkPart {
         let half: Range<Int>? = rows.map { $0.prefix($0.count / 2) }
-        return SinkPart(slices: slices, slice: slice, rows: half, size: size)
+        return SinkPart(slices: slices, slice: slice, rows: half, size: size, task: task)
     }
 
     /// What follows: so many times as many rows, or the later slices.
     func next(times: Int) -> SinkPart {
-        guard let rows, rows.upperBound < size else { return SinkPart(slices: slices, slice: slice + 1) }
+        guard let rows, rows.upperBound < size else { return SinkPart(slices: slices, slice: slice + 1, task: task) }
         return SinkPart(
-            slices: slices, slice: slice, rows: (rows.upperBound..<size).prefix(times * rows.count), size: size)
+            slices: slices, slice: slice, rows: (rows.upperBound..<size).prefix(times * rows.count), size: size, task: task)
     }
 
     var text: String {
-        ([slices, slice] + (rows.map { [$0.lowerBound, $0.upperBound, size] } ?? [])).map { "\($0)" }.joined(
-            separator: ",")
+        let numbers: [Int] = [slices, slice] + (rows.map { [$0.lowerBound, $0.upperBound, size] } ?? [])
+        return (numbers + (task.map { [$0] } ?? [])).map { "\($0)" }.joined(separator: ",")
     }
 
     /// nil for a text that is none.
     init?(_ text: Substring) {
-        let numbers: [Int] = text.split(separator: ",").compactMap { Int($0) }
+        var numbers: [Int] = text.split(separator: ",").compactMap { Int($0) }
+        let task: Int? = [3, 6].contains(numbers.count) ? numbers.removeLast() : nil
         guard [2, 5].contains(numbers.count), numbers[0] > 0, (0...numbers[0]).contains(numbers[1]) else { return nil }
-        self.init(slices: numbers[0], slice: numbers[1])
+        self.init(slices: numbers[0], slice: numbers[1], task: task)
         guard numbers.count == 5 else { return }
         guard slice < slices, 0 <= numbers[2], numbers[2] < numbers[3], numbers[3] <= numbers[4] else { return nil }
         (rows, size) = (numbers[2]..<numbers[3], numbers[4])

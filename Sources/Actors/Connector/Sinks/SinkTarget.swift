@@ -71,7 +71,9 @@ package struct SinkRecord: Sendable, Hashable {
     package var inheritsRows: Bool = false
 
     /// Where its part begins, such as `42.0.17`.
-    package var place: String { "\(to.epoch).\(part?.slice ?? 0).\(part?.rows?.lowerBound ?? 0)" }
+    package var place: String {
+        "\(to.epoch).\(part?.slice ?? 0).\(part?.rows?.lowerBound ?? 0)" + (part?.task.map { ".\($0)" } ?? "")
+    }
 
     /// The note of a batch that has arrived at a target which cannot tell.
     package static let arrived = "arrived"
@@ -139,10 +141,13 @@ package struct SinkBatch: Sendable {
 
     package var rowCount: Int { changes.reduce(0) { $0 + $1.count } }
     /// The rows that come or go. Equal ones count as often as they occur.
-    static func count(_ changes: [Delta]) -> Int64 {
+    package static func count(_ changes: [Delta]) -> Int64 {
         changes.reduce(0) { sum, delta in
             sum + (delta.weights?.withValues(as: Int64.self) { $0.reduce(0) { $0 + abs($1) } } ?? Int64(delta.count))
         }
+    }
+    static func removesRows(_ changes: [Delta]) -> Bool {
+        changes.contains { $0.weights?.withValues(as: Int64.self) { $0.contains { $0 < 0 } } == true }
     }
     /// How much memory the rows take. As text, they take about as much.
     package var byteCount: Int { changes.reduce(0) { $0 + $1.byteCount } }

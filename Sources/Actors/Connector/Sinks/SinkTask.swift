@@ -19,6 +19,19 @@ package protocol SinkFeed: Sendable {
 
     /// The changes after the last ones that were requested, which end with this epoch. Both stay as they are.
     func laterChanges(after epoch: Epoch) async throws(ConnectorError) -> [Delta]
+
+    /// Keeps the newest committed epoch while `take` has the nodes take the changes up to it.
+    func holdingNewest(_ take: @Sendable (SinkPoint) async throws(ConnectorError) -> Int64)
+        async throws(ConnectorError) -> (upTo: SinkPoint, count: Int64)
+}
+
+extension SinkFeed {
+    package func holdingNewest(_ take: @Sendable (SinkPoint) async throws(ConnectorError) -> Int64)
+        async throws(ConnectorError) -> (upTo: SinkPoint, count: Int64)
+    {
+        let point: SinkPoint = try await newest()
+        return (point, try await take(point))
+    }
 }
 
 /// Sends a sink's changes to its target, independently of all views. ``SinkProgress`` decides each step.
@@ -34,6 +47,12 @@ package actor SinkTask {
     /// Of the batch that is on its way.
     private var changes: [Delta] = []
     private var isNetted: Bool = false
+    /// The sink with that batch's columns.
+    private var shaped: SinkDefinition
+    /// Whether its rows have stayed on their nodes.
+    private var isAfar: Bool = false
+    /// Whether it ends before the next batch.
+    private var isEnding: Bool = false
     /// The skipped changes that it undoes (``SkippedRows``), until the log has them.
     private var undone: [UInt64] = []
     /// nil until a row of that batch is refused.
@@ -48,7 +67,7 @@ package actor SinkTask {
         _ sink: SinkDefinition, target: any SinkTarget, log: SinkLog, feed: any SinkFeed, interval: Duration,
         netsBefore: Epoch = .min, backoff: Backoff = Backoff(first: .milliseconds(100), most: .seconds(15))
     ) {
-        self.sink = sink
+        (self.sink, shaped) = (sink, sink)
         self.target = target
         self.log = log
         self.feed = feed
@@ -72,12 +91,20 @@ package actor SinkTask {
     /// Whether it has failed for good, as when another process writes for the sink.
     package var hasEnded: Bool { progress.step == .end }
 
+    /// Lets ``run(skipping:)`` return once no batch is on its way, or that fails.
+    package func endSoon() { isEnding = true }
+
+    /// Whether a batch is on its way, and has not failed.
+    package var isWriting: Bool {
+        if case .pause = progress.step { false } else { progress.hasBatch && !hasEnded }
+    }
+
     /// Runs until it is cancelled or has ended. The next call goes on from there.
     ///
     /// - Parameter skipped: see ``SinkOrders/skipped``.
     package func run(skipping skipped: String? = nil) async {
         progress.skipped = skipped
-        while !Task.isCancelled, !hasEnded {
+        while !Task.isCancelled, !hasEnded, !isEnding || isWriting {
             let outcome: SinkProgress.Outcome
             do throws(ConnectorError) {
                 outcome = try await carryOut(progress.step)
@@ -99,19 +126,11 @@ package actor SinkTask {
         case .release(let point): _ = try await feed.changes(after: point.epoch, upTo: point)
         case .wait(let epoch): await feed.wait(after: epoch)
         case .pause(let duration): await Doorbell().wait(atMost: duration)
-        case .take(let epoch, let end, let nets):
-            let left: [Delta] = try await logging { () async throws(LogError) in try await log.rows(leftAt: epoch) }
-            let skipped: SkippedRows = try await skippedRows(undoneAt: end?.epoch)
-            let (point, new) = try await feed.changes(after: epoch, upTo: end)
-            let gross: [Delta] = left + new
-            let withholds: Bool = skipped.areUndone(by: gross, sink)
-            let nets: Bool = nets || !left.isEmpty || withholds
-            (changes, isNetted) = (nets ? netted(gross) : gross, nets)
-            let hashes: [UInt64] = withholds ? skipped.withhold(from: &changes, sink) : []
-            undone = end == nil ? hashes : []
-            let count: Int64 = SinkBatch.count(changes)
-            return .taken(upTo: point, count: count, gross: nets ? SinkBatch.count(gross) : count)
+        case .take(let epoch, let end, let nets): return try await take(after: epoch, upTo: end, nets: nets)
         case .prepare(let record):
+            if isAfar, await (target as? SinkWriters)?.hasRows(upTo: record.to.epoch) != true {
+                _ = try await take(after: record.from?.epoch ?? 0, upTo: record.to, nets: false)
+            }
             if record.part != nil, !isNetted { (changes, isNetted) = (netted(changes), true) }
             return .prepared(note: try await target.prepare(SinkBatch(record: record, changes: changes)))
         case .record(let record) where !undone.isEmpty:
@@ -125,13 +144,41 @@ package actor SinkTask {
             try await logging { () async throws(LogError) in try await log.append(record, leaving: rows, at: place) }
         case .pass(let record, let place, .deadLetter):
             let letter: Delta = deadLetter
-            let hash: UInt64? = sink.key.isEmpty ? SkippedRows.hashes(of: refusal.row, undone: false, sink).first : nil
+            let hash: UInt64? = sink.key.isEmpty ? SkippedRows.hashes(of: refusal.row, undone: false, shaped).first : nil
             try await logging { () async throws(LogError) in
                 try await log.append(record, deadLetter: letter, hash: hash, at: place)
             }
         case .end: break
         }
         return .done
+    }
+
+    private func take(after epoch: Epoch, upTo end: SinkPoint?, nets: Bool) async throws(ConnectorError)
+        -> SinkProgress.Outcome
+    {
+        let left: [Delta] = try await logging { () async throws(LogError) in try await log.rows(leftAt: epoch) }
+        let skipped: SkippedRows = try await skippedRows(undoneAt: end?.epoch)
+        let writers: SinkWriters? = target as? SinkWriters
+        if let writers, writers.hasNodes, end == nil, !nets, left.isEmpty, skipped.isEmpty {
+            let (point, count) = try await feed.holdingNewest { (point) async throws(ConnectorError) in
+                try await writers.take(after: epoch, upTo: point)
+            }
+            (changes, isNetted, isAfar, undone, shaped) = ([], false, true, [], sink)
+            return .taken(upTo: point, count: count, gross: count)
+        }
+        await writers?.gather()
+        let (point, new) = try await feed.changes(after: epoch, upTo: end)
+        var parts: [Int64: [Delta]] = sink.byShape(new)
+        parts[sink.shape(of: progress.input(at: epoch)), default: []].insert(contentsOf: left, at: 0)
+        (shaped, isAfar) = (sink.with(input: point.input), false)
+        let gross: [Delta] = sink.joined(parts, at: point.input)
+        let withholds: Bool = skipped.areUndone(by: gross, shaped)
+        let nets: Bool = nets || !left.isEmpty || withholds
+        (changes, isNetted) = (nets ? netted(gross) : gross, nets)
+        let hashes: [UInt64] = withholds ? skipped.withhold(from: &changes, shaped) : []
+        undone = end == nil ? hashes : []
+        let count: Int64 = SinkBatch.count(changes)
+        return .taken(upTo: point, count: count, gross: nets ? SinkBatch.count(parts.values.flatMap { $0 }) : count)
     }
 
     private func logging<Value: Sendable>(_ work: () async throws(LogError) -> Value) async throws(ConnectorError)
@@ -170,8 +217,9 @@ package actor SinkTask {
         if corrections?.hasChanged(refusal.row) == true { return true }
         let (began, newest): (Int64, Epoch) = (MonotonicClock.nanoseconds, try await feed.newest().epoch)
         guard newest > max(epoch, examined.epoch), began >= examined.until else { return false }
-        let later: [Delta] = netted(try await feed.laterChanges(after: epoch))
-        if corrections == nil { corrections = SinkCorrections(changes, of: sink) }
+        let shape: Int64 = sink.shape(of: progress.input(at: epoch))
+        let later: [Delta] = netted(sink.byShape(try await feed.laterChanges(after: epoch))[shape] ?? [])
+        if corrections == nil { corrections = SinkCorrections(changes, of: shaped) }
         corrections?.read(later)
         examined = (newest, began + (MonotonicClock.nanoseconds - began) * Self.examineShare)
         return corrections?.hasChanged(refusal.row) == true
@@ -180,7 +228,7 @@ package actor SinkTask {
     /// The refused row as one of ``TableSchema/rowErrorColumns``.
     private var deadLetter: Delta {
         var row: [UInt8] = []
-        let output = FormatOutput(columns: sink.columns, key: sink.key, hasRemovals: true, isMessages: false)
+        let output = FormatOutput(columns: shaped.columns, key: shaped.key, hasRemovals: true, isMessages: false)
         JSONRecordFormat().writer(output)?.append(
             refusal.row.columns, row: 0, isRemoved: refusal.row.weight(at: 0) < 0, to: &row)
         let texts: [String] = [
@@ -191,17 +239,5 @@ package actor SinkTask {
         return Delta(columns: texts.map { Column.repeating(.text($0), type: .text, count: 1) }, count: 1)
     }
 
-    /// The same changes without rows that cancel each other, within the budget of backlogs.
-    private func netted(_ changes: [Delta]) -> [Delta] {
-        let removes: Bool = changes.contains {
-            $0.weights?.withValues(as: Int64.self) { $0.contains { $0 < 0 } } == true
-        }
-        guard removes else { return changes }
-        let table = ViewTable(types: sink.columns.map(\.type), key: [], in: .backlog)
-        for delta in changes {
-            table.apply(delta, epoch: 0)
-            table.forget(before: 0)
-        }
-        return table.backlog(asOf: 0)
-    }
+    private func netted(_ changes: [Delta]) -> [Delta] { SinkDefinition.netted(changes, shaped.columns) }
 }

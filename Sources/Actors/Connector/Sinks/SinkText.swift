@@ -66,9 +66,12 @@ package struct SinkText {
     /// Leaves out a removed row if its key comes back in another spelling, as 1.0 and 1.00. Otherwise the removal could
     /// follow the new row, and remove that.
     private static func withoutReplaced(_ changes: [Delta], _ sink: SinkDefinition) -> [Delta] {
-        let types = sink.key.map { sink.columns[$0].type }
-        guard !sink.isAppendOnly, types.contains(where: \.hasSeveralEncodings) else { return changes }
-        let encoder = KeyEncoder(types: types, equality: .sql)
+        let isAmbiguous: Bool = !sink.isAppendOnly && sink.key.contains { sink.columns[$0].type.hasSeveralEncodings }
+        return isAmbiguous ? withoutRemovalsOfAddedKeys(changes, sink) : changes
+    }
+
+    static func withoutRemovalsOfAddedKeys(_ changes: [Delta], _ sink: SinkDefinition) -> [Delta] {
+        let encoder = KeyEncoder(types: sink.key.map { sink.columns[$0].type }, equality: .sql)
         let keys = changes.map { delta in encoder.encode(sink.key.map { delta.columns[$0] }, count: delta.count) }
         func key(_ delta: Int, _ row: Int) -> Key { Key(keys[delta], row) }
         return withExtendedLifetime(keys) {

@@ -1,0 +1,64 @@
+package import Dataflow
+
+/// A release may give a sink other columns. Each batch has those of the input that it ends with.
+extension SinkDefinition {
+    /// The ``SinkShape/lastInput`` of the columns that it had with an input. `Int64.max` for the present ones.
+    func shape(of input: Int64?) -> Int64 { shapes.first { $0.lastInput >= input ?? id }?.lastInput ?? .max }
+
+    /// The sink as it was with an input.
+    func with(input: Int64?) -> SinkDefinition {
+        guard let shape: SinkShape = shapes.first(where: { $0.lastInput >= input ?? id }) else { return self }
+        var sink: SinkDefinition = self
+        (sink.columns, sink.key) = (shape.columns, shape.key)
+        return sink
+    }
+
+    /// Adds a column that says which columns the rows have.
+    static func marking(_ rows: [Delta], as shape: Int64) -> [Delta] {
+        rows.map { delta in
+            let mark: Column = .repeating(.bigint(shape), type: .bigint, count: delta.count)
+            return Delta(columns: delta.columns + [mark], weights: delta.weights, count: delta.count)
+        }
+    }
+
+    /// The changes of its shards by their shape, without the column that says it.
+    func byShape(_ changes: [Delta]) -> [Int64: [Delta]] {
+        guard !shapes.isEmpty else { return [.max: changes] }
+        var found: [Int64: [Delta]] = [:]
+        for var delta in changes where delta.count > 0 {
+            let shape: Int64 = delta.columns.removeLast().withValues(as: Int64.self) { $0[0] }
+            found[shape, default: []].append(delta)
+        }
+        return found
+    }
+
+    /// The changes of its shards, once it has written all that were in former columns.
+    package func inPresentColumns(_ changes: [Delta]) -> [Delta] { byShape(changes)[.max] ?? [] }
+
+    /// The changes of a batch that ends with an input, in its columns.
+    ///
+    /// Changes in earlier columns take back what the target has. With a key, all new rows go out, and the keys that are
+    /// gone. Without one, a row stays as it was written if it is equal in the new columns.
+    func joined(_ changes: [Int64: [Delta]], at input: Int64?) -> [Delta] {
+        let (last, sink): (Int64, SinkDefinition) = (shape(of: input), with(input: input))
+        let former: [Delta] = shapes.filter { $0.lastInput < last }.flatMap { shape in
+            ColumnMap(from: shape.columns, to: sink.columns).apply(
+                Self.netted(changes[shape.lastInput] ?? [], shape.columns))
+        }
+        let own: [Delta] = changes[last] ?? []
+        guard !former.isEmpty else { return own }
+        guard !sink.key.isEmpty else { return Self.netted(former + own, sink.columns) }
+        return SinkText.withoutRemovalsOfAddedKeys(former + Self.netted(own, sink.columns), sink)
+    }
+
+    /// The same changes without rows that cancel each other, within the budget of backlogs.
+    static func netted(_ changes: [Delta], _ columns: [ColumnSchema]) -> [Delta] {
+        guard SinkBatch.removesRows(changes) else { return changes }
+        let table = ViewTable(types: columns.map(\.type), key: [], in: .backlog)
+        for delta in changes {
+            table.apply(delta, epoch: 0)
+            table.forget(before: 0)
+        }
+        return table.backlog(asOf: 0)
+    }
+}

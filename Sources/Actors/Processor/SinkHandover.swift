@@ -1,0 +1,126 @@
+package import Dataflow
+package import Log
+
+/// A sink goes from one input to another between two epochs, while the main lane has the rows of both.
+///
+/// The new sink gets the former one's changes, and the difference of both inputs as a change of the next epoch. Each
+/// worker computes that from its own shards. So equal rows may lie on different workers, and the next batch is netted.
+package struct SinkHandover: Hashable, Sendable, Codable {
+    /// The operators between a sink and the shards that it reads. None of them keeps state.
+    package struct Path: Hashable, Sendable, Codable {
+        package let sink: RelationID
+        /// In topological order, so the sink's own node is the last.
+        package let nodes: [GraphNode]
+        /// The nodes of views and of tables with a key that they read.
+        package let inputs: [GraphNode]
+
+        /// nil if the sink reads anything else, or through operators that are not its own.
+        ///
+        /// - Parameter find: gives the node with an id.
+        package init?(to last: GraphNode, find: (OperatorID) -> GraphNode?) {
+            guard case .sink(let own) = last.kind, own.deadLetters == nil else { return nil }
+            var (nodes, inputs, open): (Set<GraphNode>, Set<GraphNode>, [OperatorID]) = ([last], [], last.inputs)
+            while let id: OperatorID = open.popLast() {
+                guard let node: GraphNode = find(id) else { return nil }
+                switch node.kind {
+                case .view, .upsert: inputs.insert(node)
+                case .filter, .project, .unionAll, .exchange(_, nil):
+                    guard node.owner == own.id else { return nil }
+                    if nodes.insert(node).inserted { open += node.inputs }
+                default: return nil
+                }
+            }
+            (sink, self.nodes, self.inputs) = (own.id, nodes.sorted { $0.id < $1.id }, inputs.sorted { $0.id < $1.id })
+        }
+    }
+
+    package var former: Path
+    package var next: Path
+    /// The last one that the workers have finished.
+    package var epoch: Epoch
+
+    package init(from former: Path, to next: Path, after epoch: Epoch) {
+        (self.former, self.next, self.epoch) = (former, next, epoch)
+    }
+}
+
+extension Lane {
+    /// Removes the former sink, lets `install` make the next one with `outlets`, and adds the difference to its changes.
+    func handOver(_ handover: SinkHandover, to outlets: LaneOutlets, _ install: () throws(GraphError) -> Void)
+        throws(GraphError)
+    {
+        let (former, next): (SinkHandover.Path, SinkHandover.Path) = (handover.former, handover.next)
+        guard let shard: ViewShard = shards.sinks[former.sink], case .sink(let sink)? = next.nodes.last?.kind else {
+            throw GraphError("the lane has no changes of sink \(former.sink.label)")
+        }
+        var difference: Difference = Difference(types: former.nodes.last?.types ?? [])
+        try pass(along: former, asOf: handover.epoch, to: difference, errors: nil)
+        if shard.assumeIsolated({ $0.isReshaped(by: sink) }) {
+            difference.add(to: shard, epoch: handover.epoch + 1)
+            difference = Difference(types: next.nodes.last?.types ?? [])
+        }
+        remove([former.sink], nodes: Set(former.nodes.map(\.id)))
+        outlets.inherited[next.sink] = shard
+        try install()
+        difference.takesBack = false
+        try pass(along: next, asOf: handover.epoch, to: difference, errors: outlets.errorOutlet(owner: next.sink))
+        if let own: ViewShard = outlets.shards.sinks[next.sink] { difference.add(to: own, epoch: handover.epoch + 1) }
+    }
+
+    /// Sends this worker's rows of a path's inputs through copies of its operators.
+    private func pass(along path: SinkHandover.Path, asOf epoch: Epoch, to sink: any Outlet, errors: (any Outlet)?)
+        throws(GraphError)
+    {
+        let copy: Worker = Worker(index: 0, workerCount: 1)
+        let sources: [GraphNode] = path.inputs.map {
+            GraphNode(id: $0.id, kind: .source(table: $0.owner), inputs: [], types: $0.types, owner: $0.owner)
+        }
+        try copy.install(sources + path.nodes, outlets: PathOutlets(sink: sink, errors: errors ?? Nowhere()))
+        copy.beginEpoch(watermarks: [:])
+        for input in path.inputs {
+            guard let shard: ViewShard = shards.shard(.views, of: input.owner) else {
+                throw GraphError("the lane has no rows of \(input.owner.label)")
+            }
+            let end: Int32 = shard.assumeIsolated { $0.extent.slotEnd }
+            // Each part costs a look at the shard's later changes, and there are none.
+            for start in stride(from: 0, to: end, by: Int(Self.partSlots)) {
+                let rows: [Delta] = shard.assumeIsolated {
+                    $0.source.rows(
+                        asOf: epoch.rawValue, slots: start..<start + min(Self.partSlots, end - start), needed: nil,
+                        sieve: RowSieve())
+                }
+                for delta in rows { copy.push(delta, source: input.id) }
+            }
+        }
+        copy.finishSources()
+    }
+
+    private static let partSlots: Int32 = 1 << 16
+}
+
+/// Adds up rows within the budget of backlogs.
+private final class Difference: Outlet {
+    private let table: ViewTable
+    var takesBack: Bool = true
+
+    init(types: [DataType]) { table = ViewTable(types: types, key: [], in: .backlog) }
+
+    func consume(_ delta: Delta) {
+        table.apply(takesBack ? delta.negated() : delta, epoch: 0)
+        table.forget(before: 0)
+    }
+
+    func add(to shard: ViewShard, epoch: Epoch) {
+        let rows: [Delta] = table.backlog(asOf: 0)
+        shard.assumeIsolated { $0.add(rows, epoch: epoch) }
+    }
+}
+
+private struct PathOutlets: OutletProvider {
+    let sink: any Outlet
+    let errors: any Outlet
+
+    func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet { Nowhere() }
+    func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { self.sink }
+    func errorOutlet(owner: RelationID) -> any Outlet { errors }
+}

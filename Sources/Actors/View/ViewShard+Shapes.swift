@@ -1,0 +1,47 @@
+internal import Dataflow
+internal import Log
+
+/// The changes of a sink whose columns a release has changed. Those in former columns lie in shards of their own, which
+/// get no more rows, and are cut and taken together with this one.
+extension ViewShard {
+    /// The shard for a sink's changes.
+    ///
+    /// - Parameter inherited: that of its former input, on the caller's thread.
+    static func ofSink(
+        _ sink: OperatorKind.Sink, types: [DataType], after inherited: ViewShard?, worker: Int, executor: WorkerExecutor
+    ) -> ViewShard {
+        func empty(_ types: [DataType]) -> ViewShard {
+            let shard: ViewShard = ViewShard(
+                id: sink.id, worker: worker, types: types, key: [], home: .backlog, executor: executor)
+            if let cuts = inherited?.assumeIsolated({ $0.cuts }) { shard.assumeIsolated { $0.cuts = cuts } }
+            return shard
+        }
+        var (formers, rest): ([Int64: ViewShard], ViewShard?) = ([:], inherited)
+        let known: [Int64: ViewShard] = inherited?.assumeIsolated { exchange(&$0.formers, with: [:]) } ?? [:]
+        for shape in sink.shapes ?? [] {
+            formers[shape.lastInput] = known[shape.lastInput] ?? rest.take() ?? empty(shape.columns.map(\.type))
+        }
+        let shard: ViewShard = rest ?? empty(types)
+        shard.assumeIsolated { [formers] in $0.formers = formers }
+        return shard
+    }
+
+    /// Whether the sink's next node has other columns than this shard.
+    func isReshaped(by sink: OperatorKind.Sink) -> Bool { sink.shapes?.last.map { formers[$0.lastInput] == nil } == true }
+
+    func forEachFormer(_ body: (isolated ViewShard) -> Void) {
+        for shard in formers.values { shard.assumeIsolated(body) }
+    }
+
+    /// What `read` gives of this shard and the former ones. If there are any, each row gets one more column: the
+    /// ``SinkShape/lastInput`` of its columns, or `Int64.max` for the present ones.
+    func withFormers(_ read: (isolated ViewShard) -> [Delta]?) -> [Delta]? {
+        guard !formers.isEmpty else { return read(self) }
+        var all: [Delta] = []
+        for (shape, shard) in formers.merging([.max: self], uniquingKeysWith: { $1 }) {
+            guard let rows: [Delta] = shard.assumeIsolated(read) else { return nil }
+            all += SinkDefinition.marking(rows, as: shape)
+        }
+        return all
+    }
+}

@@ -1,0 +1,132 @@
+package import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// The driver's call for one task of a sink.
+package struct SinkRequest: Sendable, Codable {
+    var call: SinkCall
+    /// The places of the members whose rows the task writes.
+    var members: [Int]
+    /// Greater than that of the driver's earlier calls.
+    var number: Int64
+
+    /// For the table of methods.
+    static var example: SinkRequest {
+        let sink: SinkDefinition = SinkDefinition(
+            name: "", id: 0, connector: "", options: [:], columns: [], key: [], isAppendOnly: false)
+        return SinkRequest(call: SinkCall(.close, sink, nil), members: [], number: 0)
+    }
+}
+
+/// The tasks of sinks that write on this node, in one generation. A node has one task of a sink at most.
+actor SinkHost {
+    private let connectors: ConnectorRegistry
+    /// By ``SinkDefinition/id``.
+    private var slots: [Int64: Slot] = [:]
+    private var isClosed: Bool = false
+
+    private struct Slot {
+        var number: Int64 = .min
+        var running: Task<SinkAnswer, Never>?
+        var writer: SinkWriter?
+        /// The share of the batch that ends with this epoch, until it has arrived.
+        var share: (end: Epoch, rows: [Delta])?
+    }
+
+    init(_ connectors: ConnectorRegistry) { self.connectors = connectors }
+
+    /// The driver may have given up a call that still runs, or is still on its way. That one ends first, or is refused.
+    func perform(_ request: SinkRequest, in group: WorkerGroup) async -> SinkAnswer {
+        let id: Int64 = request.call.sink.id
+        guard !isClosed, request.number > slots[id]?.number ?? .min else {
+            return SinkAnswer(ConnectorError("the call has come too late"))
+        }
+        let earlier: Task<SinkAnswer, Never>? = slots[id]?.running
+        earlier?.cancel()
+        let task: Task<SinkAnswer, Never> = Task {
+            _ = await earlier?.value
+            do throws(ConnectorError) { return try await carryOut(request, group) } catch { return SinkAnswer(error) }
+        }
+        slots[id, default: Slot()].running = task
+        slots[id]?.number = request.number
+        return await withTaskCancellationHandler { await task.value } onCancel: { task.cancel() }
+    }
+
+    private func carryOut(_ request: SinkRequest, _ group: WorkerGroup) async throws(ConnectorError) -> SinkAnswer {
+        let (call, id): (SinkCall, Int64) = (request.call, request.call.sink.id)
+        guard !Task.isCancelled, !isClosed else { throw ConnectorError("the sink has stopped") }
+        let writer: SinkWriter = slots[id]?.writer ?? SinkWriter(connectors)
+        slots[id]?.writer = writer
+        if call.step == .take || call.step == .close { slots[id]?.share = nil }
+        let rows: [Delta] = call.step == .open ? [] : try await share(request, group)
+        let answer: SinkAnswer = try await writer.perform(call, with: rows)
+        if call.step == .publish { slots[id]?.share = nil }
+        return answer
+    }
+
+    private func share(_ request: SinkRequest, _ group: WorkerGroup) async throws(ConnectorError) -> [Delta] {
+        guard let record: SinkRecord = request.call.record else { return [] }
+        let sink: SinkDefinition = request.call.sink
+        if let share = slots[sink.id]?.share, share.end == record.to.epoch { return share.rows }
+        var rows: [Delta] = []
+        for place in request.members where group.members.indices.contains(place) {
+            do throws(CoordinationError) {
+                rows += try await group.members[place].changes(
+                    of: sink.relation, after: record.from?.epoch ?? 0, upTo: record.to.epoch)
+            } catch {
+                throw ConnectorError(error.message)
+            }
+        }
+        rows = sink.inPresentColumns(rows)
+        // Shards that have gone to another input give nothing.
+        guard request.call.count.map({ $0 == SinkBatch.count(rows) }) != false else {
+            throw ConnectorError("the rows of its batch are no longer here")
+        }
+        slots[sink.id]?.share = (record.to.epoch, rows)
+        return rows
+    }
+
+    /// The generation is over.
+    func close() {
+        isClosed = true
+        for slot in slots.values { slot.running?.cancel() }
+        slots = [:]
+    }
+}
+
+/// Gives the tasks of a sink to the nodes of a generation. With fewer tasks than nodes, a task also writes for others.
+struct SinkTasks: SinkNodes {
+    private let part: Part
+    /// For each task, the places of its members. It runs on the first.
+    private let members: [[Int]]
+    let owners: [Int]
+
+    init(of sink: SinkDefinition, in part: Part) {
+        let (placement, count): (Placement, Int) = (part.placement, part.placement.members.count)
+        // Different sinks begin with different nodes.
+        let order: [Int] = (0..<count).map { ($0 + Int(sink.id >> 16) % count) % count }
+        let tasks: Int = min(sink.tasks, count)
+        self.part = part
+        members = (0..<tasks).map { task in stride(from: task, to: count, by: tasks).map { order[$0] } }
+        owners = placement.owners.map { (order.firstIndex(of: placement.member(ofWorker: Int($0))) ?? 0) % tasks }
+    }
+
+    func name(of task: Int) -> String { part.placement.members[members[task][0]].name }
+
+    func perform(_ call: SinkCall) async -> SinkAnswer {
+        let own: [Int] = members[call.sink.task ?? 0]
+        let request: SinkRequest = SinkRequest(call: call, members: own, number: MonotonicClock.nanoseconds)
+        guard let other: RemoteMember = part.group.members[own[0]] as? RemoteMember else {
+            return await part.member.sinks.perform(request, in: part.group)
+        }
+        do throws(CoordinationError) {
+            // A target may take long. Gossip notices that the node is gone.
+            return try await other.seat.actors.callPort(
+                of: other.node, within: call.step == .close ? .milliseconds(200) : RunStep.limit
+            ) { try await $0.sink(other.generation, request) }
+        } catch {
+            return SinkAnswer(ConnectorError(error.message))
+        }
+    }
+}

@@ -1,0 +1,78 @@
+package import Dataflow
+
+/// A release creates a sink again for the new version of its input.
+extension Deployment {
+    /// The options that say where a sink's rows go and how they look. With other values, it has written nothing yet.
+    private static let optionsOfTarget: [String] = [
+        "connection", "path", "url", "brokers", "host", "port", "database", "table", "topic", "exchange", "queue",
+        "routing_key", "subject", "stream", "prefix", "key", "bucket", "format", "delivery",
+    ]
+
+    /// Lets this sink go on where `old` stops, which the same change drops. It then writes only the difference of their
+    /// inputs. ``notice`` says what else its target will see.
+    ///
+    /// - Parameter before: a catalog that still has `old`.
+    /// - Throws: if the target could not take the difference.
+    package mutating func succeed(sink old: Relation, in before: Catalog) throws(Failure) {
+        guard case .sink(let former)? = before.nodes.first(where: { $0.id == old.node })?.kind,
+            case .sink(let own)? = graph.nodes.last?.kind, own.connector != "blackhole"
+        else { return }
+        guard own.connector == former.connector, own.deadLetters == former.deadLetters,
+            Self.optionsOfTarget.allSatisfy({ own.options[$0] == former.options[$0] })
+        else {
+            notice = "sink \"\(old.name)\" has another target: it writes all rows there, and leaves the former as it is"
+            return
+        }
+        try keepKey(of: old)
+        relation.isAppendOnly = relation.isAppendOnly && old.isAppendOnly
+        follow(old, beginsAnew: false, before)
+        guard !ColumnMap(from: old.columns, to: relation.columns).isSame else { return }
+        let effect: String =
+            old.key.isEmpty
+            ? "rows that it has written stay as they are, unless they differ in the new columns" : "it writes all rows again"
+        notice = "sink \"\(old.name)\" gets other columns: \(effect)"
+    }
+
+    /// The target finds its rows by the names and values of the key.
+    private mutating func keepKey(of old: Relation) throws(Failure) {
+        let integers: [DataType] = [.smallint, .integer, .bigint]
+        let key: [Int] = old.key.map { old.columns[$0] }.compactMap { wanted in
+            relation.columns.firstIndex {
+                $0.name == wanted.name && ($0.type == wanted.type || [$0.type, wanted.type].allSatisfy(integers.contains))
+            }
+        }
+        let isUnique: Bool = !relation.key.isEmpty && Set(relation.key).isSubset(of: key)
+        guard old.key.isEmpty || key.count == old.key.count && isUnique else {
+            func text(_ sink: Relation) -> String {
+                let columns: [String] = sink.key.map { "\(sink.columns[$0].name) \(sink.columns[$0].type)" }
+                return columns.isEmpty ? "no key" : "the key (\(columns.joined(separator: ", ")))"
+            }
+            throw Failure(
+                .datatypeMismatch,
+                "sink \"\(old.name)\" has written its rows with \(text(old)), and its new input has \(text(relation))",
+                hint: "Keep the key. Or drop the sink, and create one with another name or target.")
+        }
+        relation.key = key
+    }
+
+    /// This new sink goes on where `old` stops, and has its key. If it `beginsAnew`, it writes all its rows.
+    mutating func follow(_ old: Relation, beginsAnew: Bool, _ before: Catalog) {
+        relation.follow(old, beginsAnew: beginsAnew, before)
+        guard var node: GraphNode = graph.nodes.popLast(), case .sink(var sink) = node.kind,
+            case .sink(let former)? = before.nodes.first(where: { $0.id == old.node })?.kind
+        else { preconditionFailure("a sink's own node is its last") }
+        var shapes: [SinkShape] = former.shapes ?? []
+        if !ColumnMap(from: old.columns, to: relation.columns).isSame { shapes.append(SinkShape(of: old)) }
+        shapes.removeAll { $0.lastInput < relation.history?.inputs.first?.sequence ?? .max }
+        sink.shapes = shapes.isEmpty ? nil : shapes
+        node.kind = .sink(sink)
+        let spread: OperatorKind = .exchange(key: relation.key.isEmpty ? Array(node.types.indices) : relation.key)
+        if sink.hasTasks, graph.nodes.last?.kind != spread {
+            graph.nodes.append(
+                GraphNode(id: node.id, kind: spread, inputs: node.inputs, types: node.types, owner: node.owner))
+            (node.inputs, node.id) = ([node.id], OperatorID(node.id.rawValue + 1))
+            relation.node = node.id
+        }
+        graph.nodes.append(node)
+    }
+}
