@@ -27,7 +27,9 @@ extension ViewShard {
     }
 
     /// Whether the sink's next node has other columns than this shard.
-    func isReshaped(by sink: OperatorKind.Sink) -> Bool { sink.shapes?.last.map { formers[$0.lastInput] == nil } == true }
+    func isReshaped(by sink: OperatorKind.Sink) -> Bool {
+        sink.shapes?.last.map { formers[$0.lastInput] == nil } == true
+    }
 
     func forEachFormer(_ body: (isolated ViewShard) -> Void) {
         for shard in formers.values { shard.assumeIsolated(body) }

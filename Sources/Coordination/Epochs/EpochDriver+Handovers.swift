@@ -18,7 +18,8 @@ extension EpochDriver {
         if case .failed(_, nil) = roster.states[history.id] { return nil }
         func find(_ id: OperatorID) -> GraphNode? { fold.nodes.last { $0.id == id } }
         guard let next: SinkHandover.Path = sink.node.flatMap(find).flatMap({ .init(to: $0, find: find) }),
-            let former: SinkHandover.Path = .init(to: last, find: { id in input.nodes.last { $0.id == id } ?? find(id) }),
+            let former: SinkHandover.Path = .init(
+                to: last, find: { id in input.nodes.last { $0.id == id } ?? find(id) }),
             (former.nodes + former.inputs).allSatisfy({ nodes.contains($0.id) }),
             former.inputs.allSatisfy({ activeSince[$0.owner] != nil }), former.nodes.allSatisfy({ find($0.id) == nil })
         else { return nil }

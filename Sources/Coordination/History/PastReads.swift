@@ -256,7 +256,9 @@ extension Coordinator {
     func rows(of view: RelationID, at moment: Moment) async throws(CoordinationError) -> [Delta] {
         // Shards keep a version that a release has dropped for a while. Later generations never had it.
         if let serving: Serving = served.serving,
-            serving.hasSeen(moment.epoch, of: view) || state.catalog[view] == nil && moment.epoch <= serving.epoch
+            serving.hasSeen(moment.epoch, of: view)
+                || state.catalog[view] == nil && moment.epoch <= serving.epoch
+                    && serving.activeSince.values.contains(where: { $0 <= moment.epoch })
         {
             do throws(CoordinationError) {
                 return try await serving.group.rows(.views, of: view, asOf: moment.epoch)

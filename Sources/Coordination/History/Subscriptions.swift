@@ -177,7 +177,9 @@ extension Coordinator {
     /// nil unless it is a token of this view, or of another version of it.
     private func place(of token: String, _ view: Relation) -> Place? {
         for version in [view] + state.otherVersions(of: view.id) {
-            guard let moment: Moment = ResumeTokens(for: version, like: view.id, state).moment(of: token) else { continue }
+            guard let moment: Moment = ResumeTokens(for: version, like: view.id, state).moment(of: token) else {
+                continue
+            }
             return Place(view: version, moment: moment)
         }
         return nil
@@ -366,7 +368,8 @@ extension Coordinator {
         guard let view: Relation = served.catalog[heir] else { return }
         let map: ColumnMap = ColumnMap(from: view.columns, to: feed.columns)
         // Columns that were added or renamed do no harm, although these subscribers do not see that.
-        guard zip(map.places, feed.columns).allSatisfy({ place, own in place.map { view.columns[$0].type } == own.type })
+        guard
+            zip(map.places, feed.columns).allSatisfy({ place, own in place.map { view.columns[$0].type } == own.type })
         else { throw Self.reshaped(feed.name) }
         served.pin(serving.epoch)
         defer { served.release(serving.epoch) }

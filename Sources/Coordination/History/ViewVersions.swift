@@ -18,7 +18,9 @@ extension ControlState {
 
     /// The other versions of a view, as far as they are known. The workers may no longer have them.
     func otherVersions(of view: RelationID) -> [Relation] {
-        var found: [Relation] = catalog.ordered.filter { $0.standby?.serving == view }
+        var found: [Relation] = catalog.ordered.filter {
+            $0.standby?.serving == view || $0.id == catalog[view]?.standby?.serving
+        }
         var line: Set<RelationID> = [view]
         for change in switches.reversed() {
             for (relation, _) in change.former where change.versions[relation.id].map(line.contains) == true {

@@ -44,7 +44,9 @@ package actor LocalMember: Member {
         }
     }
 
-    private func forgetSuperseded() { superseded = superseded.filter { .now - $0.value.since < Self.supersededTime * 0.9 } }
+    private func forgetSuperseded() {
+        superseded = superseded.filter { .now - $0.value.since < Self.supersededTime * 0.9 }
+    }
 
     func merge(_ made: [ShardSet]) {
         for index in made.indices { shards[index].merge(made[index]) }

@@ -1,4 +1,4 @@
-package import Actors
+internal import Actors
 internal import Cluster
 internal import Dataflow
 internal import Log
@@ -50,7 +50,11 @@ actor SinkHost {
         }
         slots[id, default: Slot()].running = task
         slots[id]?.number = request.number
-        return await withTaskCancellationHandler { await task.value } onCancel: { task.cancel() }
+        return await withTaskCancellationHandler {
+            await task.value
+        } onCancel: {
+            task.cancel()
+        }
     }
 
     private func carryOut(_ request: SinkRequest, _ group: WorkerGroup) async throws(ConnectorError) -> SinkAnswer {

@@ -148,7 +148,7 @@ internal import Logging
         due[sink.id] = nil
         while await !task.hasEnded, goesOn(sink) {
             let orders: SinkOrders? = orders(of: sink)
-            await withTaskGroup(of: Void.self) { [sink] group in
+            await withTaskGroup(of: Void.self) { group in
                 if let orders, !orders.isPaused { group.addTask { await task.run(skipping: orders.skipped) } }
                 group.addTask { await self.wait(run, task, while: orders) }
                 await group.next()

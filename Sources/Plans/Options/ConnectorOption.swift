@@ -101,7 +101,8 @@ package struct ConnectorOption: Sendable {
 
     /// For sinks whose target takes a batch from several writers.
     package static let sinkTasks: ConnectorOption = ConnectorOption(
-        "tasks", .integer(1...64), "How many [nodes write](#sinks-on-several-nodes) at most, each the rows that it has.",
+        "tasks", .integer(1...64),
+        "How many [nodes write](#sinks-on-several-nodes) at most, each the rows that it has.",
         standard: "1")
 
     /// For sinks whose target can refuse single rows.

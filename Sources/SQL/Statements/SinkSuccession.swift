@@ -29,7 +29,8 @@ extension Deployment {
         guard !ColumnMap(from: old.columns, to: relation.columns).isSame else { return }
         let effect: String =
             old.key.isEmpty
-            ? "rows that it has written stay as they are, unless they differ in the new columns" : "it writes all rows again"
+            ? "rows that it has written stay as they are, unless they differ in the new columns"
+            : "it writes all rows again"
         notice = "sink \"\(old.name)\" gets other columns: \(effect)"
     }
 
@@ -38,7 +39,8 @@ extension Deployment {
         let integers: [DataType] = [.smallint, .integer, .bigint]
         let key: [Int] = old.key.map { old.columns[$0] }.compactMap { wanted in
             relation.columns.firstIndex {
-                $0.name == wanted.name && ($0.type == wanted.type || [$0.type, wanted.type].allSatisfy(integers.contains))
+                $0.name == wanted.name
+                    && ($0.type == wanted.type || [$0.type, wanted.type].allSatisfy(integers.contains))
             }
         }
         let isUnique: Bool = !relation.key.isEmpty && Set(relation.key).isSubset(of: key)

@@ -195,7 +195,8 @@ package struct SinkProgress: Sendable {
     }
 
     private mutating func takeNext(_ now: Int64) -> Step {
-        let nets: Bool = position.map { $0.epoch < settings.netsBefore } ?? (sink.input != nil && settings.netsBefore > 0)
+        let nets: Bool =
+            position.map { $0.epoch < settings.netsBefore } ?? (sink.input != nil && settings.netsBefore > 0)
         afterPause = .take(after: position?.epoch ?? 0, upTo: nil, nets: nets)
         let rest: Duration = taken.map { settings.interval - .nanoseconds(now - $0) } ?? .zero
         return rest > .zero ? .pause(rest) : afterPause

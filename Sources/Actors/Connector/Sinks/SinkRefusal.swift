@@ -26,7 +26,8 @@ package struct SinkPart: Sendable, Hashable {
     func next(times: Int) -> SinkPart {
         guard let rows, rows.upperBound < size else { return SinkPart(slices: slices, slice: slice + 1, task: task) }
         return SinkPart(
-            slices: slices, slice: slice, rows: (rows.upperBound..<size).prefix(times * rows.count), size: size, task: task)
+            slices: slices, slice: slice, rows: (rows.upperBound..<size).prefix(times * rows.count), size: size,
+            task: task)
     }
 
     var text: String {

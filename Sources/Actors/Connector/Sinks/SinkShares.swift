@@ -31,7 +31,8 @@ struct SinkShares: Sendable, Equatable {
         for field in fields.dropFirst() {
             let parts: [Substring] = field.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
             guard let task: Int = Int(parts[0]) else { return nil }
-            let own: String? = parts.count > 1 ? String(parts[1].replacing("%s", with: ";").replacing("%p", with: "%")) : nil
+            let own: String? =
+                parts.count > 1 ? String(parts[1].replacing("%s", with: ";").replacing("%p", with: "%")) : nil
             notes.updateValue(own, forKey: task)
         }
     }
@@ -46,7 +47,8 @@ struct SinkShares: Sendable, Equatable {
         let own: [String] = tasks.map { task in
             "\(task)" + (notes[task]?.map { "=" + $0.replacing("%", with: "%p").replacing(";", with: "%s") } ?? "")
         }
-        return Self.prefix + ([runs.map { "\($0.task)*\($0.count)" }.joined(separator: ",")] + own).joined(separator: ";")
+        return Self.prefix
+            + ([runs.map { "\($0.task)*\($0.count)" }.joined(separator: ",")] + own).joined(separator: ";")
     }
 
     var tasks: [Int] { notes.keys.sorted() }

@@ -144,7 +144,8 @@ package actor SinkTask {
             try await logging { () async throws(LogError) in try await log.append(record, leaving: rows, at: place) }
         case .pass(let record, let place, .deadLetter):
             let letter: Delta = deadLetter
-            let hash: UInt64? = sink.key.isEmpty ? SkippedRows.hashes(of: refusal.row, undone: false, shaped).first : nil
+            let hash: UInt64? =
+                sink.key.isEmpty ? SkippedRows.hashes(of: refusal.row, undone: false, shaped).first : nil
             try await logging { () async throws(LogError) in
                 try await log.append(record, deadLetter: letter, hash: hash, at: place)
             }

@@ -1,5 +1,5 @@
 package import Dataflow
-package import Log
+internal import Log
 
 /// One call of a ``SinkTarget``, for a task that may be on another node.
 package struct SinkCall: Sendable, Codable {

@@ -174,7 +174,9 @@ package actor SinkWriters: SinkTarget {
         var answers: [Int: SinkAnswer] = [:]
         func note(_ answer: SinkAnswer, of task: Int) {
             answers[task] = answer
-            if step == .open { (tasks[task, default: Writer()].opened, findings) = (definition(of: task, sink), answer.notes) }
+            if step == .open {
+                (tasks[task, default: Writer()].opened, findings) = (definition(of: task, sink), answer.notes)
+            }
             if step == .publish, records[task]??.part?.rows == nil { arrived.tasks.insert(task) }
         }
         guard !isAfar else {
