@@ -267,6 +267,18 @@ internal import Logging
         return found
     }
 
+    /// Adds how many changes wait for each sink, as far as these facts of the workers show.
+    func adding(_ facts: MemberFacts?, to connectors: [String: ConnectorStatus]) -> [String: ConnectorStatus] {
+        guard let facts else { return connectors }
+        var connectors: [String: ConnectorStatus] = connectors
+        for sink in state.catalog.ordered where sink.kind == .sink {
+            guard let status: ConnectorStatus = connectors[sink.name] else { continue }
+            let waiting: Int = status.lag == 0 ? 0 : facts.backlogs?[sink.id]?.rows ?? 0
+            connectors[sink.name]?.behind = SourceLag(records: Int64(waiting), microseconds: status.lag)
+        }
+        return connectors
+    }
+
     private func statusWithoutTask(_ sink: SinkDefinition) -> ConnectorStatus {
         let epochs = generation.progress
         var status = ConnectorStatus(connector: sink.connector, state: .starting)

@@ -89,6 +89,7 @@ extension Reports {
     /// Without facts, it leaves out the views, their memory and the ages of records.
     private func status(_ known: MemberFacts?, connectors: [String: ConnectorStatus]) async -> PipelineStatus {
         let facts: MemberFacts = known ?? MemberFacts()
+        let connectors: [String: ConnectorStatus] = sinks.adding(known, to: connectors)
         let memory = known == nil ? nil : await memory()
         let ages = known == nil ? [:] : await ages.ages()
         var views: [String: PipelineStatus.View] = [:]

@@ -124,9 +124,6 @@ package struct SinkProgress: Sendable {
     /// The input that the sink had at the end of a recorded batch, or at its beginning.
     func input(at epoch: Epoch) -> Int64? { recorded?.to.epoch == epoch ? recorded?.to.input : recorded?.from?.input }
 
-    /// How many rows of the batch on its way have not arrived.
-    package var rowsOnTheirWay: Int64 { pendingCount ?? 0 }
-
     package func status(now: Int64) -> ConnectorStatus {
         var status = report
         status.lag = isBehind ? (now - complete) / 1_000 : 0
