@@ -127,15 +127,17 @@ final class UpsertOperator: Operator {
     }
 
     static func isTruncation(_ delta: Delta) -> Bool {
-        delta.count == 1 && delta.weight(at: 0) == UpsertWeight.truncation
+        delta.count == 1 && UpsertWeight.swept(by: delta.weight(at: 0)) != nil
     }
 
     /// Removes the rows that came from the truncation's partition. Rows of other partitions may be newer than it.
     private func truncate(by truncation: Delta) {
         guard let partition: Int = truncation.columns.firstIndex(where: { !$0.isNull(0) }) else { return }
         let number: Int32 = insert(one: truncation.columns)
+        let end: Int64 = UpsertWeight.swept(by: truncation.weight(at: 0)) ?? .max
         for slot in 0..<current.count
         where current[slot] >= 0 && rows.compare(column: partition, current[slot], number) == 0 {
+            guard end == .max || rows.timestamp(column: partition + 1, row: current[slot]) < end else { continue }
             set(Int32(slot), to: -1)
         }
         rows.remove(number)

@@ -51,7 +51,9 @@ final class VersionsOperator: Operator {
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         let watermarks: [Int64] = Self.numbers(delta, rows.types.count)
         let records: [Int32] = store(delta.columns, count: delta.count)
-        if UpsertOperator.isTruncation(delta) { return truncate(by: records[0], watermarks[0], emit) }
+        if delta.count == 1, let end: Int64 = UpsertWeight.swept(by: delta.weight(at: 0)) {
+            return truncate(by: records[0], below: end, watermarks[0], emit)
+        }
         let slots: [Int32] = slots(of: delta)
         var leaving: [Int32] = []
         for (place, slot) in slots.enumerated() {
@@ -98,9 +100,10 @@ final class VersionsOperator: Operator {
     }
 
     /// Deletes the rows that came from the record's partition.
-    private func truncate(by record: Int32, _ watermark: Int64, _ emit: (Delta) -> Void) {
+    private func truncate(by record: Int32, below end: Int64, _ watermark: Int64, _ emit: (Delta) -> Void) {
         let slots: [Int32] = keys.liveSlots().filter {
             states[Int($0)].isLive && rows.compare(column: spec.width, states[Int($0)].row, record) == 0
+                && rows.timestamp(column: spec.width + 1, row: states[Int($0)].row) < end
         }
         slots.withUnsafeBufferPointer { keys.willChange($0) }
         for slot in slots {

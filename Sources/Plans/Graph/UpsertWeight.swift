@@ -4,6 +4,14 @@ package enum UpsertWeight {
     /// came from its partition.
     package static var truncation: Int64 { .min }
 
+    /// A truncation that removes only the rows of records below this offset, which is positive.
+    package static func sweep(below offset: Int64) -> Int64 { .min + min(offset, 1 << 61) }
+
+    /// The offset below which a truncation or a sweep removes rows. nil for other weights.
+    package static func swept(by weight: Int64) -> Int64? {
+        weight == truncation ? .max : weight <= .min + 1 << 61 ? weight - .min : nil
+    }
+
     /// So many of a table's first columns can keep their values.
     package static var keptColumnsMax: Int { 62 }
 

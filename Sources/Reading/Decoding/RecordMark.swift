@@ -37,6 +37,8 @@ package enum RecordMark: Equatable, Sendable {
     case reach(column: UInt64, time: Int64)
     /// The rows that came from this partition go.
     case truncate
+    /// The rows that came from this partition's records below this offset go.
+    case sweep(below: Int64)
     /// A record was erased here. This mark comes first, and tables of all rules know it. The record's own marks follow.
     case erased(hadMarks: Bool)
     /// The erased record had this event time, so that the next ones are judged as before. It is for the same tables as a floor.
@@ -75,6 +77,7 @@ package enum RecordMark: Equatable, Sendable {
             case .floor(let column, let time): add("l", column, UInt64(bitPattern: time))
             case .reach(let column, let time): add("r", column, UInt64(bitPattern: time))
             case .truncate: add("t")
+            case .sweep(let offset): add("s", UInt64(bitPattern: offset))
             case .erased(let hadMarks): add(hadMarks ? "X" : "x")
             case .passed(let column, let time): add("p", column, UInt64(bitPattern: time))
             }
@@ -95,6 +98,7 @@ package enum RecordMark: Equatable, Sendable {
             case .floor(_, let time): words.append("floor \(time)")
             case .reach(_, let time): words.append("reach \(time)")
             case .truncate: words.append("truncate")
+            case .sweep(let offset): words.append("sweep below \(offset)")
             case .erased: words.append("erased")
             case .passed(_, let time): words.append("passed \(time)")
             }
@@ -124,6 +128,7 @@ package enum RecordMark: Equatable, Sendable {
                 case "r":
                     number().flatMap { column in number().map { .reach(column: column, time: Int64(bitPattern: $0)) } }
                 case "t": .truncate
+                case "s": number().map { .sweep(below: Int64(bitPattern: $0)) }
                 case "x": .erased(hadMarks: false)
                 case "X": .erased(hadMarks: true)
                 case "p":
