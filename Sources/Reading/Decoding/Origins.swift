@@ -114,7 +114,7 @@ package struct Origins: Hashable, Sendable {
         case .floor(_, let time):
             (floor, recent) = (max(floor, time), nil)
             entries.removeAll { [floor] in !$0.isAnnounced && $0.highest <= floor }
-        case .reach, .truncate, .erased, .passed: break
+        case .reach, .truncate, .sweep, .erased, .passed: break
         }
     }
 

@@ -61,7 +61,8 @@ package final class SourceDecoder {
     package init(schema: TableSchema, partition: Int, explainsSkew: Bool = false, origins: Origins = Origins()) {
         self.origins = origins
         readsMarks = schema.rules >= ReadingRules.origins
-        readsKeptColumns = readsMarks && schema.format == .json && schema.formatName != schema.format.rawValue
+        let isConverted: Bool = schema.formatName != schema.format.rawValue || schema.connector == "postgres"
+        readsKeptColumns = readsMarks && schema.format == .json && isConverted
         self.schema = schema
         self.partition = partition
         isLenient = schema.rules >= ReadingRules.lenient
@@ -87,7 +88,7 @@ package final class SourceDecoder {
         tombstones.removeAll(keepingCapacity: true)
         let total = findMarks(records)
         var markCount: Int = 0
-        var truncations: [Int] = []
+        var truncations: [(index: Int, weight: Int64)] = []
         var keeping: [(row: Int, weight: Int64)] = []
         var position = 0
         var hasTombstones = false
@@ -109,12 +110,12 @@ package final class SourceDecoder {
             position += max(valueLength, 0)
             let key = UnsafeRawBufferPointer(start: records.bytes + keyStart, count: max(keyLength, 0))
             if valueLength < 0, readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
-                let truncates: Bool = key[2] == UInt8(ascii: "t")
-                if truncates, schema.primaryKey.isEmpty {
+                let weight: Int64? = Self.weight(ofMarks: key)
+                if weight != nil, schema.primaryKey.isEmpty {
                     dead.add(index, .malformed, Self.noKeyToTruncate, UnsafeRawBufferPointer(start: nil, count: 0))
                 } else {
                     markCount += 1
-                    if truncates { truncations.append(index) }
+                    if let weight { truncations.append((index, weight)) }
                 }
                 continue
             }
@@ -173,13 +174,25 @@ package final class SourceDecoder {
 
     private static let noKeyToTruncate: String = "the record truncates the table, but the table has no primary key"
 
+    /// nil unless the marks truncate or sweep the table.
+    private static func weight(ofMarks key: UnsafeRawBufferPointer) -> Int64? {
+        guard key[2] != UInt8(ascii: "t") else { return UpsertWeight.truncation }
+        var weight: Int64?
+        RecordMark.forEach(in: key) {
+            if case .sweep(let offset) = $0, offset > 0 { weight = UpsertWeight.sweep(below: offset) }
+        }
+        return weight
+    }
+
     /// The rows, with a batch for each of the records that truncate the table in its place.
-    private func parts(of rows: Delta, between truncations: [Int], _ records: RawRecords) -> [Delta] {
+    private func parts(of rows: Delta, between truncations: [(index: Int, weight: Int64)], _ records: RawRecords)
+        -> [Delta]
+    {
         let offsets: [Int64] =
             rows.count == 0 ? [] : rows.columns[schema.columns.count + 1].withValues(as: Int64.self) { Array($0) }
         var parts: [Delta] = []
         var first: Int = 0
-        for index in truncations + [records.count] {
+        for (index, weight) in truncations + [(records.count, 0)] {
             let end: Int =
                 offsets[first..<rows.count].firstIndex { $0 > records.firstOffset + Int64(index) } ?? rows.count
             if end > first {
@@ -193,7 +206,7 @@ package final class SourceDecoder {
             if addsWatermarks { columns.append(Column.bigints([watermarks.marks[index] ?? .min])) }
             var truncation: Delta = Delta(columns: columns, count: 1)
             truncation.weights = Column(type: .bigint, count: 1) { (out: UnsafeMutableBufferPointer<Int64>) in
-                out[0] = UpsertWeight.truncation
+                out[0] = weight
             }
             parts.append(truncation)
         }
@@ -271,7 +284,7 @@ package final class SourceDecoder {
         case .reach(let column, let time):
             guard column == RecordMark.column(of: schema) else { break }
             origins.apply(.reach(column: column, time: min(time, schema.highestTimeMax(at: appendTime))))
-        case .truncate: break
+        case .truncate, .sweep: break
         case .erased(let hadMarks): if !hadMarks { origins.passUnmarked() }
         case .passed(let column, let time):
             guard column == RecordMark.column(of: schema) else { break }

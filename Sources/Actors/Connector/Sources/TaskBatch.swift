@@ -56,6 +56,14 @@ package struct TaskBatch: Sendable {
         add(marks: RecordSet(marks: [mark(origin)]), to: table.schema.topic, partition: place)
     }
 
+    /// Removes the rows of a table with a key that no record has touched since its partitions had these ends
+    /// (``SourceTask/ends(of:)``).
+    package mutating func sweep(_ table: FedTable, below ends: [Int64]) {
+        for (partition, end) in ends.enumerated() where end > 0 {
+            add(marks: RecordSet(marks: [.sweep(below: end)]), to: table.schema.topic, partition: partition)
+        }
+    }
+
     mutating func add(marks: RecordSet, to topic: String, partition: Int) {
         parts.append(Part(topic: topic, records: marks, partition: partition, isMark: true))
     }
