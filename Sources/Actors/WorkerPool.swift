@@ -97,6 +97,12 @@ package final class WorkerPool: Sendable {
         for processor in processors { await processor.adopt(nodes, tables: tables, from: lane) }
     }
 
+    package func splice(_ splice: Splice, from lane: LaneID) async throws(GraphError) -> [StepReport] {
+        var reports: [StepReport] = []
+        for processor in processors { reports.append(try await processor.splice(splice, from: lane)) }
+        return reports
+    }
+
     // MARK: Snapshots
 
     /// Writes what the workers have begun to write with the step before, a file each; returns once the files are on the

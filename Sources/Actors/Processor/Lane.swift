@@ -24,6 +24,8 @@ final class Lane {
     /// The bytes that single views may keep on a node, as the last step has them.
     private(set) var memoryLimits: [RelationID: Int] = [:]
 
+    /// What a splice has found to differ in the rows of views. The next step makes these changes.
+    var corrections: [Correction] = []
     private var running: Running?
     /// Where the last finished step ended, and the feed that is pushing rows now.
     private var reached: [TopicPartition: SourceBound] = [:]
@@ -31,7 +33,7 @@ final class Lane {
     /// The number of the last step that began.
     private(set) var step: Int64 = 0
     /// The epoch of the last finished step.
-    private var finishedEpoch: Epoch?
+    private(set) var finishedEpoch: Epoch?
     /// Whether a source has failed. The lane then does nothing more.
     private var hasFailed = false
     /// Views that outgrew this node's memory, and the bytes that they kept here.
@@ -140,9 +142,11 @@ final class Lane {
         for (table, ends) in plan.deadBelow ?? [:] {
             shards.deadLetters[table]?.assumeIsolated { $0.dropDeadLetters(below: ends) }
         }
+        for (table, offsets) in plan.dismissed ?? [:] { shards.deadLetters[table]?.assumeIsolated { $0.dismiss(offsets) } }
         let changed: Set<OperatorID>? = plan.changed?.union(plan.seeds.flatMap(\.consumers))
         worker.beginEpoch(watermarks: plan.watermarks, clock: plan.clock, changed: changed)
         for seed in plan.seeds { apply(seed) }
+        correct()
         var unfinished: [any SourceFeed] = []
         var bounds: [SourceBound] = []
         var bytesBefore: [TopicPartition: Int] = [:]
@@ -431,7 +435,10 @@ final class Lane {
         looksForSlowAt = .max
         finishedEpoch = plan.epoch
         reached = plan.bounds
-        let sources = feeds.keys.sorted().flatMap { feeds[$0]?.reports ?? [] }
+        var sources = feeds.keys.sorted().flatMap { feeds[$0]?.reports ?? [] }
+        for (place, source) in sources.enumerated() where plan.snapshot != nil {
+            sources[place].map = (feeds[source.partition] as? StoredFeed)?.map(of: source.table)
+        }
         var report = StepReport(worker: index, sources: sources, bytesRead: bytesRead, failures: failures)
         if !overgrown.isEmpty { report.overgrown = overgrown }
         if !slow.isEmpty { report.slow = slow }

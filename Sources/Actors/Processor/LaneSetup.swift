@@ -20,6 +20,8 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     package var inherited: [RelationID: LaneID]?
     /// Set if the nodes are those of a sink that goes on where another one of the main lane stops.
     package var handover: SinkHandover?
+    /// nil unless the lane builds only a slice.
+    package var splice: Splice?
 
     /// Views that a lane computes only to feed its own relations.
     package struct Copies: Hashable, Sendable, Codable {

@@ -297,6 +297,7 @@ package actor Processor {
                 }
             }
         }
+        if let splice: Splice = setup.splice { try lane.narrow(to: splice, beside: self.lane(.main)) }
         let (shards, sinks) = outlets.take()
         if let copies = setup.copies, let departure = copies.departure {
             if departure.remembersRows { shards.sinks[departure.sink]?.assumeIsolated { $0.rememberRows() } }
@@ -371,6 +372,16 @@ package actor Processor {
             }
         }
         closeLane(id)
+    }
+
+    /// Joins a slice with the rest. It was built in another lane, which ends, or by new versions in the main lane.
+    func splice(_ splice: Splice, from id: LaneID) throws(GraphError) -> StepReport {
+        var report: StepReport = StepReport(worker: index, sources: [], bytesRead: [:])
+        guard !isClosed else { return report }
+        precondition(!lane(.main).isRunning && !lane(id).isRunning, "splicing within a step")
+        report.spliced = try lane(.main).splice(splice, from: lane(id))
+        if id != .main { closeLane(id) }
+        return report
     }
 
     /// How long one lane may work before others have a turn.

@@ -43,6 +43,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var cuts: [RelationID: Epoch]?
     /// By table and partition, the offset below which dead letters go. nil for none.
     package var deadBelow: [RelationID: [Int: Int64]]?
+    /// By table, dead letters that were dismissed. nil for none.
+    package var dismissed: [RelationID: OffsetSet]?
     /// What the workers keep at the end of the step goes to a snapshot; nil for no.
     package var snapshot: SnapshotOrder?
     /// The source nodes that have new records. Operators that nothing reaches take no part in the step, and send no
@@ -133,6 +135,9 @@ package struct StepReport: Hashable, Sendable, Codable {
     /// Views that have worked for longer than the step's plan allows; nil for none. Their rows are not the step's.
     package var slow: Set<RelationID>?
 
+    /// Only in the answer to a splice.
+    package var spliced: SpliceReport?
+
     package init(
         worker: Int, sources: [SourceReport], bytesRead: [TopicPartition: Int],
         failures: [TopicPartition: SourceFailure] = [:]
@@ -163,6 +168,8 @@ package struct SourceReport: Hashable, Sendable, Codable {
     package var origins: Origins?
     /// Fields that match no column, and how many records had each. nil if there are none.
     package var unknownFields: [String: Int64]?
+    /// Only for a snapshot, and only of a table in which records can be late.
+    package var map: TimeMap?
 
     package init(
         table: RelationID, partition: TopicPartition, position: Int64, counters: SourceCounters,

@@ -18,19 +18,29 @@ final class StoredFeed: SourceFeed {
         var start: Int64
         let decoder: SourceDecoder
         var counters: SourceCounters
+        /// nil unless records can be late.
+        var map: TimeMap?
+        /// The records that it has still to pass over, in order, and what came of them.
+        var gaps: ArraySlice<TimeMap.Gap> = []
+        /// How many it has decoded.
+        var decoded: Int64 = 0
 
         init(_ table: SourceTable, partition: Int) {
             self.table = table
             start = table.start
             counters = table.known?.counters ?? SourceCounters()
             decoder = SourceDecoder(
-                schema: table.schema, partition: partition, origins: table.known?.times ?? Origins())
+                schema: table.schema, partition: partition, origins: table.known?.times ?? Origins(), isAmended: true)
+            if table.schema.lateTime != nil { map = table.known?.map ?? TimeMap(knowsStart: table.known == nil) }
         }
 
         func decode(_ records: RawRecords, into worker: Worker) {
             decoder.needs = worker.needs(of: table.node)
             decoder.addsWatermarks = !decoder.schema.primaryKey.isEmpty && worker.readsRecords(of: table.node)
+            map?.begin(at: records.firstOffset, decoder.origins)
             let batch = decoder.decode(records)
+            map?.note(decoder.times)
+            decoded += Int64(records.count)
             counters.read += Int64(batch.read)
             counters.applied += Int64(batch.applied)
             counters.late += Int64(batch.late)
@@ -47,7 +57,8 @@ final class StoredFeed: SourceFeed {
                 worker.push(batch.rows, source: table.node) { decoder.wholeRows(records) }
             }
             guard batch.dead.count > 0 else { return }
-            table.dead?.assumeIsolated { $0.apply(batch.dead) }
+            let open: Delta = decoder.amendments?.counting(batch.dead, at: 1) ?? batch.dead
+            table.dead?.assumeIsolated { $0.apply(open) }
             worker.push(deadLetters: batch.dead, source: table.node)
         }
     }
@@ -69,6 +80,7 @@ final class StoredFeed: SourceFeed {
     private var headBytes = 0
     /// All records below this offset are held or done.
     private var fetchOffset: Int64
+    private var hasGaps: Bool = false
     private var isFetching = false
     private(set) var failure: String?
     private var failsAlone = false
@@ -92,6 +104,7 @@ final class StoredFeed: SourceFeed {
     }
 
     func advance(to bound: SourceBound, into worker: Worker) -> FeedProgress {
+        if hasGaps { passGaps() }
         guard position < bound.end else { return .done }
         fetch(below: bound.readAheadEnd)
         // There may be no records before the next one.
@@ -107,6 +120,9 @@ final class StoredFeed: SourceFeed {
         let first = Int(position - batch.firstOffset)
         var count = min(batch.records.count - first, Delta.rowsMax, Int(bound.end - position))
         for input in inputs where input.start > position { count = min(count, Int(input.start - position)) }
+        for input in inputs where hasGaps {
+            if let gap = input.gaps.first { count = min(count, Int(max(gap.offsets.lowerBound - position, 1))) }
+        }
         for range in suspects where position < range.upperBound {
             count = min(count, max(1, Int(range.lowerBound - position)))
         }
@@ -192,11 +208,55 @@ final class StoredFeed: SourceFeed {
                 table: input.table.schema.id, partition: partition, position: position, counters: input.counters,
                 highestEventTime: input.decoder.highestEventTime)
             if input.decoder.origins.hasMarks { report.origins = input.decoder.origins }
+            if let held: Int64 = input.decoder.amendments?.watermarkMax(at: position) {
+                (report.origins, report.highestEventTime) = (input.decoder.origins, report.highestEventTime.map { min($0, held) })
+            }
             let fields = input.decoder.unknownFields.merging(
                 input.table.known?.unknownFields ?? [:], uniquingKeysWith: +)
             if !fields.isEmpty { report.unknownFields = fields }
             return report
         }
+    }
+
+    // MARK: Ranges of event time
+
+    func map(of table: RelationID) -> TimeMap? { inputs.first { $0.table.schema.id == table }?.map }
+
+    /// For each table, how many records it has decoded, and how many there are.
+    var counts: [(decoded: Int64, all: Int64)] { inputs.map { ($0.decoded, max(position - $0.table.start, 0)) } }
+
+    /// Passes over the records of which `main` knows that they have none of the splice's times.
+    func narrow(to splice: Splice, beside main: StoredFeed?) throws(GraphError) {
+        for input in inputs {
+            let id: RelationID = input.table.schema.id
+            var gaps: [TimeMap.Gap] = []
+            if let times: Range<Int64> = splice.times[id], let main,
+                let known: Input = main.inputs.first(where: { $0.table.schema.id == id })
+            {
+                gaps = known.map?.gaps(without: times, end: main.position, known.decoder.origins) ?? []
+            }
+            let isWhole: Bool = gaps.first.map { $0.offsets.lowerBound == 0 && $0.offsets.upperBound >= input.start } == true
+            guard !splice.cut.contains(id) || input.start == 0 || isWhole else {
+                throw GraphError("the first records of \"\(id.label)\" were deleted, and some may belong to that time")
+            }
+            input.gaps = gaps.drop { $0.offsets.upperBound <= input.start }
+            hasGaps = hasGaps || !input.gaps.isEmpty
+        }
+    }
+
+    private func passGaps() {
+        for input in inputs {
+            while let gap: TimeMap.Gap = input.gaps.first, gap.offsets.lowerBound <= position {
+                input.gaps.removeFirst()
+                input.start = max(input.start, gap.offsets.upperBound)
+                input.decoder.resume(with: gap.origins)
+            }
+        }
+        guard let next: Int64 = inputs.map(\.start).min(), next > position else { return }
+        (position, fetchOffset) = (next, max(fetchOffset, next))
+        held.removeAll { $0.end <= next }
+        heldBytes = held.reduce(0) { $0 + $1.records.bytes.count }
+        if let first: RecordBatch = held.first { skip(to: next, in: first) }
     }
 
     func adopt(_ tables: Set<RelationID>, from other: any SourceFeed) {

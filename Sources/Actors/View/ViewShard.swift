@@ -318,6 +318,30 @@ package actor ViewShard {
         firstOffsets = first
     }
 
+    /// Removes the dead letters of these records.
+    func dismiss(_ dismissed: OffsetSet) {
+        let gone: [Delta] = newestRows { rows in
+            rows.columns[0].withValues(as: Int32.self) { partitions in
+                rows.columns[1].withValues(as: Int64.self) { offsets in
+                    rows.kept { dismissed.contains(offsets[$0], in: Int(partitions[$0])) }
+                }
+            }
+        }
+        for delta in gone { apply(delta.negated()) }
+    }
+
+    // MARK: Slices
+
+    /// What `choose` leaves of the newest rows. It gets a few at a time.
+    func newestRows(_ choose: (Delta) -> Delta = { $0 }) -> [Delta] {
+        var found: [Delta] = []
+        table.forEachPart(asOf: .max) { found.append(choose($0)) }
+        return found.filter { $0.count > 0 }
+    }
+
+    /// Adds rows as if it had always had them.
+    func adopt(_ rows: Delta) { table.adopt(rows) }
+
     // MARK: Queries
 
     /// The epoch of each query that is reading. The driver knows only those that were asked on its own node.

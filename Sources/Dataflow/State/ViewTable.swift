@@ -62,6 +62,9 @@ package final class ViewTable: ShardRows {
     /// Applies changes of an epoch, which must not be older than those before.
     package func apply(_ delta: Delta, epoch: Int64) { apply(delta, remembered: epoch) }
 
+    /// Adds rows that count for all epochs.
+    package func adopt(_ delta: Delta) { apply(delta, remembered: nil) }
+
     /// Without an epoch, the rows count as if they had always been there.
     private func apply(_ delta: Delta, remembered epoch: Int64?) {
         guard delta.count > 0 else { return }

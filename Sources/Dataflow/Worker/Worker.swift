@@ -76,6 +76,8 @@ package final class Worker {
         let inputs: [[DataType]]
         /// Set when the node's relations have been given up.
         let stop: StopFlag
+        /// While it builds only a slice: what it takes on each input. Otherwise it is empty.
+        var sieves: [SliceSieve] = []
         /// The relations that need its rows, as ``Worker/route(errors:)`` last found them.
         var readers: Set<RelationID> = []
 
@@ -167,7 +169,7 @@ package final class Worker {
         for (port, input) in node.spec.inputs.enumerated() { consumers[input, default: []].append((node, port)) }
     }
 
-    private func makeOperator(_ spec: GraphNode, _ inputs: [[DataType]]) throws(GraphError) -> Operator {
+    func makeOperator(_ spec: GraphNode, _ inputs: [[DataType]]) throws(GraphError) -> Operator {
         let ownsEmptyKey = Int(owners[Self.emptyKeyVNode]) == index
         switch spec.kind {
         case .source, .scan, .unionAll: return PassOperator()
@@ -281,6 +283,7 @@ package final class Worker {
             let operation = node.spec.kind.isExchange ? makeExchange(node.spec) : node.operation
             let moved = Node(node.spec, operation, inputs: node.inputs, stop)
             moved.clock = node.clock
+            moved.sieves = node.sieves
             (moved.rowsIn, moved.rowsOut, moved.nanoseconds) = (node.rowsIn, node.rowsOut, node.nanoseconds)
             add(moved)
         }
@@ -421,6 +424,8 @@ package final class Worker {
 
     func deliver(_ delta: Delta, to node: Node, port: Int) {
         if node.stop.endsWork() { return }
+        let delta: Delta = node.sieves.isEmpty ? delta : node.sieves[port].rows(of: delta)
+        if delta.count == 0, !node.sieves.isEmpty { return }
         node.rowsIn += Int64(delta.count)
         run(node) { node.operation.process(delta, port: port) { emit($0, from: node) } }
     }

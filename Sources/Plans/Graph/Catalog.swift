@@ -15,6 +15,8 @@ package struct Catalog: Sendable {
     ]
     /// By name.
     package private(set) var connections: [String: Connection] = [:]
+    /// By topic, the amendments of its last table, which was dropped. The next table over it gets them.
+    package private(set) var leftAmendments: [String: [Amendment]] = [:]
     /// The next operator id to assign. Ids are never reused, not even after a drop.
     package private(set) var nextOperator = 1
     /// All deployed nodes in the order of their deployment, which is a topological order. They are not encoded with the
@@ -113,6 +115,8 @@ package struct Catalog: Sendable {
         case .setSchema(let namespace):
             namespaces[namespace.name] = namespace
             nextOperator = max(nextOperator, namespace.number + 1)
+        case .dismiss(let id, let amendment):
+            update(id) { table in if let schema = table.schema { table.kind = .table(schema.amended(by: amendment)) } }
         case .dropSchema(let name): namespaces[name] = nil
         case .connection(let name, let connection):
             connections[name] = connection
@@ -139,6 +143,7 @@ package struct Catalog: Sendable {
 
     package mutating func apply(_ deployment: Deployment) {
         let relation = deployment.relation
+        if let topic: String = relation.schema?.topic { leftAmendments[topic] = nil }
         (relations[relation.id], bindings[relation.name]) = (relation, relation.id)
         // The number in its id is used up, although it has no operator.
         if relation.hasNumber, deployment.graph.nodes.isEmpty { nextOperator += 1 }
@@ -156,6 +161,7 @@ package struct Catalog: Sendable {
 
     /// Removes relations with their nodes. Nodes that other relations share go to the first of these.
     package mutating func remove(_ ids: Set<RelationID>) {
+        leftAmendments = amendments(leftBy: ids)
         for id in ids {
             if let relation: Relation = relations.removeValue(forKey: id) { bindings[relation.name] = nil }
         }
@@ -217,7 +223,7 @@ extension Catalog: Hashable {
 }
 
 extension Catalog: Codable {
-    private enum CodingKeys: String, CodingKey { case relations, nextOperator, namespaces, connections, releases }
+    private enum CodingKeys: String, CodingKey { case relations, leftAmendments, nextOperator, namespaces, connections, releases }
 
     package init(from decoder: any Decoder) throws {
         let values = try decoder.container(keyedBy: CodingKeys.self)
@@ -226,6 +232,7 @@ extension Catalog: Codable {
         namespaces = try values.decodeIfPresent([String: Namespace].self, forKey: .namespaces) ?? Self.firstNamespaces
         releases = try values.decodeIfPresent(Releases.self, forKey: .releases) ?? Releases()
         connections = try values.decodeIfPresent([String: Connection].self, forKey: .connections) ?? [:]
+        leftAmendments = try values.decodeIfPresent([String: [Amendment]].self, forKey: .leftAmendments) ?? [:]
         ordered = relations.values.sorted { $0.sequence < $1.sequence }
         for relation in ordered { bindings[relation.name] = relation.id }
     }
@@ -234,6 +241,7 @@ extension Catalog: Codable {
         var values = encoder.container(keyedBy: CodingKeys.self)
         try values.encode(relations, forKey: .relations)
         try values.encode(nextOperator, forKey: .nextOperator)
+        if !leftAmendments.isEmpty { try values.encode(leftAmendments, forKey: .leftAmendments) }
         if !connections.isEmpty { try values.encode(connections, forKey: .connections) }
         if namespaces != Self.firstNamespaces { try values.encode(namespaces, forKey: .namespaces) }
         if !releases.all.isEmpty { try values.encode(releases, forKey: .releases) }
@@ -270,6 +278,8 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case comment(RelationID, RelationPart, text: String?)
     case addConstraint(RelationID, Constraint)
     case dropConstraint(RelationID, name: String)
+    /// Adds an amendment that voids only dead letters. No row changes, so the table needs no new version.
+    case dismiss(RelationID, Amendment)
     /// Stores the record of a release, in the place of the one with its number.
     case release(Release)
     /// Sets ``Relation/standby``. The version that serves in its place gets its grants.

@@ -9,10 +9,12 @@ package struct Deployment: Hashable, Sendable, Codable {
     package var isBackground: Bool?
     /// The table whose grants it gets. The same change drops that one.
     package var succeeds: RelationID?
+    /// For a table that an amendment replaces: what can differ in its views, by the nodes that they have now.
+    package var splice: Splice?
     /// What to tell the client of the statement. It is not stored.
     package var notice: String?
 
-    private enum CodingKeys: String, CodingKey { case relation, graph, beginsEmpty, succeeds, isBackground }
+    private enum CodingKeys: String, CodingKey { case relation, graph, beginsEmpty, splice, succeeds, isBackground }
 
     package init(relation: Relation, graph: Graph) {
         self.relation = relation

@@ -120,6 +120,8 @@ package struct TableSchema: Hashable, Sendable, Codable {
     package var hasPlaces: Bool?
     /// Whether the key's columns may be NULL, as after `UNIQUE NULLS NOT DISTINCT`; nil means no.
     package var hasNullKeys: Bool?
+    /// The oldest first. nil if it never had any.
+    package var amendments: [Amendment]?
 
     package enum Format: String, Hashable, Sendable, Codable {
         /// Each record is one JSON object.

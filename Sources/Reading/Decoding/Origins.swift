@@ -62,6 +62,8 @@ package struct Origins: Hashable, Sendable {
         return time == .min ? nil : time
     }
 
+    package var count: Int { entries.count }
+
     /// The time by which the next record is judged.
     package var highest: Int64 { max(floor, current.highest) }
 

@@ -88,6 +88,7 @@ package enum RecordMark: Equatable, Sendable {
     /// A key's marks in words, such as `[begin 2, from 1]`. nil if it has none.
     package static func text(of key: UnsafeRawBufferPointer) -> String? {
         guard isMarked(key) else { return nil }
+        if let row = Replacement.row(in: key) { return "[replacement] " + String(decoding: row, as: UTF8.self) }
         var words: [String] = []
         forEach(in: key) { mark in
             switch mark {

@@ -57,8 +57,21 @@ package final class SourceDecoder {
     /// The most bytes of a record.
     package static let recordBytesMax = 1 << 20
 
-    /// - Parameter origins: of the records before the first that it gets.
-    package init(schema: TableSchema, partition: Int, explainsSkew: Bool = false, origins: Origins = Origins()) {
+    /// nil if none names a record of the partition.
+    package private(set) var amendments: PartitionAmendments?
+    /// For each row from the parser, whether it counts at any event time. Empty if none does.
+    private var admitted: [Bool] = []
+    /// The least and the greatest event time that the last batch has accepted. The first is greater if there is none.
+    package private(set) var times: (least: Int64, most: Int64) = (.max, .min)
+
+    /// - Parameters:
+    ///   - origins: of the records before the first that it gets.
+    ///   - isAmended: whether it gets records with their offsets in the log, so that the table's amendments count.
+    package init(
+        schema: TableSchema, partition: Int, explainsSkew: Bool = false, origins: Origins = Origins(),
+        isAmended: Bool = false
+    ) {
+        amendments = isAmended ? PartitionAmendments(of: schema, partition: partition) : nil
         self.origins = origins
         readsMarks = schema.rules >= ReadingRules.origins
         let isConverted: Bool = schema.formatName != schema.format.rawValue || schema.connector == "postgres"
@@ -72,6 +85,9 @@ package final class SourceDecoder {
 
     /// Fields of records that match no column, and how many records had each.
     package var unknownFields: [String: Int64] { (parser as? TextRecordParser)?.unknownFields ?? [:] }
+
+    /// Goes on behind records that it has not seen.
+    package func resume(with origins: Origins) { self.origins = origins }
 
     /// Why a record without a value deletes nothing.
     private var noValue: String {
@@ -109,6 +125,17 @@ package final class SourceDecoder {
             let valueStart = position
             position += max(valueLength, 0)
             let key = UnsafeRawBufferPointer(start: records.bytes + keyStart, count: max(keyLength, 0))
+            if valueLength < 0, let row: UnsafeRawBufferPointer = Replacement.row(in: key) {
+                if amendments?.admits(records.firstOffset + Int64(index)) != true {
+                    markCount += 1
+                } else if let problem = parser.add(row, readable: row.count + total - valueStart, isTombstone: false) {
+                    dead.add(index, .malformed, problem, row)
+                } else {
+                    numbers.append(Int32(index))
+                    tombstones.append(false)
+                }
+                continue
+            }
             if valueLength < 0, readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
                 let weight: Int64? = Self.weight(ofMarks: key)
                 if weight != nil, schema.primaryKey.isEmpty {
@@ -154,6 +181,7 @@ package final class SourceDecoder {
         let parsed = numbers.count
         let malformed = records.count - markCount - parsed
         if addsWatermarks { watermarks = (Array(repeating: .min, count: parsed), [:]) }
+        (admitted, times) = (amendments?.admitted(numbers, from: records.firstOffset) ?? [], (.max, .min))
         let kept = judge(columns, records, dead)
         addMetadata(records, &columns)
         if addsWatermarks { columns.append(Column.bigints(watermarks.rows)) }
@@ -165,10 +193,16 @@ package final class SourceDecoder {
             }
         }
         if let kept { rows = kept.withUnsafeBufferPointer { rows.gather($0) } }
+        var (refused, skipped): (Delta, Int) = (dead.finish(), 0)
+        if let amendments {
+            skipped = rows.count
+            (rows, refused) = (amendments.counting(rows, at: schema.columns.count + 1), amendments.told(refused))
+            skipped -= rows.count
+        }
         return SourceBatch(
-            rows: rows, dead: dead.finish(), read: records.count - markCount + truncations.count,
+            rows: rows, dead: refused, read: records.count - markCount + truncations.count,
             applied: rows.count + truncations.count, late: dead.late, skewed: dead.skewed,
-            malformed: malformed + dead.withoutEventTime, skipped: 0,
+            malformed: malformed + dead.withoutEventTime, skipped: skipped,
             parts: truncations.isEmpty ? nil : parts(of: rows, between: truncations, records))
     }
 
@@ -215,7 +249,9 @@ package final class SourceDecoder {
 
     /// The rows that the last ``decode(_:)`` gave for these records once more, with all their values.
     package func wholeRows(_ records: RawRecords) -> Delta {
-        SourceDecoder(schema: schema, partition: partition, origins: originsBefore).decode(records).rows
+        let again: SourceDecoder = SourceDecoder(schema: schema, partition: partition, origins: originsBefore)
+        again.amendments = amendments
+        return again.decode(records).rows
     }
 
     /// Sets ``marks``. Returns how many bytes the records have.
@@ -312,7 +348,9 @@ package final class SourceDecoder {
         let seenMax: Int64 = schema.highestTimeMax(at: records.appendTime)
         var highest: Int64 = origins.highest
         var least: Int64?
-        let addsWatermarks: Bool = addsWatermarks
+        var (first, last): (Int64, Int64) = self.times
+        defer { self.times = (first, last) }
+        let (addsWatermarks, admitted): (Bool, [Bool]) = (addsWatermarks, admitted)
         times.withValues(as: Int64.self) { values in
             for row in rows {
                 if addsWatermarks { watermarks.rows[row] = highest }
@@ -324,6 +362,10 @@ package final class SourceDecoder {
                     continue
                 }
                 let time = values[row]
+                if !admitted.isEmpty, admitted[row] {
+                    (first, last) = (min(first, time), max(last, time))
+                    continue
+                }
                 if time > newest {
                     let message =
                         explainsSkew
@@ -338,6 +380,7 @@ package final class SourceDecoder {
                     refused.insert(Int32(row))
                     continue
                 }
+                (first, last) = (min(first, time), max(last, time))
                 let seen: Int64 = min(time, seenMax)
                 (highest, least) = (max(highest, seen), min(least ?? .max, seen))
             }

@@ -1,38 +1,6 @@
 internal import Dataflow
 
 extension Expression {
-    /// The same operation with other operands. `children` must have as many as ``children``.
-    func with(children: [Expression]) -> Expression {
-        switch self {
-        case .column, .slot, .literal: return self
-        case .call(let key, _, let type): return .call(key, children, type: type)
-        case .and: return .and(children)
-        case .or: return .or(children)
-        case .coalesce(_, let type): return .coalesce(children, type: type)
-        case .not: return .not(children[0])
-        case .isNull: return .isNull(children[0])
-        case .branches(let branches, _, let type):
-            let pairs = branches.indices.map { Branch(condition: children[$0 * 2], value: children[$0 * 2 + 1]) }
-            return .branches(pairs, otherwise: children[branches.count * 2], type: type)
-        }
-    }
-
-    /// Replaces expressions from the top down. If `replace` returns an expression, it is used. Otherwise the operands
-    /// are examined.
-    func rewriting(_ replace: (Expression) -> Expression?) -> Expression {
-        if let replaced = replace(self) { return replaced }
-        let children = children
-        return children.isEmpty ? self : with(children: children.map { $0.rewriting(replace) })
-    }
-
-    /// Renumbers the columns.
-    func mappingColumns(_ number: (Int) -> Int) -> Expression {
-        rewriting { expression in
-            guard case .column(let index, let type) = expression else { return nil }
-            return .column(number(index), type: type)
-        }
-    }
-
     /// Puts expressions in the places of columns.
     func substituting(_ expressions: [Expression]) -> Expression {
         rewriting { expression in

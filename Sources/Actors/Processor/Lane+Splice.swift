@@ -1,0 +1,99 @@
+internal import Dataflow
+internal import Log
+
+/// Builds a slice of some views, and joins it with the rest: see ``Splice``.
+extension Lane {
+    /// Rows that a view must lose and get, and the nodes behind it that get them too.
+    struct Correction {
+        let view: RelationID
+        let node: OperatorID
+        let rows: [Delta]
+        let followers: Set<OperatorID>
+    }
+
+    /// Before the first step.
+    func narrow(to splice: Splice, beside main: Lane) throws(GraphError) {
+        try worker.narrow(splice.sieves)
+        for (partition, feed) in feeds {
+            try (feed as? StoredFeed)?.narrow(to: splice, beside: main.feeds[partition] as? StoredFeed)
+        }
+    }
+
+    /// Of the main lane, between two steps. If it has built the slice itself, that was for new versions, which take the
+    /// rest from the old ones. Otherwise its own slice is replaced.
+    func splice(_ splice: Splice, from builder: Lane) throws(GraphError) -> SpliceReport {
+        // Neither can follow what happens now.
+        undos = []
+        while snapshot?.state.advance() == true {}
+        var report: SpliceReport = SpliceReport()
+        for (own, rest) in splice.rests.sorted(by: { $0.key < $1.key }) {
+            let slices: [RowSlice] = splice.sieves[own] ?? []
+            guard let new = builder.worker.view(at: own), let old = worker.view(at: rest) else {
+                report += try worker.join(own, of: builder.worker, slices, with: rest, as: own)
+                continue
+            }
+            guard let built: ViewShard = builder.shards.views[new.id], let former: ViewShard = shards.views[old.id] else {
+                throw GraphError("\"\(old.id.label)\" has no rows")
+            }
+            let sieve: SliceSieve = try SliceSieve(slices.first ?? RowSlice())
+            report.entriesBuilt += built.assumeIsolated { $0.size.rows }
+            if builder === self {
+                complete(built, from: former, sieve)
+                worker.retire(rest)
+            } else {
+                let rows: [Delta] = Self.difference(built, former, sieve, old.types, &report)
+                corrections.append(Correction(view: old.id, node: rest, rows: rows, followers: splice.followers[rest] ?? []))
+                worker.wake(Array(splice.followers[rest] ?? []))
+            }
+            report.entries += (builder === self ? built : former).assumeIsolated { $0.size.rows }
+        }
+        worker.widen(splice.sieves.keys)
+        for case let feed as StoredFeed in builder.feeds.values where builder !== self {
+            for (decoded, all) in feed.counts { (report.recordsRead, report.records) = (report.recordsRead + decoded, report.records + all) }
+        }
+        return report
+    }
+
+    private static func difference(
+        _ built: ViewShard, _ former: ViewShard, _ sieve: SliceSieve, _ types: [DataType], _ report: inout SpliceReport
+    ) -> [Delta] {
+        // SAFETY: the lane and its shards share one thread.
+        nonisolated(unsafe) let sieve: SliceSieve = sieve
+        let before: [Delta] = former.assumeIsolated { $0.newestRows { sieve.rows(of: $0).negated() } }
+        let rows: [Delta] = Consolidation.consolidate(before + built.assumeIsolated { $0.newestRows() }, types: types)
+        for delta in rows {
+            for weight in (0..<delta.count).lazy.map(delta.weight) {
+                if weight < 0 { report.rowsRemoved -= weight } else { report.rowsAdded += weight }
+            }
+        }
+        return rows
+    }
+
+    /// A new version gets the old one's rows outside of the slice, and the errors that it has not met itself.
+    private func complete(_ built: ViewShard, from former: ViewShard, _ sieve: SliceSieve) {
+        // SAFETY: the lane and its shards share one thread.
+        nonisolated(unsafe) let sieve: SliceSieve = sieve
+        former.assumeIsolated { shard in
+            _ = shard.newestRows { rows in
+                let rest: Delta = sieve.rows(of: rows, inside: false)
+                built.assumeIsolated { $0.adopt(rest) }
+                return rows.kept { _ in false }
+            }
+        }
+        if let epoch: Epoch = finishedEpoch { built.assumeIsolated { $0.begin(after: epoch - 1) } }
+        guard let own: ViewShard = shards.errors[built.id], let others: ViewShard = shards.errors[former.id] else { return }
+        let both: [Delta] = others.assumeIsolated { $0.newestRows() } + own.assumeIsolated { $0.newestRows { $0.negated() } }
+        for rows in Consolidation.consolidate(both, types: TableSchema.rowErrorColumns.map(\.type)) {
+            own.assumeIsolated { $0.adopt(rows.kept { rows.weight(at: $0) > 0 }) }
+        }
+    }
+
+    /// When a step begins: makes the changes that the last splice has found.
+    func correct() {
+        guard !corrections.isEmpty else { return }
+        for correction in exchange(&corrections, with: []) {
+            for rows in correction.rows { shards.views[correction.view]?.assumeIsolated { $0.apply(rows) } }
+            worker.seed(correction.rows, output: correction.node, into: worker.withExchanges(correction.followers))
+        }
+    }
+}

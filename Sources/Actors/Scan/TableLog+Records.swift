@@ -1,0 +1,29 @@
+package import Dataflow
+
+extension TableLog {
+    /// Records that lie closer together are read at once.
+    private static let gapMin: Int64 = 4096
+
+    /// Passes on the rows of these records, with ``TableSchema/sourceColumns``. The schema must admit them. Records that
+    /// cannot be decoded give none.
+    package func forEachRow(at wanted: OffsetSet, _ body: (Delta) throws(QueryError) -> Void) async throws(QueryError) {
+        for (partition, ranges) in wanted.ranges.sorted(by: { $0.key < $1.key }) {
+            var spans: [Range<Int64>] = []
+            for range in ranges {
+                let isNear: Bool = spans.last.map { range.lowerBound - $0.upperBound < Self.gapMin } == true
+                spans.append((isNear ? spans.removeLast() : range).lowerBound..<range.upperBound)
+            }
+            for span in spans {
+                let cursor: RecordCursor = RecordCursor(Part(partition: partition, offsets: span, origins: nil), of: self, needed: nil)
+                while !cursor.isAtEnd {
+                    guard let rows: Delta = try await cursor.next(), rows.count > 0 else { continue }
+                    let found: Delta = rows.columns[schema.columns.count + 1].withValues(as: Int64.self) { offsets in
+                        rows.kept { wanted.contains(offsets[$0], in: partition) }
+                    }
+                    if found.count > 0 { try body(found) }
+                }
+            }
+        }
+        await reader?.close()
+    }
+}

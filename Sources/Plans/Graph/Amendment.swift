@@ -1,0 +1,81 @@
+/// A correction of a table's history. It names offsets, and never the values of a row.
+///
+/// It changes no verdict on any other record: a void record still moves the watermark, and an admitted one never does.
+package struct Amendment: Hashable, Sendable, Codable {
+    package enum Kind: String, Hashable, Sendable, Codable {
+        case delete, update, truncate, backfill, retry, correct, dismiss, erase
+    }
+
+    /// From 1, within its table.
+    package var number: Int
+    package var kind: Kind
+    /// These records give no row, and are no open dead letters. After a `truncate`, they are not read at all.
+    package var void: OffsetSet
+    /// These count at any event time, unless they are void. A replacement counts only if it is among them.
+    package var admitted: OffsetSet
+    /// No admitted record has an earlier event time. The watermark waits there until the last one is read.
+    package var earliest: Int64?
+    /// When it was made, in microseconds since 1970.
+    package var time: Int64
+    package var user: String?
+
+    /// All amendments of a table may have so many ranges of offsets, and there may be so many.
+    package static let (rangesMax, countMax): (Int, Int) = (250_000, 1_000)
+
+    package init(
+        _ kind: Kind, void: OffsetSet = OffsetSet(), admitted: OffsetSet = OffsetSet(), earliest: Int64? = nil,
+        time: Int64 = 0, user: String? = nil
+    ) {
+        (number, self.kind, self.void, self.admitted) = (0, kind, void, admitted)
+        (self.earliest, self.time, self.user) = (earliest, time, user)
+    }
+}
+
+extension TableSchema {
+    /// The records that give no row.
+    package var void: OffsetSet { OffsetSet(joining: (amendments ?? []).map(\.void)) }
+
+    /// The same table with one more amendment, which gets the next number.
+    package func amended(by amendment: Amendment) -> TableSchema {
+        var (table, new): (TableSchema, Amendment) = (self, amendment)
+        new.number = (amendments?.last?.number ?? 0) + 1
+        table.amendments = (amendments ?? []) + [new]
+        return table
+    }
+}
+
+extension TableSchema {
+    /// For each partition, the offset below which the table was truncated.
+    package var truncatedBelow: [Int: Int64] {
+        let last: Amendment? = amendments?.last { $0.kind == .truncate }
+        return last?.void.ranges.compactMapValues { $0.last?.upperBound } ?? [:]
+    }
+}
+
+extension Deployment {
+    /// Gives a new table these amendments.
+    package mutating func set(amendments: [Amendment]?) {
+        guard var table: TableSchema = relation.schema else { return }
+        table.amendments = amendments?.isEmpty == true ? nil : amendments
+        relation.kind = .table(table)
+    }
+}
+
+extension Catalog {
+    /// The amendments of so many dropped tables are kept. Then those go that were made first.
+    private static let leftTopicsMax: Int = 256
+
+    /// ``leftAmendments`` once these relations are dropped. The offsets of a virtual topic end with its last table.
+    func amendments(leftBy ids: Set<RelationID>) -> [String: [Amendment]] {
+        var left: [String: [Amendment]] = leftAmendments
+        for case let table? in ids.sorted().map({ self[$0]?.standby == nil ? self[$0]?.schema : nil }) {
+            guard let amendments: [Amendment] = table.amendments, table.options["storage"] != "virtual",
+                !ordered.contains(where: { $0.schema?.topic == table.topic && !ids.contains($0.id) })
+            else { continue }
+            left[table.topic] = amendments
+        }
+        guard left.count > Self.leftTopicsMax else { return left }
+        let newest = left.sorted { ($0.value.last?.time ?? 0, $0.key) > ($1.value.last?.time ?? 0, $1.key) }
+        return Dictionary(uniqueKeysWithValues: newest.prefix(Self.leftTopicsMax).map { ($0.key, $0.value) })
+    }
+}

@@ -1,0 +1,64 @@
+/// Some rows of a relation or an operator: those that pass all of its terms. Without terms, it has all rows.
+package struct RowSlice: Hashable, Sendable, Codable {
+    package struct Term: Hashable, Sendable, Codable {
+        /// A row for which it fails is not in the slice.
+        package var value: Expression
+        package var test: Test
+
+        package init(_ value: Expression, _ test: Test) { (self.value, self.test) = (value, test) }
+    }
+
+    package enum Test: Hashable, Sendable, Codable {
+        case isTrue
+        /// The first ``RowSlice/hashBits`` of the value's hash are among these. So no value is stored.
+        case among(Set<UInt32>)
+        /// A time from the first up to before the second, in microseconds since 1970.
+        case between(Int64, Int64)
+    }
+
+    package var terms: [Term]
+
+    package static let hashBits: Int = 24
+
+    package init(_ terms: [Term] = []) { self.terms = terms }
+}
+
+/// How only a slice of some views is built, and how it is joined with the rest of what the main lane has.
+package struct Splice: Hashable, Sendable, Codable {
+    /// The rows that nodes take on each input while the slice is built.
+    package var sieves: [OperatorID: [RowSlice]] = [:]
+    /// For views and operators with state, the node of the main lane that has the rest. In a replay it is the same id.
+    package var rests: [OperatorID: OperatorID] = [:]
+    /// By table, the event times of the records that matter. All records of other tables do.
+    package var times: [RelationID: Range<Int64>] = [:]
+    /// Tables whose first records are gone. None of these may have had one of the `times`.
+    package var cut: Set<RelationID> = []
+    /// The nodes between each view and its sinks. They get the rows that turn out to differ.
+    package var followers: [OperatorID: Set<OperatorID>] = [:]
+
+    package init() {}
+}
+
+/// What a ``Splice`` has done.
+package struct SpliceReport: Hashable, Sendable, Codable {
+    package var recordsRead: Int64 = 0
+    /// What the tables have in all.
+    package var records: Int64 = 0
+    /// Keys and rows of operators and views: those that were built, and all that the views have now.
+    package var entriesBuilt: Int = 0
+    package var entries: Int = 0
+    /// Rows that were only in the former slice, and only in the new one.
+    package var rowsRemoved: Int64 = 0
+    package var rowsAdded: Int64 = 0
+
+    package init() {}
+
+    package static func += (sum: inout SpliceReport, other: SpliceReport) {
+        sum.recordsRead += other.recordsRead
+        sum.records += other.records
+        sum.entriesBuilt += other.entriesBuilt
+        sum.entries += other.entries
+        sum.rowsRemoved += other.rowsRemoved
+        sum.rowsAdded += other.rowsAdded
+    }
+}
