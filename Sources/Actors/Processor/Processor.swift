@@ -374,13 +374,12 @@ package actor Processor {
         closeLane(id)
     }
 
-    /// Joins a slice with the rest. It was built in another lane, which ends, or by new versions in the main lane.
+    /// Joins a slice with the rest. It was built in another lane, or by new versions in the main lane.
     func splice(_ splice: Splice, from id: LaneID) throws(GraphError) -> StepReport {
         var report: StepReport = StepReport(worker: index, sources: [], bytesRead: [:])
         guard !isClosed else { return report }
         precondition(!lane(.main).isRunning && !lane(id).isRunning, "splicing within a step")
         report.spliced = try lane(.main).splice(splice, from: lane(id))
-        if id != .main { closeLane(id) }
         return report
     }
 

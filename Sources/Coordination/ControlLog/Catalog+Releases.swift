@@ -13,7 +13,8 @@ extension [CatalogOperation] {
     var needReleases: Bool {
         contains { operation in
             switch operation {
-            case .release, .standBy: true
+            case .create(let deployment): deployment.relation.schema?.amendments != nil
+            case .dismiss, .release, .standBy: true
             default: false
             }
         }

@@ -195,6 +195,7 @@ extension CatalogOperation {
         case .addConstraint(let id, let constraint): "add constraint \(constraint.name) to \(catalog.name(of: id))"
         case .release(let release): "release \(release.number) (\(release.source)) is \(release.state.rawValue)"
         case .standBy(let id, let standby): "\(catalog.name(of: id)) \(standby == nil ? "serves" : "stands by")"
+        case .dismiss(let id, let amendment): "dismiss \(amendment.void.count) dead letters of \(catalog.name(of: id))"
         case .dropConstraint(let id, let name): "drop constraint \(name) of \(catalog.name(of: id))"
         case .index(let id, let name, let index):
             "\(index == nil ? "drop" : "create") index \(name) on \(catalog.name(of: id))"

@@ -335,6 +335,7 @@ package struct ControlState: Sendable {
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
                 case .index(let id, _, _), .standBy(let id, _): next.update(id, operation)
                 case .release(let release): next.catalog.obstacle(to: release) ?? next.changeSchemas(operation)
+                case .dismiss(let id, _): next.dismiss(id, operation)
                 case .own(let id, let owner): unfit(owner: owner) ?? next.update(id, operation)
                 case .move(let id, let schema, let name, _):
                     next.catalog.lack(ofSchema: schema)
@@ -484,6 +485,15 @@ package struct ControlState: Sendable {
         guard catalog[id] != nil else { return "relation \"\(id.label)\" does not exist" }
         if let name, catalog[named: name] != nil { return "relation \"\(name)\" exists already" }
         catalog.apply(operation)
+        return nil
+    }
+
+    private mutating func dismiss(_ id: RelationID, _ operation: CatalogOperation) -> String? {
+        if let reason: String = update(id, operation) { return reason }
+        guard let schema: TableSchema = catalog[id]?.schema,
+            let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
+        else { return "\"\(id.label)\" is no table" }
+        topics[schema.topic]?.tables[place].schema.amendments = schema.amendments
         return nil
     }
 

@@ -27,6 +27,8 @@ package struct Activation: Sendable {
     let catalog: Catalog
     /// For a sink, what its last lane has left.
     var handover: Course.Handover?
+    /// See ``Deployment/splice``.
+    var splice: Splice?
 
     /// nil for a record that does not change the graph.
     package init?(version: Int64, record: ControlRecord, before: ControlState, after: ControlState) {
@@ -138,6 +140,10 @@ struct Build: Sendable {
     var isEnding = false
     /// nil if the relations are built as if they were new.
     var course: Course?
+    /// nil unless it builds only a slice.
+    var splice: Splice?
+    /// For a partial replay, which builds no relation: the views whose slice it replaces.
+    var replayed: [RelationID]?
     /// The last tick that its lane was told.
     var clock: Int64?
 

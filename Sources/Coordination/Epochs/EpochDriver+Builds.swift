@@ -19,6 +19,7 @@ extension EpochDriver {
             }
         }
         setup.nodes += new
+        setup.splice = slice(of: activation)
         setup.inherited = activation.inherited
         // What is shared must lie where the main lane has it.
         let moved = spread.intersection(inputs.shared)
@@ -40,6 +41,7 @@ extension EpochDriver {
             version: activation.version, ids: Set(activation.ids), nodes: Set(new.map(\.id)),
             shared: inputs.shared, tables: activation.tables, topics: setup.sources.map(\.name), seeds: inputs.views,
             start: setup.starts)
+        builds[lane]?.splice = setup.splice
         turn.effects.append(.command(.install(setup, isNew: true), lane))
     }
 
@@ -135,7 +137,7 @@ extension EpochDriver {
 
     /// Between two epochs, brings the build to the main lane's frontier and hands over its operators, or gives it up.
     mutating func takeOver(_ lane: LaneID, _ turn: inout Turn) {
-        guard let build = builds[lane] else { return }
+        guard let build = builds[lane], !endReplay(lane, &turn) else { return }
         if build.isCancelled || build.isOvergrown || build.failure != nil {
             if build.isOvergrown, !build.isCancelled {
                 beginAnew(build, &turn)
@@ -154,7 +156,7 @@ extension EpochDriver {
             changes.append(next)
             phase = .changing(.givingUp(lane))
             turn.effects.append(.command(.close(lane), .main))
-        } else if build.lag(to: clock.frontier) > 0 || build.step == 0 || build.course != nil && build.clock != time {
+        } else if build.lag(to: clock.frontier) > 0 || build.step == 0 || build.replayed != nil || build.course != nil && build.clock != time {
             phase = .changing(.closingUp(lane))
             runStep(of: lane, &turn)
         } else {
@@ -183,5 +185,6 @@ extension EpochDriver {
         readTopics.formUnion(build.topics)
         seed(build.seeds)
         activate(build.ids, atNextEpoch: true)
+        notePartial(build)
     }
 }

@@ -12,6 +12,7 @@ extension EpochDriver {
         case closingUp(LaneID)
         case adopting(LaneID)
         case givingUp(LaneID)
+        case splicing(LaneID)
     }
 
     /// What new operators read from relations that existed before.
@@ -52,6 +53,7 @@ extension EpochDriver {
 
     /// Between two epochs, makes the next possible change, or else looks for input.
     mutating func changeOrLook(_ turn: inout Turn, wait: Wait = .none) {
+        if changeSlices(&turn) { return }
         // The copies of a course have all their rows. Relations that have just come get theirs with the next epoch.
         let ending = builds.filter { $0.value.isEnding && ($0.value.course == nil || lastActivation <= clock.epoch) }
         if let lane = ending.keys.min() { return takeOver(lane, &turn) }
@@ -112,6 +114,7 @@ extension EpochDriver {
             keepUp(builds[lane]?.ids ?? [], turn.now)
             adopted(lane)
         case .givingUp(let lane): builds[lane] = nil
+        case .splicing: break
         }
         changeOrLook(&turn)
     }
@@ -133,7 +136,8 @@ extension EpochDriver {
         for version in pending.sorted() {
             guard !changes.contains(where: { $0.version == version }),
                 !builds.values.contains(where: { $0.version == version }), !isAwaited(version, turn.fold),
-                switching[version]?.versions == nil
+                switching[version]?.versions == nil,
+                slices.waiting?.version != version
             else { continue }
             // Sinks with another input are built in changes of their own.
             let stopped: RelationID? = turn.fold.suspended.keys.sorted().first { id in

@@ -8,6 +8,7 @@ extension EpochDriver {
     mutating func noteTrims(_ fold: ControlState) {
         guard deadLetters.version != fold.catalogVersion else { return }
         deadLetters.version = fold.catalogVersion
+        noteDismissals(fold)
         var ends: [RelationID: [Int: Int64]] = [:]
         for topic in fold.orderedTopics where !topic.trimmed.isEmpty {
             for id in topic.tables.map(\.schema.id) where fold.catalog[id]?.dropsDeadLetters == true {
@@ -28,11 +29,29 @@ extension EpochDriver {
         return deadLetters.isDue ? deadLetters.below : nil
     }
 
+    /// A snapshot or a running table may still have dead letters that were dismissed since.
+    private mutating func noteDismissals(_ fold: ControlState) {
+        for table in fold.orderedTopics.flatMap(\.tables).map(\.schema) {
+            let all: [Amendment] = table.amendments?.filter { $0.kind == .dismiss } ?? []
+            guard let last: Int = all.last?.number, deadLetters.lastDismissals[table.id] != last else { continue }
+            deadLetters.dismissed[table.id] = OffsetSet(joining: all.map(\.void))
+            (isForced, deadLetters.lastDismissals[table.id]) = (true, last)
+        }
+        deadLetters.lastDismissals = deadLetters.lastDismissals.filter { fold.catalog[$0.key] != nil }
+    }
+
+    mutating func takeDismissed() -> [RelationID: OffsetSet]? {
+        deadLetters.dismissed.isEmpty ? nil : exchange(&deadLetters.dismissed, with: [:])
+    }
+
     struct DeadLetters: Sendable {
         /// Of the catalog, when `below` was worked out. A trim changes it.
         var version: Int64?
         /// By table and partition.
         var below: [RelationID: [Int: Int64]] = [:]
         var isDue: Bool = false
+        /// By table, those that go with the next step, and the number of the last amendment that dismissed some.
+        var dismissed: [RelationID: OffsetSet] = [:]
+        var lastDismissals: [RelationID: Int] = [:]
     }
 }

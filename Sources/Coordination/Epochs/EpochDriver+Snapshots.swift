@@ -39,7 +39,7 @@ extension EpochDriver {
     mutating func save(_ turn: inout Turn) {
         guard snapshots.epoch == committed.epoch else { return }
         // Names in changes may stand for relations that the main lane does not have yet.
-        let changing = Set(changes.flatMap(\.ids))
+        let changing = Set(changes.flatMap(\.ids)).union(slices.partial?.views.map(\.key) ?? [])
         let without = turn.fold.catalog.ordered.filter { relation in
             changing.contains(relation.id) || activeSince[relation.id].map { $0 <= committed.epoch } != true
                 || lostReason(relation.id, turn.fold) != nil || roster.unreadable.contains(relation.id)

@@ -47,6 +47,8 @@ package struct EpochDriver: Sendable {
         case saved(bytes: Int?, grown: Int = 0)
         /// An operator wants a snapshot now.
         case wanted
+        /// An operator wants a slice of some views built again. It ends like a change of this version.
+        case replay(Splice, version: Int64)
         /// A join or a drain waits for a snapshot.
         case moving
         /// A file that the newest snapshot needs is damaged.
@@ -119,6 +121,8 @@ package struct EpochDriver: Sendable {
         case run(StepPlan)
         /// The main lane takes over what another lane has built, and that lane ends.
         case adopt(Set<OperatorID>, tables: Set<RelationID>, from: LaneID)
+        /// The main lane joins a slice with the rest. If another lane has built it, that one ends.
+        case splice(Splice, from: LaneID)
         /// Remove relations, and close these topics.
         case remove(Set<RelationID>, nodes: Set<OperatorID>, topics: Set<String>)
         /// Give up the lane.
@@ -297,6 +301,7 @@ package struct EpochDriver: Sendable {
     /// An epoch is wanted even without input.
     var isForced = false
     var builds: [LaneID: Build] = [:]
+    var slices: Slices = Slices()
     var nextLane = 1
     /// Relations that could not be built, and why.
     var failedBuilds: [RelationID: String] = [:]
@@ -355,6 +360,7 @@ package struct EpochDriver: Sendable {
         switch event {
         case .accepted(let change): accepted(change, &turn)
         case .stopped(let topic, let source): stop(topic, source, &turn)
+        case .replay(let splice, let version): want(splice, version: version, &turn)
         case .wanted: wantSnapshot(&turn)
         case .damaged: snapshots.isDamaged = true
         case .moving:
@@ -388,7 +394,7 @@ package struct EpochDriver: Sendable {
                 setSlowAside(reports, &turn)
                 followSuspensions(&turn)
             }
-            if suspend(lane, reports, &turn) { return }
+            if replayOutgrew(lane, reports, &turn) || suspend(lane, reports, &turn) { return }
             if lane == .main { done(reports, &turn) } else { builtOn(lane, reports, &turn) }
         case .suspended(let lane): suspended(lane, &turn)
         case .failed(let lane, let error):
@@ -398,7 +404,7 @@ package struct EpochDriver: Sendable {
         case .saved(let bytes, let grown): saved(bytes, grown: grown, &turn)
         case .sinkOpened(let id, let last): sinkOpened(id, last, &turn)
         case .sinkEnded(let id, let ending): sinkEnded(id, ending, &turn)
-        case .accepted, .stopped, .wanted, .moving, .damaged: break
+        case .accepted, .replay, .stopped, .wanted, .moving, .damaged: break
         }
     }
 
@@ -420,7 +426,9 @@ package struct EpochDriver: Sendable {
         case .running(var running):
             running.reports = reports
             finish(running, &turn)
-        case .changing(let change): changed(change, &turn)
+        case .changing(let change):
+            if case .splicing(let lane) = change { spliced(lane, reports) }
+            changed(change, &turn)
         case .resting, .gathering, .opening, .measuring, .looking, .fixing, .over:
             preconditionFailure("the main lane had nothing to do")
         }
@@ -542,7 +550,7 @@ package struct EpochDriver: Sendable {
             watermarks: reports.watermarks(turn.fold), clock: time, seeds: seeds, forgetBefore: forgetLimit,
             setAside: takeAsides())
         plan.viewTime = viewTime(upTo: frontier.offsets, after: committed.frontier, turn.fold)
-        plan.deadBelow = takeDeadBelow()
+        (plan.deadBelow, plan.dismissed) = (takeDeadBelow(), takeDismissed())
         plan.snapshot = beginSnapshot(turn)
         plan.memoryLimits = memoryLimits(turn.fold)
         plan.superseded = takeSuperseded()
@@ -589,7 +597,7 @@ package struct EpochDriver: Sendable {
     package func notice(_ fold: ControlState) -> CommitNotice {
         var progress: [RelationID: Progress] = [:]
         for build in builds.values {
-            for id in build.ids { progress[id] = build.progress(to: clock.frontier) }
+            for id in build.ids.union(build.replayed?.map(Self.replay) ?? []) { progress[id] = build.progress(to: clock.frontier) }
         }
         var notice: CommitNotice = CommitNotice(
             generation: generation, controlVersion: fold.version, epoch: committed.epoch,

@@ -131,6 +131,30 @@ internal import Log
         if let reason { throw CoordinationError(.refused, reason) }
     }
 
+    /// How long another node waits for the driver's partial replay.
+    private static let replayLimit: Duration = .seconds(86_400)
+
+    /// Has the driver build a slice of some views again, wherever it is.
+    func replay(_ splice: Splice, after version: Int64, forwards: Bool = true) async throws(CoordinationError) -> SpliceReport {
+        guard generation.runsEpochs else {
+            guard forwards, let cluster = context.cluster, let driver = seat.gate?.driver else { throw served.catchingUp }
+            return try await cluster.actors.callPort(of: driver, within: Self.replayLimit, unanswered: .indefinite) {
+                try await $0.replay(splice, after: version)
+            }
+        }
+        try checkReady()
+        try checkVersion(version)
+        // It is below all that the driver gives to its own builds.
+        let ticket: Int64 = Int64.random(in: Int64.min..<Int64.min / 2)
+        let result: Result<Void, CoordinationError> = await withCheckedContinuation { continuation in
+            waiters[ticket] = [continuation]
+            generation.requestReplay(splice, version: ticket)
+        }
+        if let report: SpliceReport = generation.report(ofReplay: ticket), case .success = result { return report }
+        if case .failure(let error) = result, error.code != .indefinite { throw error }
+        throw CoordinationError(.notReady, "the nodes have changed during the replay; run it again")
+    }
+
     /// Builds suspended views again.
     private func resume(_ views: [RelationID], askedOf: Incarnation?) async throws(CoordinationError) -> Int64 {
         let record = ControlRecord.resume(.init(views: views, author: seat.own?.incarnation, askedOf: other(askedOf)))

@@ -59,6 +59,12 @@ internal import Synchronization
     /// The next snapshot adds to no earlier one.
     func requestWholeSnapshot() { tell(.damaged) }
 
+    /// Ends like a change of this version.
+    func requestReplay(_ splice: Splice, version: Int64) { tell(.replay(splice, version: version)) }
+
+    /// nil unless that replay was the last one of this generation, and has taken effect.
+    func report(ofReplay version: Int64) -> SpliceReport? { driver.slices.last?.version == version ? driver.slices.last?.report : nil }
+
     /// The topic is read no further.
     func stop(topic: String, _ source: StoppedSource) { tell(.stopped(topic: topic, source)) }
 
@@ -141,8 +147,9 @@ internal import Synchronization
         }
         // Only the driver changes the graph. A later driver installs the graph of its time.
         if runsEpochs,
-            let activation = Activation(version: accepted.offset, record: record, before: before, after: control.state)
+            var activation = Activation(version: accepted.offset, record: record, before: before, after: control.state)
         {
+            if case .change(let change) = record { activation.splice = change.operations.deployments.lazy.compactMap(\.splice).first }
             tell(.accepted(activation))
         }
     }

@@ -137,6 +137,19 @@ extension Generations {
             }
         case .adopt(let nodes, let tables, let from):
             try await group.perform(AdoptLane(lane: from, nodes: nodes, tables: tables))
+        case .splice(let splice, let from):
+            do throws(CoordinationError) {
+                let reports: [StepReport] = try await group.perform(SpliceLane(splice: splice, lane: from)).flatMap { $0 }
+                let sums: [SpliceReport] = reports.compactMap(\.spliced)
+                context.logger.info(
+                    "a slice was joined with the rest",
+                    metadata: ["built": "\(sums.reduce(0) { $0 + $1.entriesBuilt })", "entries": "\(sums.reduce(0) { $0 + $1.entries })"])
+                return reports
+            } catch {
+                // Some operators may have it. New workers begin without it.
+                mayBeginAgain = true
+                throw CoordinationError(.superseded, error.message)
+            }
         case .remove(let names, let nodes, let topics):
             try await group.perform(RemoveNodes(names: names, nodes: nodes))
             try await sources.close(topics, group)

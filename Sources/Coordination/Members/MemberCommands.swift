@@ -38,6 +38,7 @@ extension MemberPort {
         }
         await table.method("member.remove", of: Self.self) { try await $0.remove(0, [], nodes: []) }
         await table.method("member.adopt", of: Self.self) { try await $0.adopt(0, [], tables: [], from: .main) }
+        await table.method("member.splice", of: Self.self) { _ = try await $0.splice(0, Splice(), from: .main) }
         await table.method("member.run", of: Self.self) {
             _ = try await $0.run(0, StepPlan(lane: .main, step: 0, epoch: 0, bounds: [:]))
         }
@@ -106,6 +107,35 @@ extension MemberPort {
         _ generation: Generation, _ nodes: Set<OperatorID>, tables: Set<RelationID>, from lane: LaneID
     ) async throws {
         try await perform(AdoptLane(lane: lane, nodes: nodes, tables: tables), generation)
+    }
+}
+
+/// The main lane joins a slice with the rest. If another lane has built it, that one ends.
+struct SpliceLane: MemberCommand {
+    let splice: Splice
+    let lane: LaneID
+
+    static let limit: Duration = RunStep.limit
+
+    func perform(by member: isolated LocalMember) async throws(CoordinationError) -> [StepReport] {
+        let reports: [StepReport]
+        do throws(GraphError) {
+            reports = try await member.pool.splice(splice, from: lane)
+        } catch {
+            throw CoordinationError(.superseded, "a slice cannot be joined with the rest: \(error)")
+        }
+        if lane != .main { await CloseLane(lane: lane).perform(by: member) }
+        return reports
+    }
+
+    func call(_ port: MemberPort, _ generation: Generation) async throws -> [StepReport] {
+        try await port.splice(generation, splice, from: lane)
+    }
+}
+
+extension MemberPort {
+    package distributed func splice(_ generation: Generation, _ splice: Splice, from lane: LaneID) async throws -> [StepReport] {
+        try await perform(SpliceLane(splice: splice, lane: lane), generation)
     }
 }
 

@@ -52,6 +52,7 @@ package distributed actor MemberPort {
         await table.method("member.change", of: Self.self) {
             _ = try await $0.change(.snapshot)
         }
+        await table.method("member.replay", of: Self.self) { _ = try await $0.replay(Splice(), after: 0) }
         await table.method("member.status", of: Self.self) { _ = try await $0.status() }
         await table.method("member.report", of: Self.self) { _ = try await $0.report() }
         await table.method("member.understands", of: Self.self) { _ = try await $0.understands("") }
@@ -105,6 +106,11 @@ package distributed actor MemberPort {
     /// Decides a change of the catalog. This node must be the driver.
     package distributed func change(_ request: DriverRequest) async throws -> ChangeAnswer {
         try await changes.answer(request)
+    }
+
+    /// Builds a slice of some views again. This node must be the driver.
+    package distributed func replay(_ splice: Splice, after version: Int64) async throws -> SpliceReport {
+        try await changes.replay(splice, after: version, forwards: false)
     }
 
     /// Does something for a transaction of the caller.

@@ -82,6 +82,14 @@ package struct AppendRequest: Sendable {
         generation.bell.ring()
     }
 
+    /// Appends to exactly these partitions, all or none, whoever else writes them.
+    func append(_ appends: [PartitionAppend]) async throws(CoordinationError) -> AppendResult {
+        try served.check()
+        guard let writer else { throw served.catchingUp }
+        defer { generation.bell.ring() }
+        return try await context.once { () async throws(LogError) in try await writer.append(appends, idempotency: nil) }
+    }
+
     /// Appends records to a table's topic, all or none. Returns when they are durable.
     ///
     /// If an upsert table reads the topic, a record's key decides its partition (``KeyPlacement``). Otherwise all

@@ -94,7 +94,7 @@ extension ControlState.Topic {
 
     /// Where reading of each partition begins for a table.
     func start(of table: Table) -> [Int: Int64] {
-        trimmed.isEmpty ? table.start : table.start.merging(trimmed, uniquingKeysWith: max)
+        trimmed.isEmpty ? table.first : table.first.merging(trimmed, uniquingKeysWith: max)
     }
 
     /// What a reader that begins there must know of the records before.
@@ -109,7 +109,14 @@ extension ControlState.Topic {
         return known.isEmpty ? nil : known
     }
 
-    fileprivate func isCut(_ table: Table) -> Bool { trimmed.contains { $0.value > table.start[$0.key] ?? 0 } }
+    fileprivate func isCut(_ table: Table) -> Bool { trimmed.contains { $0.value > table.first[$0.key] ?? 0 } }
+}
+
+extension ControlState.Topic.Table {
+    /// Where its records begin in each partition, whether they are still there or not.
+    package var first: [Int: Int64] {
+        schema.amendments == nil ? start : start.merging(schema.truncatedBelow, uniquingKeysWith: max)
+    }
 }
 
 extension LaneSetup {

@@ -65,7 +65,7 @@ extension Caller {
             operation = .create(deployment)
             return [.own(former.id)] + reach(of: deployment)
         case .drop(let ids): return Self.drop(ids, catalog)
-        case .index(let id, _, _): return [.own(id)]
+        case .dismiss(let id, _), .index(let id, _, _): return [.own(id)]
         case .order(let id, _): return [.steer(id)]
         case .standBy(let id, _): return [.own(id)]
         case .release: return []

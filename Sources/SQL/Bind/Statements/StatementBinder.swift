@@ -132,6 +132,10 @@ package struct StatementBinder {
         }
         try Self.checkName(name)
         var (deployment, lowering) = try compile()
+        if let topic: String = deployment.relation.schema?.topic {
+            let former: TableSchema? = catalog.replaced.flatMap { catalog[$0]?.schema }
+            deployment.set(amendments: former?.topic == topic ? former?.amendments : catalog.leftAmendments[topic])
+        }
         deployment.relation.schemaName = name.qualifier ?? Namespace.standard
         if deployment.relation.schema == nil { deployment.relation.style = TextStyle.current ?? .standard }
         if deployment.graph.nodes.contains(where: { $0.kind.expressions.contains(where: \.isVolatile) }) {

@@ -1,0 +1,81 @@
+internal import Actors
+package import Dataflow
+internal import Log
+internal import Reading
+
+/// What amendments and partial replays need of a node.
+extension Coordinator {
+    /// Builds a slice of some views again, and puts it in the place of theirs. Returns once queries see that.
+    package func replay(_ splice: Splice, after version: Int64) async throws(CoordinationError) -> SpliceReport {
+        guard takesReleases else { throw CoordinationError(.refused, "a node runs an older build: upgrade it first") }
+        return try await changes.replay(splice, after: version)
+    }
+
+    /// How far the partial replay of a view is. nil if there is none.
+    package func replayProgress(of view: RelationID) -> Progress? { served.buildProgress(EpochDriver.replay(of: view)) }
+
+    /// Whether snapshots are kept.
+    package var keepsSnapshots: Bool { !control.state.snapshots.isEmpty }
+
+    /// The topic that a table reads.
+    package func topic(of table: TableSchema) -> ControlState.Topic? { control.state.topics[table.topic] }
+
+    /// Passes on the rows of some records of a table, whether it has refused or voided them or not.
+    package nonisolated func forEachRow(
+        of table: RelationID, at offsets: OffsetSet, _ body: (Delta) throws(QueryError) -> Void
+    ) async throws(CoordinationError) {
+        let (log, kept, release): (TableLog, OffsetSet, @Sendable () async -> Void) = try await open(table, at: offsets)
+        do throws(QueryError) {
+            try await log.forEachRow(at: kept, body)
+        } catch {
+            await release()
+            throw CoordinationError(error.code == .queryCanceled ? .timeout : .sourceFailed, error.message)
+        }
+        await release()
+    }
+
+    /// Also returns those of the offsets that the log still has.
+    private func open(_ id: RelationID, at offsets: OffsetSet) async throws(CoordinationError) -> (
+        TableLog, OffsetSet, @Sendable () async -> Void
+    ) {
+        let (topic, table, release) = try await reads.tableReads.holdRecords(of: id)
+        var schema: TableSchema = table.schema
+        schema.amendments = [Amendment(.retry, admitted: offsets)]
+        var kept: [Int: [Range<Int64>]] = offsets.ranges
+        for (partition, end) in topic.trimmed { kept[partition] = kept[partition]?.map { $0.clamped(to: end ..< .max) } }
+        let lane: LaneID = reads.tableReads.newLane()
+        let log: TableLog = TableLog(
+            schema, node: table.node, topic: topic.frontierName, topic.plan.origin, log: context.log, lane: lane)
+        return (
+            log, OffsetSet(kept),
+            { [connectors = context.connectors] in
+                await connectors.close(lane: lane)
+                await release()
+            }
+        )
+    }
+
+    /// Appends rows as ``Replacement`` records, all or none. They count for nobody yet. Returns where they are, once an
+    /// epoch covers them.
+    ///
+    /// - Parameter rows: by partition, as the log holds them.
+    package func append(replacements rows: [Int: [[UInt8]]], to table: TableSchema) async throws(CoordinationError) -> OffsetSet {
+        let all: [PartitionAppend] = rows.sorted { $0.key < $1.key }.map { partition, rows in
+            var records: RecordSet = RecordSet()
+            for row in rows { records.append(key: Replacement.key(of: row), value: nil) }
+            return PartitionAppend(partition: TopicPartition(table.topic, partition), records: records)
+        }
+        guard !all.isEmpty else { return OffsetSet() }
+        let result: AppendResult = try await appends.append(all)
+        var ranges: [Int: [Range<Int64>]] = [:]
+        for (place, append) in all.enumerated() {
+            let whole: OffsetRun = OffsetRun(offset: result.firstOffsets[place], count: Int64(append.count))
+            let runs: [OffsetRun] = result.runs.isEmpty || result.runs[place].isEmpty ? [whole] : result.runs[place]
+            ranges[append.partition.partition] = runs.map { $0.offset..<$0.end }
+        }
+        guard await served.gate.wait(for: result.frontier(of: all), atMost: context.configuration.changeLimit) else {
+            throw CoordinationError(.timeout, "the new rows were not read in time; nothing has changed")
+        }
+        return OffsetSet(ranges)
+    }
+}
