@@ -32,7 +32,8 @@ extension Lane {
                 report += try worker.join(own, of: builder.worker, slices, with: rest, as: own)
                 continue
             }
-            guard let built: ViewShard = builder.shards.views[new.id], let former: ViewShard = shards.views[old.id] else {
+            guard let built: ViewShard = builder.shards.views[new.id], let former: ViewShard = shards.views[old.id]
+            else {
                 throw GraphError("\"\(old.id.label)\" has no rows")
             }
             let sieve: SliceSieve = try SliceSieve(slices.first ?? RowSlice())
@@ -42,14 +43,17 @@ extension Lane {
                 worker.retire(rest)
             } else {
                 let rows: [Delta] = Self.difference(built, former, sieve, old.types, &report)
-                corrections.append(Correction(view: old.id, node: rest, rows: rows, followers: splice.followers[rest] ?? []))
+                corrections.append(
+                    Correction(view: old.id, node: rest, rows: rows, followers: splice.followers[rest] ?? []))
                 worker.wake(Array(splice.followers[rest] ?? []))
             }
             report.entries += (builder === self ? built : former).assumeIsolated { $0.size.rows }
         }
         worker.widen(splice.sieves.keys)
         for case let feed as StoredFeed in builder.feeds.values where builder !== self {
-            for (decoded, all) in feed.counts { (report.recordsRead, report.records) = (report.recordsRead + decoded, report.records + all) }
+            for (decoded, all) in feed.counts {
+                (report.recordsRead, report.records) = (report.recordsRead + decoded, report.records + all)
+            }
         }
         return report
     }
@@ -81,8 +85,11 @@ extension Lane {
             }
         }
         if let epoch: Epoch = finishedEpoch { built.assumeIsolated { $0.begin(after: epoch - 1) } }
-        guard let own: ViewShard = shards.errors[built.id], let others: ViewShard = shards.errors[former.id] else { return }
-        let both: [Delta] = others.assumeIsolated { $0.newestRows() } + own.assumeIsolated { $0.newestRows { $0.negated() } }
+        guard let own: ViewShard = shards.errors[built.id], let others: ViewShard = shards.errors[former.id] else {
+            return
+        }
+        let both: [Delta] =
+            others.assumeIsolated { $0.newestRows() } + own.assumeIsolated { $0.newestRows { $0.negated() } }
         for rows in Consolidation.consolidate(both, types: TableSchema.rowErrorColumns.map(\.type)) {
             own.assumeIsolated { $0.adopt(rows.kept { rows.weight(at: $0) > 0 }) }
         }

@@ -142,7 +142,9 @@ final class Lane {
         for (table, ends) in plan.deadBelow ?? [:] {
             shards.deadLetters[table]?.assumeIsolated { $0.dropDeadLetters(below: ends) }
         }
-        for (table, offsets) in plan.dismissed ?? [:] { shards.deadLetters[table]?.assumeIsolated { $0.dismiss(offsets) } }
+        for (table, offsets) in plan.dismissed ?? [:] {
+            shards.deadLetters[table]?.assumeIsolated { $0.dismiss(offsets) }
+        }
         let changed: Set<OperatorID>? = plan.changed?.union(plan.seeds.flatMap(\.consumers))
         worker.beginEpoch(watermarks: plan.watermarks, clock: plan.clock, changed: changed)
         for seed in plan.seeds { apply(seed) }

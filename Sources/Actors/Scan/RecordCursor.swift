@@ -83,7 +83,9 @@ final class RecordCursor {
         generator = table.origin.computed?.generator()
         decoder =
             generator != nil
-            ? nil : SourceDecoder(schema: table.schema, partition: part.partition, origins: part.origins ?? Origins(), isAmended: true)
+            ? nil
+            : SourceDecoder(
+                schema: table.schema, partition: part.partition, origins: part.origins ?? Origins(), isAmended: true)
         decoder?.judgesLateness = part.origins != nil
         decoder?.needs = needed.map { needed in
             table.schema.sourceColumns.indices.map { needed.contains($0) ? .whole : .nothing }

@@ -14,7 +14,8 @@ extension TableLog {
                 spans.append((isNear ? spans.removeLast() : range).lowerBound..<range.upperBound)
             }
             for span in spans {
-                let cursor: RecordCursor = RecordCursor(Part(partition: partition, offsets: span, origins: nil), of: self, needed: nil)
+                let cursor: RecordCursor = RecordCursor(
+                    Part(partition: partition, offsets: span, origins: nil), of: self, needed: nil)
                 while !cursor.isAtEnd {
                     guard let rows: Delta = try await cursor.next(), rows.count > 0 else { continue }
                     let found: Delta = rows.columns[schema.columns.count + 1].withValues(as: Int64.self) { offsets in

@@ -209,7 +209,9 @@ final class StoredFeed: SourceFeed {
                 highestEventTime: input.decoder.highestEventTime)
             if input.decoder.origins.hasMarks { report.origins = input.decoder.origins }
             if let held: Int64 = input.decoder.amendments?.watermarkMax(at: position) {
-                (report.origins, report.highestEventTime) = (input.decoder.origins, report.highestEventTime.map { min($0, held) })
+                (report.origins, report.highestEventTime) = (
+                    input.decoder.origins, report.highestEventTime.map { min($0, held) }
+                )
             }
             let fields = input.decoder.unknownFields.merging(
                 input.table.known?.unknownFields ?? [:], uniquingKeysWith: +)
@@ -235,7 +237,8 @@ final class StoredFeed: SourceFeed {
             {
                 gaps = known.map?.gaps(without: times, end: main.position, known.decoder.origins) ?? []
             }
-            let isWhole: Bool = gaps.first.map { $0.offsets.lowerBound == 0 && $0.offsets.upperBound >= input.start } == true
+            let isWhole: Bool =
+                gaps.first.map { $0.offsets.lowerBound == 0 && $0.offsets.upperBound >= input.start } == true
             guard !splice.cut.contains(id) || input.start == 0 || isWhole else {
                 throw GraphError("the first records of \"\(id.label)\" were deleted, and some may belong to that time")
             }

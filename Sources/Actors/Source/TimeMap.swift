@@ -1,4 +1,4 @@
-package import Reading
+internal import Reading
 
 /// Where in a partition the event times of a table lie, roughly. With it, a replay of some hours reads only their
 /// records, in whatever order and however late they were appended.

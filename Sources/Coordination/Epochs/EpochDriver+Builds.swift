@@ -156,7 +156,9 @@ extension EpochDriver {
             changes.append(next)
             phase = .changing(.givingUp(lane))
             turn.effects.append(.command(.close(lane), .main))
-        } else if build.lag(to: clock.frontier) > 0 || build.step == 0 || build.replayed != nil || build.course != nil && build.clock != time {
+        } else if build.lag(to: clock.frontier) > 0 || build.step == 0 || build.replayed != nil
+            || build.course != nil && build.clock != time
+        {
             phase = .changing(.closingUp(lane))
             runStep(of: lane, &turn)
         } else {

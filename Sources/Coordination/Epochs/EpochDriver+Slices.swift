@@ -25,7 +25,8 @@ extension EpochDriver {
         let isBusy: Bool = slices.last.map { pending.contains($0.version) } == true
         pending.insert(version)
         guard !isBusy else {
-            return finish(version, CoordinationError(.refused, "another partial replay is running; wait for its end"), &turn)
+            return finish(
+                version, CoordinationError(.refused, "another partial replay is running; wait for its end"), &turn)
         }
         (slices.waiting, slices.last) = ((version, splice), (version, nil))
         turn.effects.append(.hurry)
@@ -63,7 +64,8 @@ extension EpochDriver {
             missing = missing ?? splice.cut.sorted().first { splice.times[$0] == nil }
         }
         if let missing {
-            return "the first records of \"\(fold.catalog.name(of: missing))\" were deleted; only a later range of time can be replayed"
+            return
+                "the first records of \"\(fold.catalog.name(of: missing))\" were deleted; only a later range of time can be replayed"
         }
         setup.copies = LaneSetup.Copies(views: Set(views.map(\.owner)).subtracting(own), payer: first)
         // Rows must lie where the main lane has them.
@@ -73,7 +75,8 @@ extension EpochDriver {
         builds[lane] = Build(
             version: version, ids: [], nodes: [], shared: Set(splice.rests.keys), tables: [],
             topics: setup.sources.map(\.name), seeds: [:], start: setup.starts)
-        (builds[lane]?.splice, builds[lane]?.replayed) = (splice, own)
+        builds[lane]?.splice = splice
+        builds[lane]?.replayed = own
         turn.effects.append(.command(.install(setup, isNew: true), lane))
         return nil
     }
@@ -81,18 +84,22 @@ extension EpochDriver {
     /// A replay without room fails, and the view goes on. Returns false for other lanes, and if there is room.
     mutating func replayOutgrew(_ lane: LaneID, _ reports: [StepReport], _ turn: inout Turn) -> Bool {
         guard builds[lane]?.replayed != nil, reports.contains(where: { $0.overgrown != nil }) else { return false }
-        buildFailed(lane, CoordinationError(.tooLarge, "the slice has no room beside the view; replay a smaller one"), &turn)
+        buildFailed(
+            lane, CoordinationError(.tooLarge, "the slice has no room beside the view; replay a smaller one"), &turn)
         return true
     }
 
     /// Between two epochs, for a replay that has failed or is at the main lane's frontier. Returns false if it is neither.
     mutating func endReplay(_ lane: LaneID, _ turn: inout Turn) -> Bool {
-        guard let build: Build = builds[lane], let splice: Splice = build.splice, let views = build.replayed else { return false }
+        guard let build: Build = builds[lane], let splice: Splice = build.splice, let views = build.replayed else {
+            return false
+        }
         let isThere: Bool =
             nodes.isSuperset(of: splice.rests.keys) && views.allSatisfy { turn.fold.catalog[$0] != nil }
             && turn.fold.idle.isDisjoint(with: views)
         if build.failure != nil || build.isOvergrown || !isThere {
-            let gone: CoordinationError = CoordinationError(.refused, "the view was dropped or stopped during the replay")
+            let gone: CoordinationError = CoordinationError(
+                .refused, "the view was dropped or stopped during the replay")
             finish(build.version, build.failure ?? gone, &turn)
             phase = .changing(.givingUp(lane))
             turn.effects.append(.command(.close(lane), .main))

@@ -597,7 +597,9 @@ package struct EpochDriver: Sendable {
     package func notice(_ fold: ControlState) -> CommitNotice {
         var progress: [RelationID: Progress] = [:]
         for build in builds.values {
-            for id in build.ids.union(build.replayed?.map(Self.replay) ?? []) { progress[id] = build.progress(to: clock.frontier) }
+            for id in build.ids.union(build.replayed?.map(Self.replay) ?? []) {
+                progress[id] = build.progress(to: clock.frontier)
+            }
         }
         var notice: CommitNotice = CommitNotice(
             generation: generation, controlVersion: fold.version, epoch: committed.epoch,

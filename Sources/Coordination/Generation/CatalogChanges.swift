@@ -135,9 +135,13 @@ internal import Log
     private static let replayLimit: Duration = .seconds(86_400)
 
     /// Has the driver build a slice of some views again, wherever it is.
-    func replay(_ splice: Splice, after version: Int64, forwards: Bool = true) async throws(CoordinationError) -> SpliceReport {
+    func replay(_ splice: Splice, after version: Int64, forwards: Bool = true) async throws(CoordinationError)
+        -> SpliceReport
+    {
         guard generation.runsEpochs else {
-            guard forwards, let cluster = context.cluster, let driver = seat.gate?.driver else { throw served.catchingUp }
+            guard forwards, let cluster = context.cluster, let driver = seat.gate?.driver else {
+                throw served.catchingUp
+            }
             return try await cluster.actors.callPort(of: driver, within: Self.replayLimit, unanswered: .indefinite) {
                 try await $0.replay(splice, after: version)
             }

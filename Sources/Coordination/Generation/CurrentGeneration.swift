@@ -63,7 +63,9 @@ internal import Synchronization
     func requestReplay(_ splice: Splice, version: Int64) { tell(.replay(splice, version: version)) }
 
     /// nil unless that replay was the last one of this generation, and has taken effect.
-    func report(ofReplay version: Int64) -> SpliceReport? { driver.slices.last?.version == version ? driver.slices.last?.report : nil }
+    func report(ofReplay version: Int64) -> SpliceReport? {
+        driver.slices.last?.version == version ? driver.slices.last?.report : nil
+    }
 
     /// The topic is read no further.
     func stop(topic: String, _ source: StoppedSource) { tell(.stopped(topic: topic, source)) }
@@ -149,7 +151,9 @@ internal import Synchronization
         if runsEpochs,
             var activation = Activation(version: accepted.offset, record: record, before: before, after: control.state)
         {
-            if case .change(let change) = record { activation.splice = change.operations.deployments.lazy.compactMap(\.splice).first }
+            if case .change(let change) = record {
+                activation.splice = change.operations.deployments.lazy.compactMap(\.splice).first
+            }
             tell(.accepted(activation))
         }
     }

@@ -139,11 +139,16 @@ extension Generations {
             try await group.perform(AdoptLane(lane: from, nodes: nodes, tables: tables))
         case .splice(let splice, let from):
             do throws(CoordinationError) {
-                let reports: [StepReport] = try await group.perform(SpliceLane(splice: splice, lane: from)).flatMap { $0 }
+                let reports: [StepReport] = try await group.perform(SpliceLane(splice: splice, lane: from)).flatMap {
+                    $0
+                }
                 let sums: [SpliceReport] = reports.compactMap(\.spliced)
                 context.logger.info(
                     "a slice was joined with the rest",
-                    metadata: ["built": "\(sums.reduce(0) { $0 + $1.entriesBuilt })", "entries": "\(sums.reduce(0) { $0 + $1.entries })"])
+                    metadata: [
+                        "built": "\(sums.reduce(0) { $0 + $1.entriesBuilt })",
+                        "entries": "\(sums.reduce(0) { $0 + $1.entries })",
+                    ])
                 return reports
             } catch {
                 // Some operators may have it. New workers begin without it.

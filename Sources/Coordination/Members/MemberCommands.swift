@@ -134,7 +134,9 @@ struct SpliceLane: MemberCommand {
 }
 
 extension MemberPort {
-    package distributed func splice(_ generation: Generation, _ splice: Splice, from lane: LaneID) async throws -> [StepReport] {
+    package distributed func splice(_ generation: Generation, _ splice: Splice, from lane: LaneID) async throws
+        -> [StepReport]
+    {
         try await perform(SpliceLane(splice: splice, lane: lane), generation)
     }
 }

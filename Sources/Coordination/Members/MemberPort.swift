@@ -1,5 +1,6 @@
 package import Actors
 package import Cluster
+package import Dataflow
 package import Distributed
 package import Log
 

@@ -87,7 +87,8 @@ package struct AppendRequest: Sendable {
         try served.check()
         guard let writer else { throw served.catchingUp }
         defer { generation.bell.ring() }
-        return try await context.once { () async throws(LogError) in try await writer.append(appends, idempotency: nil) }
+        return try await context.once { () async throws(LogError) in try await writer.append(appends, idempotency: nil)
+        }
     }
 
     /// Appends records to a table's topic, all or none. Returns when they are durable.

@@ -42,7 +42,9 @@ extension Coordinator {
         var schema: TableSchema = table.schema
         schema.amendments = [Amendment(.retry, admitted: offsets)]
         var kept: [Int: [Range<Int64>]] = offsets.ranges
-        for (partition, end) in topic.trimmed { kept[partition] = kept[partition]?.map { $0.clamped(to: end ..< .max) } }
+        for (partition, end) in topic.trimmed {
+            kept[partition] = kept[partition]?.map { $0.clamped(to: end ..< .max) }
+        }
         let lane: LaneID = reads.tableReads.newLane()
         let log: TableLog = TableLog(
             schema, node: table.node, topic: topic.frontierName, topic.plan.origin, log: context.log, lane: lane)
@@ -59,7 +61,9 @@ extension Coordinator {
     /// epoch covers them.
     ///
     /// - Parameter rows: by partition, as the log holds them.
-    package func append(replacements rows: [Int: [[UInt8]]], to table: TableSchema) async throws(CoordinationError) -> OffsetSet {
+    package func append(replacements rows: [Int: [[UInt8]]], to table: TableSchema) async throws(CoordinationError)
+        -> OffsetSet
+    {
         let all: [PartitionAppend] = rows.sorted { $0.key < $1.key }.map { partition, rows in
             var records: RecordSet = RecordSet()
             for row in rows { records.append(key: Replacement.key(of: row), value: nil) }

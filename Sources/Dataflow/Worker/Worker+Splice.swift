@@ -3,7 +3,9 @@
 extension Worker {
     /// From now on, these nodes take only some rows.
     package func narrow(_ sieves: [OperatorID: [RowSlice]]) throws(GraphError) {
-        for (id, slices) in sieves { nodes[id]?.sieves = try slices.map { slice throws(GraphError) in try SliceSieve(slice) } }
+        for (id, slices) in sieves {
+            nodes[id]?.sieves = try slices.map { slice throws(GraphError) in try SliceSieve(slice) }
+        }
     }
 
     /// All nodes take all rows again.
@@ -42,7 +44,11 @@ extension Worker {
             do throws(StateError) {
                 for (place, sieve) in sieves.enumerated() {
                     let (former, table): (StateTable, StateTable) = (old.operation.tables[place], joined.tables[place])
-                    if canDrop { try table.drop(sieve) } else { try former.copy(to: table) { sieve.rows(of: $0, inside: false) } }
+                    if canDrop {
+                        try table.drop(sieve)
+                    } else {
+                        try former.copy(to: table) { sieve.rows(of: $0, inside: false) }
+                    }
                     try new.operation.tables[place].copy(to: table) { $0 }
                 }
             } catch { throw GraphError(error.message) }
@@ -67,7 +73,9 @@ extension Worker {
         }
         // The rows of all its tables begin with their group.
         for place in slice.terms.indices {
-            slice.terms[place].value = slice.terms[place].value.mappingColumns { aggregate.groupBy.firstIndex(of: $0) ?? $0 }
+            slice.terms[place].value = slice.terms[place].value.mappingColumns {
+                aggregate.groupBy.firstIndex(of: $0) ?? $0
+            }
         }
         return Array(repeating: slice, count: count)
     }
@@ -110,7 +118,9 @@ extension StateTable {
             var hit: [Int32] = []
             if isByKey {
                 var columns: [Column] = Array(repeating: Column.bigints([]), count: types.count)
-                for (place, column) in zip(key, slots.withUnsafeBufferPointer { decode($0) }) { columns[place] = column }
+                for (place, column) in zip(key, slots.withUnsafeBufferPointer { decode($0) }) {
+                    columns[place] = column
+                }
                 hit = zip(slots, sieve.passes(columns, count: slots.count)).filter(\.1).map(\.0)
             } else {
                 for case let rows in rows(of: slots).map({ sieve.rows(of: $0.rows) }) where rows.count > 0 {

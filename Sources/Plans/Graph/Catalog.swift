@@ -223,7 +223,9 @@ extension Catalog: Hashable {
 }
 
 extension Catalog: Codable {
-    private enum CodingKeys: String, CodingKey { case relations, leftAmendments, nextOperator, namespaces, connections, releases }
+    private enum CodingKeys: String, CodingKey {
+        case relations, leftAmendments, nextOperator, namespaces, connections, releases
+    }
 
     package init(from decoder: any Decoder) throws {
         let values = try decoder.container(keyedBy: CodingKeys.self)

@@ -11,7 +11,8 @@ struct SliceFlow {
 
     init(from origin: GraphNode, _ nodes: [GraphNode]) {
         let widths: [OperatorID: Int] = Dictionary(nodes.map { ($0.id, $0.types.count) }) { $1 }
-        known[origin.id] = Dictionary(uniqueKeysWithValues: origin.types.enumerated().map { ($0, .column($0, type: $1)) })
+        known[origin.id] = Dictionary(
+            uniqueKeysWithValues: origin.types.enumerated().map { ($0, .column($0, type: $1)) })
         for node in nodes where node.id != origin.id {
             // No amendment moves a watermark.
             if case .watermark = node.kind { continue }
@@ -47,7 +48,8 @@ struct SliceFlow {
             let left: Known = port == 0 ? input : moved(join.rightKeys, to: join.leftKeys)
             guard join.kind == .inner else { return left }
             let right: Known =
-                port == 0 ? moved(join.leftKeys, to: join.rightKeys.map { $0 + width }) : moved(all, to: all.map { $0 + width })
+                port == 0
+                ? moved(join.leftKeys, to: join.rightKeys.map { $0 + width }) : moved(all, to: all.map { $0 + width })
             return left.merging(right) { $1 }
         default: return kind.partition.map { moved($0, to: $0) } ?? [:]
         }

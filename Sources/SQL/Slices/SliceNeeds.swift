@@ -18,7 +18,8 @@ struct SliceNeeds {
         var keepsEquals: Bool { Self.keepsEquals(term.value) }
 
         private static func keepsEquals(_ value: Expression) -> Bool {
-            guard case .call(let key, let operands, _) = value, !Expression.comparisons.contains(key.functionName) else {
+            guard case .call(let key, let operands, _) = value, !Expression.comparisons.contains(key.functionName)
+            else {
                 return value.children.allSatisfy(keepsEquals)
             }
             return operands.allSatisfy { $0.inputs.allSatisfy { !$0.type.hasSeveralEncodings } }
@@ -39,7 +40,9 @@ struct SliceNeeds {
         for node in nodes.reversed() {
             guard let terms: [Term] = outputs[node.id] else { continue }
             let inputs: [[Term]] = inputs(of: node, terms)
-            for (id, needed) in zip(node.inputs, inputs) { outputs[id] = outputs[id].map { Self.both($0, needed) } ?? needed }
+            for (id, needed) in zip(node.inputs, inputs) {
+                outputs[id] = outputs[id].map { Self.both($0, needed) } ?? needed
+            }
             guard node.kind.keepsRows || node.kind.isExchange else { continue }
             if inputs.contains(where: { !$0.isEmpty }) { sieves[node.id] = inputs.map { RowSlice($0.map(\.term)) } }
             for term in terms where counts(node) && !inputs.joined().contains(where: { $0.root == term.root }) {
@@ -53,7 +56,9 @@ struct SliceNeeds {
         first.compactMap { one in
             if second.contains(where: { $0.term == one.term }) { return one }
             for other in second where other.term.value == one.term.value {
-                guard case .between(let a, let b) = one.term.test, case .between(let c, let d) = other.term.test else { continue }
+                guard case .between(let a, let b) = one.term.test, case .between(let c, let d) = other.term.test else {
+                    continue
+                }
                 return Term(term: RowSlice.Term(one.term.value, .between(min(a, c), max(b, d))), root: one.root)
             }
             return nil
@@ -66,7 +71,8 @@ struct SliceNeeds {
         case .filter, .exchange, .broadcast, .view, .unionAll: return node.inputs.map { _ in terms }
         case .project(let values): return [terms.map { $0.with($0.term.value.substituting(values)) }]
         case .repeated(let count): return [terms.map { $0.mapping { $0 < count ? $0 : $0 + 1 } }]
-        case .expand(let expand): return [terms.compactMap { $0.columns.allSatisfy { $0 < width } ? $0 : Self.hop($0, expand, width) }]
+        case .expand(let expand):
+            return [terms.compactMap { $0.columns.allSatisfy { $0 < width } ? $0 : Self.hop($0, expand, width) }]
         case .temporal, .gate: return [terms] + node.inputs.dropFirst().map { _ in [] }
         case .aggregate(let aggregate):
             let groups: [Int] = aggregate.groupBy
@@ -102,11 +108,13 @@ struct SliceNeeds {
     private static func hop(_ term: Term, _ expand: OperatorKind.Expand, _ width: Int) -> Term? {
         guard expand.functions.count == 1, expand.functions[0].key.functionName == "hop_windows",
             case .between(let from, let to) = term.term.test,
-            let (column, bounds) = TimeRange(from, to).ofColumn(in: term.term.value), column >= width, column < width + 2,
+            let (column, bounds) = TimeRange(from, to).ofColumn(in: term.term.value), column >= width,
+            column < width + 2,
             let size: Int64 = TimeRange.span(expand.functions[0].arguments[2])
         else { return nil }
         let range: TimeRange = column == width ? bounds.moved(0, size) : bounds.moved(-size, 0)
-        return Term(term: RowSlice.Term(expand.functions[0].arguments[0], .between(range.from, range.to)), root: term.root)
+        return Term(
+            term: RowSlice.Term(expand.functions[0].arguments[0], .between(range.from, range.to)), root: term.root)
     }
 }
 
@@ -118,7 +126,8 @@ struct TimeRange {
     private static let day: Int64 = 86_400_000_000
     /// The longest that each unit of `date_trunc` can be.
     private static let units: [String: Int64] = [
-        "second": 1_000_000, "minute": 60_000_000, "hour": day / 24, "day": day + day / 12, "week": 8 * day, "month": 32 * day,
+        "second": 1_000_000, "minute": 60_000_000, "hour": day / 24, "day": day + day / 12, "week": 8 * day,
+        "month": 32 * day,
         "quarter": 93 * day, "year": 367 * day,
     ]
 
@@ -132,7 +141,8 @@ struct TimeRange {
 
     /// nil unless it is a constant interval without months.
     static func span(_ value: Expression) -> Int64? {
-        guard case .literal(.interval(let interval), _) = value, interval.months == 0, abs(interval.span) < 1 << 60 else {
+        guard case .literal(.interval(let interval), _) = value, interval.months == 0, abs(interval.span) < 1 << 60
+        else {
             return nil
         }
         return Int64(interval.span)
@@ -151,7 +161,8 @@ struct TimeRange {
         case ("-", _, let step?): return moved(step - slack, step + slack).ofColumn(in: operands[0])
         case ("date_bin", let size?, _): return moved(0, size).ofColumn(in: operands[1])
         case ("date_trunc", _, _):
-            guard case .literal(.text(let unit), _) = operands[0], let size: Int64 = Self.units[unit.lowercased()] else {
+            guard case .literal(.text(let unit), _) = operands[0], let size: Int64 = Self.units[unit.lowercased()]
+            else {
                 return nil
             }
             return moved(0, size).ofColumn(in: operands[1])

@@ -1,5 +1,5 @@
-internal import Glibc
 package import Dataflow
+import Glibc
 
 /// Which part of some views is built again.
 package struct SlicePlan: Sendable {
@@ -54,8 +54,10 @@ package struct SlicePlan: Sendable {
         (splice.sieves, splice.times) = (found.sieves, Self.times(found, catalog))
         for node in catalog.operators(ofViews: Set(roots.keys)) where node.kind.keepsRows {
             splice.rests[node.id] = node.id
-            let reason: String = "a \(node.kind.name) of \"\(catalog.name(of: node.owner))\" needs all rows of one input"
-            let isWide: Bool = found.sieves[node.id]?.prefix(node.kind.isGate ? 1 : 2).contains { $0.terms.isEmpty } ?? true
+            let reason: String =
+                "a \(node.kind.name) of \"\(catalog.name(of: node.owner))\" needs all rows of one input"
+            let isWide: Bool =
+                found.sieves[node.id]?.prefix(node.kind.isGate ? 1 : 2).contains { $0.terms.isEmpty } ?? true
             if isWide, !reasons.contains(reason) { reasons.append(reason) }
         }
         follow(sinksOf: Set(roots.keys), &splice, catalog)
@@ -65,7 +67,9 @@ package struct SlicePlan: Sendable {
     /// The same terms for a reader that has their columns as they are.
     private static func terms(_ terms: [SliceNeeds.Term], for known: SliceFlow.Known) -> [SliceNeeds.Term] {
         var places: [Int: Int] = [:]
-        for (place, value) in known.sorted(by: { $0.key > $1.key }) { if let column: Int = value.columnIndex { places[column] = place } }
+        for (place, value) in known.sorted(by: { $0.key > $1.key }) {
+            if let column: Int = value.columnIndex { places[column] = place }
+        }
         return terms.filter { $0.columns.allSatisfy { places[$0] != nil } }.map { $0.mapping { places[$0] ?? $0 } }
     }
 
@@ -94,7 +98,9 @@ package struct SlicePlan: Sendable {
             // It has written rows that it cannot take back.
             guard !sink.isAppendOnly else { continue }
             for node in own {
-                for input in node.inputs where views.contains(input) { splice.followers[input, default: []].insert(node.id) }
+                for input in node.inputs where views.contains(input) {
+                    splice.followers[input, default: []].insert(node.id)
+                }
             }
         }
     }
@@ -104,22 +110,27 @@ package struct SlicePlan: Sendable {
     package init(amending table: Relation, rows: [Delta]?, _ catalog: Catalog) {
         let readers: [Relation] = catalog.dependents(of: table.id).filter { $0.node != nil }
         whole = readers.map(\.id)
-        guard let rows, table.key.isEmpty, let origin: GraphNode = catalog.nodes.first(where: { $0.id == table.node }) else { return }
+        guard let rows, table.key.isEmpty, let origin: GraphNode = catalog.nodes.first(where: { $0.id == table.node })
+        else { return }
         let flow: SliceFlow = SliceFlow(from: origin, catalog.nodes)
         // Each view and column is a root of its own. What others read must stay whole.
         var (roots, tests, next): ([OperatorID: [SliceNeeds.Term]], [Expression: RowSlice.Test], Int) = ([:], [:], 0)
-        for relation in catalog.ordered where relation.schema == nil && (relation.kind != .sink || !whole.contains(relation.id)) {
+        for relation in catalog.ordered
+        where relation.schema == nil && (relation.kind != .sink || !whole.contains(relation.id)) {
             guard let node: OperatorID = relation.node else { continue }
             roots[node] = []
             for (column, value) in (flow.known[node] ?? [:]).sorted(by: { $0.key < $1.key }) {
                 if tests[value] == nil { tests[value] = try? SliceSieve.test(among: value, of: rows) }
                 guard let test: RowSlice.Test = tests[value] else { continue }
-                roots[node]?.append(SliceNeeds.Term(term: RowSlice.Term(.column(column, type: value.type), test), root: next))
+                roots[node]?.append(
+                    SliceNeeds.Term(term: RowSlice.Term(.column(column, type: value.type), test), root: next))
                 next += 1
             }
         }
         var found: SliceNeeds = SliceNeeds(roots, catalog.nodes) { _ in false }
-        while case let sizes = found.sieves.values.joined().flatMap(\.terms).map(\.test.size), sizes.reduce(0, +) > Self.hashesMax {
+        while case let sizes = found.sieves.values.joined().flatMap(\.terms).map(\.test.size),
+            sizes.reduce(0, +) > Self.hashesMax
+        {
             roots = roots.mapValues { $0.filter { $0.term.test.size < sizes.max() ?? 0 } }
             found = SliceNeeds(roots, catalog.nodes) { _ in false }
         }
@@ -175,14 +186,19 @@ extension StatementBinder {
         for view: Relation, where condition: ExpressionSyntax?, from: ExpressionSyntax?, to: ExpressionSyntax?
     ) throws(Failure) -> [SlicePlan.Wish]? {
         var wishes: [SlicePlan.Wish] = []
-        let binder: ExpressionBinder = ExpressionBinder(scope: Scope(columns: view.scopeColumns(as: view.localName)), clause: "a replay")
-        for given in try condition.map({ syntax throws(Failure) in try binder.condition(syntax, "WHERE") })?.conjuncts ?? [] {
+        let binder: ExpressionBinder = ExpressionBinder(
+            scope: Scope(columns: view.scopeColumns(as: view.localName)), clause: "a replay")
+        for given in try condition.map({ syntax throws(Failure) in try binder.condition(syntax, "WHERE") })?.conjuncts
+            ?? []
+        {
             let test: Expression = ConstantFolding.settled(given.at(clock: .timestamptz(now)))
             guard test.readsNoSlot, !test.isVolatile, !test.hasEffect else {
-                throw .unsupported("this condition of a replay", at: condition?.location, hint: "It may read only the view's columns.")
+                throw .unsupported(
+                    "this condition of a replay", at: condition?.location, hint: "It may read only the view's columns.")
             }
             let names: String = test.columns.sorted().map { "\"\(view.columns[$0].name)\"" }.joined(separator: ", ")
-            wishes.append(SlicePlan.Wish(term: Self.term(test), text: "the condition on \(names.isEmpty ? "no column" : names)"))
+            wishes.append(
+                SlicePlan.Wish(term: Self.term(test), text: "the condition on \(names.isEmpty ? "no column" : names)"))
         }
         guard from != nil || to != nil else { return wishes }
         let times: [Int] = view.columns.indices.filter { [.timestamp, .timestamptz].contains(view.columns[$0].type) }
@@ -190,13 +206,15 @@ extension StatementBinder {
         let likely: [Int] = named + view.eventTimes.map(\.column).sorted() + times.filter(view.key.contains) + times
         guard let column: Int = likely.first(where: times.contains) else { return wishes.isEmpty ? nil : wishes }
         let type: DataType = view.columns[column].type
-        let range: (Int64, Int64) = try times(from: from, to: to, as: type)
+        let range: (Int64, Int64) = try self.times(from: from, to: to, as: type)
         let term: RowSlice.Term = RowSlice.Term(.column(column, type: type), .between(range.0, range.1))
         return wishes + [SlicePlan.Wish(term: term, text: "the range of \"\(view.columns[column].name)\"")]
     }
 
     /// `FROM` and `TO` in microseconds since 1970.
-    package func times(from: ExpressionSyntax?, to: ExpressionSyntax?, as type: DataType) throws(Failure) -> (Int64, Int64) {
+    package func times(from: ExpressionSyntax?, to: ExpressionSyntax?, as type: DataType) throws(Failure) -> (
+        Int64, Int64
+    ) {
         func time(_ syntax: ExpressionSyntax) throws(Failure) -> Int64 {
             let value: Expression = try ExpressionBinder(scope: Scope(), clause: "a range of time")
                 .assigned(syntax, to: ColumnSchema(name: "time", type: type))
@@ -207,7 +225,9 @@ extension StatementBinder {
         }
         let range: (Int64, Int64) = (try from.map(time) ?? .min, try to.map(time) ?? .max)
         guard range.0 < range.1 else {
-            throw Failure(.invalidParameterValue, "FROM must be before TO", at: from?.location, hint: "The range ends just before TO.")
+            throw Failure(
+                .invalidParameterValue, "FROM must be before TO", at: from?.location,
+                hint: "The range ends just before TO.")
         }
         return range
     }
