@@ -218,6 +218,12 @@ package import Logging
     /// The relations that queries can name. While a change builds new ones, their names stand for the former ones.
     package func catalogForQueries() -> Catalog { served.catalog }
 
+    /// The source that feeds a table. nil if the table has no task.
+    package func sourceGroup(of table: RelationID) -> SourceGroup? {
+        let topic: String? = control.state.catalog[table]?.schema?.topic
+        return control.state.sourceGroups.first { $0.members.contains { $0.schema.topic == topic } }
+    }
+
     /// The tables that read a topic, in order of creation.
     package func tables(of topic: String) -> [TableSchema] { control.state.topics[topic]?.tables.map(\.schema) ?? [] }
 

@@ -36,6 +36,7 @@ extension SQLSession {
 
     func compile(_ given: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
         var styled: ParsedStatement = given
+        if given.lacksColumns { styled = try await withColumns(given, settings.applied(to: catalog)) }
         styled.style = settings.style.forPlans
         let statement: ParsedStatement = connection == nil ? styled : styled.withCosts
         let connectors = platform.coordinator.connectors.descriptions

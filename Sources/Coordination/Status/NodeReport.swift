@@ -76,6 +76,10 @@ package struct ConnectorLine: Sendable, Hashable, Codable {
     /// Of a sink: for how long it has had changes that are not at its target, in microseconds.
     package var lag: Int64?
     package var error: String?
+    /// Of a source: how far it is behind.
+    package var behind: SourceLag?
+    /// If there are several: the status of each task.
+    package var tasks: [ConnectorStatus]?
 }
 
 /// How far a node has got.

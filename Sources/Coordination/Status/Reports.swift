@@ -145,7 +145,7 @@ internal import Logging
             ConnectorLine(
                 table: table, connector: connector.connector, node: connector.node, state: connector.state,
                 records: connector.records, bytes: connector.bytes, restarts: connector.restarts,
-                lag: connector.lag, error: connector.lastError)
+                lag: connector.lag, error: connector.lastError, behind: connector.behind, tasks: connector.tasks)
         }
     }
 

@@ -102,6 +102,7 @@ enum Metrics {
         metrics.family(
             "connector_restarts_total", "counter", "How often a connector was restarted.",
             connectors.map { (label("source", $0.key), "\($0.value.restarts)") })
+        appendTasks(connectors, to: &metrics)
         metrics.family(
             "sink_lag_seconds", "gauge", "For how long a sink has had changes that are not at its target.",
             connectors.compactMap { name, connector in

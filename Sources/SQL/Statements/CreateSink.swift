@@ -22,7 +22,7 @@ struct CreateSink: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let sinkName: NameSyntax = try binder.catalog.placed(sinkName)
         return try binder.create(sinkName, ifNotExists: ifNotExists) { () throws(Failure) in
-            let (connector, options) = try options(binder.connectors)
+            let (connector, options) = try options(binder.connectors, binder.catalog)
             if options["path"] != nil,
                 let other: Relation = binder.catalog.ordered.first(where: {
                     $0.kind == .sink && $0.firstName == sinkName.text && $0.name != sinkName.text
@@ -33,9 +33,11 @@ struct CreateSink: OwnStatement {
                     "sink \"\(binder.catalog.name(of: other.id))\" has kept its former name \"\(sinkName.text)\" for what it writes",
                     at: sinkName.location, hint: "Create this one with another name. You can rename it afterwards.")
             }
-            let made: (Deployment, Lowering) = try Self.deployment(
-                sinkName.text, from: input, connector: connector, options: options, binder.text, binder.catalog)
+            var made: (Deployment, Lowering) = try Self.deployment(
+                sinkName.text, from: input, connector: connector, options: binder.catalog.withoutConnection(options),
+                binder.text, binder.catalog)
             try checkMark(made.0.relation, connector: connector, options)
+            made.0.notice = binder.connectors.first { $0.name == connector }?.sink?.notice?(options) ?? made.0.notice
             return made
         }
     }
@@ -93,8 +95,9 @@ struct CreateSink: OwnStatement {
     }
 
     private func options(
-        _ connectors: [ConnectorDescription]
+        _ connectors: [ConnectorDescription], _ catalog: Catalog
     ) throws(Failure) -> (connector: String, options: [String: String]) {
+        let written: [OptionSyntax] = try catalog.connected(written, connectors)
         let given = Dictionary(written.map { ($0.name, $0) }) { first, _ in first }
         guard let connector = given["connector"] else {
             throw Failure(

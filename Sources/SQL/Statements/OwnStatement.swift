@@ -22,6 +22,7 @@ extension SQLCompiler {
     package static let definitions: [any OwnStatement.Type] = [
         CreateSource.self, CreateTableWithoutColumns.self, CreateSink.self, DropSource.self, DropSink.self,
         AlterSink.self, LimitView.self, CreateIndex.self, CreateUniqueIndex.self, DropIndex.self, RenameIndex.self,
+        CreateConnection.self, ReplaceConnection.self, AlterConnection.self, DropConnection.self,
         CreateSchema.self, DropSchema.self, AlterSchema.self, CommentOn.self,
     ]
 }

@@ -23,7 +23,7 @@ struct RevokeStatement: OwnStatement {
 private struct Granting: Sendable {
     static let form: String =
         "{role, … | {SELECT | INSERT | UPDATE | DELETE | ALL}, … ON relation, … | CREATE ON SCHEMA name"
-        + " | USAGE ON {FILES | ADDRESSES | SECRETS | SECRET '…'}}"
+        + " | USAGE ON {FILES | ADDRESSES | SECRETS | SECRET '…' | CONNECTION name}}"
 
     private enum Subject {
         case roles([String])
@@ -33,6 +33,7 @@ private struct Granting: Sendable {
         /// CREATE on these schemas. Everybody may use every schema.
         case schemas([String], hasCreate: Bool)
         case others([Grant])
+        case connection(String)
     }
 
     private let isGranted: Bool
@@ -72,6 +73,7 @@ private struct Granting: Sendable {
         }
         // Only after USAGE, because tables may have these names.
         if words == ["usage"], !parser.sees("SCHEMA") {
+            if parser.take("CONNECTION") { return .connection(try parser.identifier()) }
             if parser.take("SECRET") {
                 let (start, place): (Int, String) = (parser.location, try parser.string())
                 if let wanted: String = OptionType.secret.refusal(of: place) {
@@ -123,6 +125,11 @@ private struct Granting: Sendable {
         case .roles(let groups):
             operations = grantees.flatMap { name in groups.map { .member(name, of: $0, isMember: isGranted) } }
         case .others(let grants): operations = grantees.map { .grant(grants, to: $0, isGranted: isGranted) }
+        case .connection(let name):
+            let grant: Grant = Grant(using: try binder.catalog.connection(name, at: nil))
+            (operations, needs) = (
+                grantees.map { .grant([grant], to: $0, isGranted: isGranted) }, [.ownConnection(name)]
+            )
         case .relations(let rights, let names):
             give(rights, on: try names.map { name throws(Failure) in try binder.relation(name).id })
         case .members(let rights, let schemas):

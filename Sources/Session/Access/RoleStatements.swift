@@ -219,6 +219,11 @@ struct ReassignOwned: OwnStatement {
             schema.owner = owner
             operations.append(.setSchema(schema))
         }
+        for var connection in binder.catalog.connections.values where former.contains(connection.owner ?? Access.admin)
+        {
+            connection.owner = owner
+            operations.append(.connection(connection.name, connection))
+        }
         return operations.isEmpty
             ? .nothing(notice: "no relation has this owner, skipping") : .change(operations, tag: "REASSIGN OWNED")
     }

@@ -7,7 +7,8 @@ enum TableBinder {
     ) throws(Failure) -> (Deployment, Lowering) {
         let name = create.name.text
         let options = try TableOptions(
-            create.options.filter { !StorageParameters.has($0) }, table: create.name.name, connectors)
+            try catalog.connected(create.options.filter { !StorageParameters.has($0) }, connectors),
+            table: create.name.name, connectors)
         var columns = try self.columns(create)
         if let fixed = options.source.columns?(options.options) { columns = try check(columns, fixed, create) }
         guard !columns.isEmpty else {
@@ -31,6 +32,8 @@ enum TableBinder {
         } catch {
             throw OptionCheck.failure(error, Dictionary(create.options.map { ($0.name, $0) }) { first, _ in first })
         }
+        let notice: String? = options.source.notice?(schema)
+        schema.options = catalog.withoutConnection(schema.options)
         try checkTopic(schema, options.source, catalog, create)
         if !primaryKey.isEmpty, options.source.isPushed, options.options["partitions"] != "1" {
             schema.hasPlaces = true
@@ -40,6 +43,7 @@ enum TableBinder {
         deployment.relation.dropsDeadLetters = try dropsDeadLetters(schema, create, catalog) ? true : nil
         if catalog.emptiesNewTables, options.source.isPushed, options.topic == nil { deployment.beginsEmpty = true }
         try ConstraintBinder.add(create, to: &deployment, statement, catalog)
+        if let notice { deployment.notice = deployment.notice.map { "\($0); \(notice)" } ?? notice }
         return (deployment, lowering)
     }
 

@@ -100,6 +100,11 @@ struct TableOptions {
                 .invalidParameterValue, "option \"retention\" is for records in the log", at: option.location,
                 hint: "Add storage = 'stored'.")
         }
+        if storage == .virtual, let option = given["tasks"] {
+            throw Failure(
+                .invalidParameterValue, "option \"tasks\" is for records in the log", at: option.location,
+                hint: "All workers read a virtual topic. Leave the option out.")
+        }
         options["storage"] = storage.rawValue
         if storage == .virtual, !source.hasFormat { logForm = .native }
     }

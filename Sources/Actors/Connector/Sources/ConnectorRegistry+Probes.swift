@@ -1,0 +1,158 @@
+package import Dataflow
+internal import Log
+internal import Reading
+
+/// What `CHECK CONNECTOR` has found.
+package struct CheckResult: Sendable {
+    package var missing: [String] = []
+    package var notes: [String] = []
+    /// Of a source that was tried without columns.
+    package var columns: FoundColumns?
+    /// The first rows as JSON objects, and why records were refused.
+    package var rows: [String] = []
+    package var refused: [String] = []
+}
+
+extension ConnectorRegistry {
+    /// How many records a check shows, and how many are looked at to find columns.
+    private static let (shownMax, samplesMax): (Int, Int) = (3, 200)
+    private static let patience: Duration = .seconds(25)
+
+    private func look(
+        at subject: Probe.Subject, _ connector: String, _ given: [String: String], samplesMax: Int = 0
+    ) async throws(ConnectorError) -> Findings {
+        guard let kind: any ConnectorKind = kind(named: connector), let known = description(of: connector) else {
+            throw ConnectorError("the connector \"\(connector)\" is not known")
+        }
+        let (options, format): (OptionValues, any RecordFormat)
+        switch subject {
+        case .source(let table):
+            (options, format) = (
+                OptionValues(table.name, given, known.source?.allOptions ?? []), formats.format(of: table)
+            )
+        case .sink(let sink):
+            options = OptionValues(sink.name, given, known.sink?.options ?? [])
+            format = given["format"].flatMap { formats[$0] } ?? JSONRecordFormat()
+        case .connection: (options, format) = (OptionValues(connector, given, known.connection), JSONRecordFormat())
+        }
+        let probe: Probe = Probe(subject, options: options, format: format, samplesMax: samplesMax)
+        let result: Result<Findings, ConnectorError>? = await withTaskGroup(of: Result<Findings, ConnectorError>.self) {
+            group in
+            group.addTask {
+                do throws(ConnectorError) {
+                    return .success(
+                        try await OwnThread().run { () async throws(ConnectorError) in try await kind.probe(probe) })
+                } catch { return .failure(error) }
+            }
+            group.addTask {
+                do throws(ConnectorError) { try await ConnectorError.sleep(for: Self.patience) } catch {
+                    return .failure(error)
+                }
+                return .failure(ConnectorError("the other side has not answered within \(Self.patience)"))
+            }
+            defer { group.cancelAll() }
+            return await group.next()
+        }
+        return try (result ?? .failure(.cancelled)).get()
+    }
+
+    /// The columns for a table that has none: by the source's schema, by the format's, or else by some records.
+    package func columns(for draft: TableSchema) async throws(ConnectorError) -> FoundColumns {
+        let findings: Findings = try await look(
+            at: .source(draft), draft.connector, draft.options, samplesMax: Self.samplesMax)
+        guard let found: FoundColumns = try await columns(for: draft, in: findings) else {
+            throw ConnectorError(findings.missing.first ?? Self.untold(draft, findings))
+        }
+        return found
+    }
+
+    private static func untold(_ draft: TableSchema, _ findings: Findings) -> String {
+        findings.samples.isEmpty && findings.beginning == nil
+            ? "it has no schema, and no records that could be looked at"
+            : "its records do not show them in the format \"\(draft.formatName)\""
+    }
+
+    private func columns(for draft: TableSchema, in findings: Findings) async throws(ConnectorError) -> FoundColumns? {
+        var found: FoundColumns? = findings.columns
+        if found == nil, let format = formats.format(of: draft) as? any DescribedFormat {
+            found = try await format.columns(of: draft, in: findings)
+        }
+        if found == nil, ["json", "csv", "raw"].contains(draft.formatName) {
+            let text: [UInt8] = findings.beginning ?? findings.samples.flatMap { $0 + [0x0A] }
+            let options: [String: String] = draft.options.merging(["format": draft.formatName]) { $1 }
+            found = text.withUnsafeBytes {
+                InputDescription(
+                    $0, isWhole: findings.beginning == nil || text.count < InputLayout.sampleBytes, options: options)
+            }.map { FoundColumns($0.schema.columns) }
+        }
+        guard var found, !found.columns.isEmpty else { return nil }
+        let names: [String] = found.columns.map(\.name)
+        found.columns += findings.given.filter { !names.contains($0.name) }
+        return found
+    }
+
+    /// Tries a connection, a sink or a source. Its options include those of its connection.
+    package func check(_ subject: Probe.Subject, _ connector: String, _ options: [String: String]) async -> CheckResult
+    {
+        var result: CheckResult = CheckResult()
+        do throws(ConnectorError) {
+            var findings: Findings = try await look(at: subject, connector, options, samplesMax: Self.samplesMax)
+            (result.missing, result.notes) = (
+                findings.missing, findings.notes + [shortcomings(of: connector)].compactMap { $0 }
+            )
+            guard case .source(var table) = subject else { return result }
+            if table.columns.isEmpty {
+                result.columns = description(of: connector)?.source?.columns.map { FoundColumns($0(options).columns) }
+                if result.columns == nil { result.columns = try await columns(for: table, in: findings) }
+                guard let found: FoundColumns = result.columns else {
+                    if findings.missing.isEmpty {
+                        result.notes.append("no columns are known: \(Self.untold(table, findings))")
+                    }
+                    return result
+                }
+                table.columns = found.columns
+                table.primaryKey = found.key.compactMap { name in found.columns.firstIndex { $0.name == name } }
+                if findings.samples.isEmpty || !findings.given.isEmpty {
+                    findings = try await look(at: .source(table), connector, options, samplesMax: Self.shownMax)
+                }
+            }
+            if let notice: String = description(of: connector)?.source?.notice?(table) { result.notes.append(notice) }
+            let samples: [[UInt8]] = Array(findings.samples.prefix(Self.shownMax))
+            let (known, found): (TableSchema, RecordSet?) = (table, findings.records)
+            // A format may ask a registry, and wait for it.
+            let records: RecordSet = try await OwnThread().run {
+                found ?? RecordSet(reading: samples, as: formats.format(of: known), for: known)
+            }
+            Self.show(records, of: table, in: &result)
+        } catch {
+            result.missing.append(error.message)
+        }
+        return result
+    }
+
+    private static func show(_ records: RecordSet, of table: TableSchema, in result: inout CheckResult) {
+        var timeless: TableSchema = table
+        timeless.eventTime = nil
+        let batch: SourceBatch? = records.lengths.withUnsafeBytes { lengths in
+            records.bytes.withUnsafeBytes { bytes in
+                guard let base: UnsafeRawPointer = lengths.baseAddress, records.count > 0 else { return nil }
+                return SourceDecoder(schema: timeless, partition: 0).decode(
+                    RawRecords(
+                        bytes: bytes.baseAddress ?? base, lengths: base, count: min(records.count, shownMax),
+                        firstOffset: 0, appendTime: WallClock.microseconds))
+            }
+        }
+        guard let batch else { return }
+        for row in 0..<batch.rows.count {
+            var bytes: [UInt8] = []
+            JSONFormat.appendRow(
+                table.columns.map(\.name), Array(batch.rows.columns.prefix(table.columns.count)), row: row, to: &bytes)
+            result.rows.append(String(decoding: bytes, as: UTF8.self))
+        }
+        for row in 0..<batch.dead.count {
+            var bytes: [UInt8] = []
+            JSONFormat.appendRow(["message", "record"], Array(batch.dead.columns[5...6]), row: row, to: &bytes)
+            result.refused.append(String(decoding: bytes, as: UTF8.self))
+        }
+    }
+}

@@ -1,0 +1,110 @@
+package import Dataflow
+
+/// A `CREATE SOURCE` that names no columns. The node finds them at the source, and writes them into the statement. So
+/// what is stored and replayed does not depend on the other system.
+extension ParsedStatement {
+    /// It tells these columns from those that a user has written.
+    private static let foundMark: String = "(\n    -- as the source had them\n"
+
+    private var tableSyntax: CreateTableSyntax? {
+        switch syntax {
+        case .createTable(let table) where table.likes.isEmpty: table
+        case .own(let source as CreateSource): source.table
+        case .own(let source as CreateTableWithoutColumns): source.table
+        default: nil
+        }
+    }
+
+    /// Whether it creates a table with a connector and no columns.
+    package var lacksColumns: Bool {
+        guard let table: CreateTableSyntax = tableSyntax, table.columns.isEmpty else { return false }
+        return table.options.contains { $0.name == "connector" || $0.name == Connection.option }
+    }
+
+    /// The table whose columns are to be found, with the options of its connection. nil if its connector has fixed
+    /// ones, or takes pushes.
+    package func draft(_ catalog: Catalog, _ connectors: [ConnectorDescription]) throws(SQLError) -> TableSchema? {
+        guard lacksColumns, let table: CreateTableSyntax = tableSyntax else { return nil }
+        do throws(Failure) {
+            let binder: StatementBinder = StatementBinder(catalog: catalog, connectors: connectors, text: text)
+            let draft: TableSchema = try binder.draft(named: try catalog.placed(table.name), table.options)
+            let source: ConnectorDescription.Source? = connectors.first { $0.name == draft.connector }?.source
+            return source?.isPushed == true || source?.columns != nil ? nil : draft
+        } catch {
+            throw map.error(error)
+        }
+    }
+
+    /// The text before and after the place of the columns.
+    private var halves: (head: String, tail: String) {
+        let bytes: [UInt8] = Array(text.utf8)
+        let tokens: [Token] = Lexer.tokens(bytes)
+        guard let open: Int = tokens.firstIndex(where: { $0.isSymbol("(") }), open > 0 else { return (text, "") }
+        func part(_ range: Range<Int>) -> String { String(decoding: bytes[range], as: UTF8.self) }
+        if tokens[open - 1].isWord("with", in: bytes) {
+            let start: Int = tokens[open - 1].range.lowerBound
+            return (part(0..<start) + Self.foundMark, "\n) " + part(start..<bytes.count))
+        }
+        // The brackets have only constraints, or nothing.
+        let comma: String = tokens.dropFirst(open + 1).first?.isSymbol(")") == true ? "\n" : ",\n    "
+        return (
+            part(0..<tokens[open].range.lowerBound) + Self.foundMark,
+            comma + part(tokens[open].range.upperBound..<bytes.count)
+        )
+    }
+
+    /// Whether a stored statement is this one, with the columns that were found then.
+    package func isCompleted(as stored: String) -> Bool {
+        let (head, tail): (String, String) = halves
+        return lacksColumns && stored.hasPrefix(head) && stored.hasSuffix(tail)
+    }
+
+    /// Its text with these columns. The key is left out if the statement names one.
+    package func completed(with columns: [ColumnSchema], key: [String]) -> String {
+        let (head, tail): (String, String) = halves
+        let hasKey: Bool = tableSyntax?.primaryKey.isEmpty == false
+        return head + SQLText.definitions(of: columns, key: hasKey ? [] : key) + tail
+    }
+
+    /// The same statement, written in another way.
+    package func rewritten(as other: String, own: [any OwnStatement.Type]) throws(SQLError) -> ParsedStatement {
+        guard let parsed: ParsedStatement = try SQLCompiler.parse(other, own: own).first else { return self }
+        var new: ParsedStatement = ParsedStatement(
+            text: parsed.text, position: position, syntax: parsed.syntax,
+            map: SourceMap(original: parsed.map.original, charactersBefore: map.charactersBefore))
+        new.style = style
+        return new
+    }
+}
+
+extension SQLText {
+    /// What stands between the brackets of a table, one column in each line.
+    package static func definitions(of columns: [ColumnSchema], key: [String]) -> String {
+        let lines: [String] = columns.map { "\(typed($0.name)) \($0.typeName)\($0.isNullable ? "" : " NOT NULL")" }
+        let keys: [String] = key.isEmpty ? [] : ["PRIMARY KEY (\(key.map { typed($0) }.joined(separator: ", ")))"]
+        return (lines + keys).map { "    " + $0 }.joined(separator: ",\n")
+    }
+}
+
+extension StatementBinder {
+    /// A table with these options and those of its connection, and no columns.
+    func draft(named name: NameSyntax, _ written: [OptionSyntax]) throws(Failure) -> TableSchema {
+        let options: TableOptions = try TableOptions(
+            try catalog.connected(written.filter { !StorageParameters.has($0) }, connectors), table: name.name,
+            connectors)
+        return TableSchema(
+            name: name.text, topic: options.topic ?? TopicName.of(name, options, catalog), columns: [],
+            format: options.logForm, connector: options.connector, options: options.options, rules: ReadingRules.newest)
+    }
+
+    /// The same for a source that is only tried.
+    package func draft(_ written: [OptionSyntax], connection: NameSyntax?) throws(Failure) -> TableSchema {
+        let named: [OptionSyntax] =
+            connection.map { [OptionSyntax(name: Connection.option, value: $0.text, location: $0.location)] } ?? []
+        let last: Substring? = written.first { $0.name == "table" }?.value.split(separator: ".").last
+        let name: String = written.first { $0.name == "topic" }?.value ?? last.map(String.init) ?? "records"
+        var parser: StatementParser = try StatementParser(
+            Array(SQLText.identifier(name).utf8), Lexer.tokens(Array(SQLText.identifier(name).utf8)))
+        return try draft(named: try parser.name(), named + written)
+    }
+}

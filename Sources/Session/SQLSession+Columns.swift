@@ -1,0 +1,41 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+extension SQLSession {
+    /// The statement with the source's columns, if it creates one and names none. If the same statement has made a table
+    /// that is still there, it gets that one's columns, so a pipeline file does not change by itself.
+    func withColumns(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> ParsedStatement {
+        guard statement.lacksColumns else { return statement }
+        let connectors: ConnectorRegistry = platform.coordinator.connectors
+        let found: TableSchema? = try await compile(bytes: statement.text.utf8.count) { () throws(SQLError) in
+            try statement.draft(catalog, connectors.descriptions)
+        }
+        guard let draft: TableSchema = found else { return statement }
+        let text: String
+        let existing: Relation? = await platform.catalog().0[named: draft.name]
+        if let existing, statement.isCompleted(as: existing.statement) {
+            text = existing.statement
+        } else if existing != nil, statement.words(3).last == "if" {
+            return statement
+        } else {
+            // The look at the other side needs the same rights as the source.
+            let (caller, rights): (Caller, Rights?) = (platform.caller, try await platform.caller.rights())
+            try await caller.require(
+                caller.reach(draft.connector, draft.options), rights, in: catalog, for: "create \(draft.name)")
+            do throws(ConnectorError) {
+                let found: FoundColumns = try await connectors.columns(for: draft)
+                text = statement.completed(with: found.columns, key: found.key)
+            } catch {
+                throw SessionError(
+                    .execution, .invalidTableDefinition,
+                    "the columns of \"\(draft.name)\" cannot be found: \(error.message)",
+                    hint: "Name them in the statement, or see what is missing with dataprism connector check.")
+            }
+        }
+        return try await compile(bytes: text.utf8.count) { () throws(SQLError) in
+            try statement.rewritten(as: text, own: Self.ownStatements)
+        }
+    }
+}
