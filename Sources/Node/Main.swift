@@ -21,7 +21,8 @@ struct Dataprism: AsyncParsableCommand {
             DevCommand.self, RunCommand.self, DescribeCommand.self, NodeCommand.self, SQLCommand.self,
             StatusCommand.self,
             ClusterCommand.self, InitCommand.self, LoginCommand.self, LogoutCommand.self, TokenCommand.self,
-            AdminCommand.self, SinkCommand.self, SnapshotCommand.self, BackupCommand.self, LogCommand.self,
+            AdminCommand.self, ConnectorCommand.self, SinkCommand.self, SnapshotCommand.self, BackupCommand.self,
+            LogCommand.self,
         ])
 
     /// The text of `--version`.

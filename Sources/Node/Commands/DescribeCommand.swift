@@ -14,33 +14,45 @@ struct DescribeCommand: AsyncParsableCommand {
             Works for CSV, JSON and log files, plain or compressed. It tries the statement on the file. The findings
             and the first rows are printed as SQL comments, so you can save the output as a pipeline file. Use --option
             to set what cannot be detected, as in WITH (…): format, delimiter, quote, escape, null, encoding, decimal,
-            date_order, header.
+            date_order, header. With --connection, or --option connector=NAME, a node looks at that source instead.
 
             Examples:
               dataprism describe orders.csv
               dataprism describe orders.csv > orders.sql && dataprism dev orders.sql
               dataprism describe export.txt --option encoding=latin1 --option delimiter=tab
+              dataprism describe --connection shop --option table=public.orders
             """)
 
     @Argument(help: "The file.", completion: .file())
-    var file: String
+    var file: String?
+
+    @Option(help: ArgumentHelp("The connection of a source to describe.", valueName: "name"))
+    var connection: String?
 
     @Option(name: .customLong("option"), help: ArgumentHelp("An option of the table.", valueName: "name=value"))
     var options: [String] = []
 
-    @Flag(help: "Print one JSON object instead of text.")
-    var json = false
+    @OptionGroup var flags: ClientFlags
 
     /// How many rows are shown.
     private static let rowsMax = 3
 
     func run() async throws {
+        guard let file else {
+            guard !options.isEmpty else { throw ValidationError("name a file, or a source with --option") }
+            let (findings, json): ([ConnectorCommand.Finding], String) = try await ConnectorCommand.check(
+                connection, options, flags)
+            if flags.json { print(json, terminator: "") } else { ConnectorCommand.show(findings, asSQL: true) }
+            if !findings.contains(where: { $0.kind == "statement" }) { throw ExitCode(1) }
+            return
+        }
+        guard connection == nil else { throw ValidationError("name a file or --connection, not both") }
         var given: [String: String] = [:]
         for option in options {
             let (name, value) = try Self.parse(option)
             given[name] = value
         }
-        print(try Self.report(on: file, options: given, json: json))
+        print(try Self.report(on: file, options: given, json: flags.json))
     }
 
     static func parse(_ option: String) throws(ValidationError) -> (name: String, value: String) {

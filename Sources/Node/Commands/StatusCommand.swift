@@ -40,7 +40,10 @@ struct StatusCommand: AsyncParsableCommand {
             )
         }
         func table(_ title: String, _ key: String, _ columns: [(String, ([String: Any]) -> String)]) {
-            guard let entries = status[key] as? [String: [String: Any]], !entries.isEmpty else { return }
+            guard var entries = status[key] as? [String: [String: Any]], !entries.isEmpty else { return }
+            for (name, fields) in entries {
+                for task in fields["tasks"] as? [[String: Any]] ?? [] { entries["\(name)/\(task["task"] ?? 0)"] = task }
+            }
             print("")
             let cells = entries.sorted { $0.key < $1.key }.map { name, fields in [name] + columns.map { $0.1(fields) } }
             let texts: Set<String> = ["node", "state", "stopped", "last error"]
@@ -70,12 +73,18 @@ struct StatusCommand: AsyncParsableCommand {
                 ("node", { "\($0["node"] ?? "")" }), ("state", { "\($0["state"] ?? "")" }),
                 ("records", { number($0["records"]) }),
                 ("restarts", { number($0["restarts"]) }),
-                ("behind", { Display.lag(($0["lag"] as? NSNumber)?.int64Value) }),
+                ("waiting", { Self.behind($0, "records").map(Display.count) ?? "" }),
+                ("behind", { Display.lag(($0["lag"] as? NSNumber)?.int64Value ?? Self.behind($0, "microseconds")) }),
+                ("holds", { Self.behind($0, "heldBytes").map { Display.count($0 >> 20) + " MB" } ?? "" }),
                 ("last error", { "\($0["lastError"] ?? "")" }),
             ])
         table("sink", "sinks", [("rows", { number($0["rows"]) })])
         let notes = Self.notes(status).flatMap(\.lines)
         if !notes.isEmpty { print("\n" + notes.joined(separator: "\n")) }
+    }
+
+    private static func behind(_ connector: [String: Any], _ key: String) -> Int64? {
+        ((connector["behind"] as? [String: Any])?[key] as? NSNumber)?.int64Value
     }
 
     private static func notes(_ status: [String: Any]) -> [InputNotes] {

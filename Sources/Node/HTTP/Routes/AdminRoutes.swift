@@ -12,7 +12,9 @@ struct AdminRoutes {
     let sessions: Sessions
 
     /// A new route is an entry here. Its command is a type in `AdminCommand`.
-    static let all: [AdminRoute] = [
+    static let all: [AdminRoute] = own + ofConnectors
+
+    private static let own: [AdminRoute] = [
         .show(
             "cluster", "The nodes, the coordinator and the assignment, as this node has them.", answer: "As JSON."
         ) { await $0.coordinator.clusterStatus() },

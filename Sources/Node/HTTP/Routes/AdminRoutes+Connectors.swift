@@ -1,0 +1,36 @@
+internal import Coordination
+internal import Dataflow
+internal import HTTPTypes
+internal import Hummingbird
+internal import SQL
+internal import Session
+
+extension AdminRoutes {
+    /// Each runs an `ALTER SOURCE` or an `ALTER SINK`, which asks for the rights.
+    static let ofConnectors: [AdminRoute] = [
+        ("pause", "Stops a source from reading, or a sink from writing."),
+        ("resume", "Lets a paused or stopped source or sink go on."),
+        ("reset", "Lets a source read everything again, or a sink write all rows anew."),
+    ].map { (verb: String, summary: String) in
+        var route: AdminRoute = .act(
+            "connectors/{name}/\(verb)", "\(verb)Connector", summary,
+            answer: "The control log has it; notice may say more."
+        ) { try await $0.order(verb, $1, $2) }
+        route.rule = .logIn
+        return route
+    }
+
+    private func order(_ verb: String, _ request: Request, _ context: NodeRequestContext) async throws -> Response {
+        try request.parameters.check(single: [])
+        let name: String = try context.name("name")
+        let kind: String = await coordinator.catalog().0[named: name]?.kind == .sink ? "SINK" : "SOURCE"
+        do throws(SessionError) {
+            let results: [StatementResult] = try await sessions.open(SessionSettings(), for: context.client)
+                .execute("ALTER \(kind) \(SQLText.identifier(name)) \(verb)")
+            guard let notice: String = results.last?.notice else { return Response(["result": "accepted"]) }
+            return Response(["result": "accepted", "notice": JSON(notice)])
+        } catch {
+            throw Failure(error)
+        }
+    }
+}
