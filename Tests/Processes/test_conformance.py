@@ -1,0 +1,167 @@
+"""Files and Kafka keep the contract of sources. So do connections, and sources without columns."""
+
+import json
+import os
+import subprocess
+from collections.abc import Iterable
+from pathlib import Path
+
+import conformance
+import kafka
+import pytest
+from conformance import Feed, Side, counts, create, tasks
+from node import Refused
+from support import until
+
+pytestmark = pytest.mark.seconds(15)
+PRODUCE = """
+import sys
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, NewTopic
+client = {"bootstrap.servers": sys.argv[1], "log_level": 0}
+admin = AdminClient(client)
+admin.create_topics([NewTopic("clicks", 6, 1)])["clicks"].exception()
+producer = Producer(client)
+for number in sys.argv[2:]:
+    producer.produce("clicks", '{"id": %s, "note": "n"}' % number, key=number, partition=int(number) % 6)
+assert producer.flush(60) == 0
+"""
+
+
+class Files(Side):
+    connector = "file"
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder / "input"
+        self.folder.mkdir()
+
+    def options(self) -> dict[str, str]:
+        return {"path": f"{self.folder}/*.ndjson", "follow": "true"}
+
+    def missing(self) -> dict[str, str]:
+        return {"path": f"{self.folder}/*.none"}
+
+    def write(self, ids: Iterable[int]) -> None:
+        for number in ids:
+            with open(self.folder / f"{number % 12:02}.ndjson", "a") as file:
+                file.write(json.dumps({"id": number, "note": "n"}) + "\n")
+
+    def restart(self) -> None:
+        """Rotates a file."""
+        (self.folder / "01.ndjson").rename(self.folder / "01.1.ndjson")
+
+
+class Kafka(Side):
+    connector = "kafka"
+
+    def __init__(self, broker: kafka.Broker) -> None:
+        self.broker = broker
+        self.write([])
+
+    def connection(self) -> dict[str, str]:
+        return {"brokers": self.broker.address}
+
+    def options(self) -> dict[str, str]:
+        return {"topic": "clicks"}
+
+    def missing(self) -> dict[str, str]:
+        return {"topic": "absent"}
+
+    def environment(self) -> dict[str, str]:
+        return {"LD_LIBRARY_PATH": os.environ["LD_LIBRARY_PATH"]}
+
+    def write(self, ids: Iterable[int]) -> None:
+        subprocess.run([f"{kafka.VENV}/bin/python", "-c", PRODUCE, self.broker.address, *map(str, ids)], check=True, timeout=120)
+
+
+@pytest.fixture(params=["files", "kafka"])
+def side(request, folder, monkeypatch) -> Side:
+    if request.param == "files":
+        return Files(folder)
+    broker = request.getfixturevalue("broker")
+    monkeypatch.delenv("TEST_LOG")
+    return Kafka(broker)
+
+
+def test_one_node(side, bare):
+    conformance.check_one_node(bare, side)
+
+
+def test_three_nodes(side, cluster):
+    conformance.check_cluster(cluster, side)
+
+
+def test_the_position_stays_when_the_number_of_tasks_changes(side, bare):
+    bare.environment |= side.environment()
+    bare.start()
+    feed = Feed(side)
+    for count in [1, 3, 2, 1]:
+        feed.write()
+        create(bare, side, tasks=str(count), partitions="4")
+        feed.arrive(bare)
+        assert len(tasks(bare)) == count
+        bare.sql("DROP SOURCE events")
+
+
+def test_files_of_several_tasks_do_not_make_each_other_late_and_the_last_file_wins(bare, folder):
+    for day in range(1, 7):
+        (folder / f"{day}.csv").write_text("id,at\n" + "".join(f"{row},2020-01-0{7 - day} 00:00:{row:02}\n" for row in range(50)))
+    source = f"connector = 'file', path = '{folder}/*.csv', tasks = 3"
+    bare.start().sql(f"CREATE SOURCE events (id bigint, at timestamp) WITH ({source}, event_time = 'at')")
+    until("the ends", lambda: [(task["state"], task["records"] > 0) for task in tasks(bare)] == [("finished", True)] * 3)
+    until("all rows", lambda: counts(bare) == (300, 50))
+    assert "the last one wins" in json.dumps(bare.sql(f"CREATE SOURCE keyed (PRIMARY KEY (id)) WITH ({source})"))
+    until("the last file's rows", lambda: bare.sql("SELECT count(*) AS n FROM keyed WHERE at < '2020-01-02'") == [{"n": 50}])
+
+
+def test_a_source_that_fails_in_a_loop_restarts_alone(bare, folder):
+    side = Files(folder)
+    bare.start()
+    create(bare, side)
+    bare.sql(f"CREATE SOURCE broken (id bigint) WITH (connector = 'file', path = '{folder}/later.ndjson')")
+    broken = "SELECT state, restarts, error FROM dataprism.tasks WHERE name = 'broken'"
+    until("restarts", lambda: bare.sql(broken)[0]["restarts"] >= 2)
+    feed = Feed(side)
+    feed.write()
+    feed.arrive(bare)
+    assert "no file matches" in bare.sql(broken)[0]["error"]
+    assert bare.sql("SELECT restarts FROM dataprism.tasks WHERE name = 'events'") == [{"restarts": 0}]
+    (folder / "later.ndjson").write_text('{"id": 1}\n')
+    until("its record", lambda: bare.sql("SELECT id FROM broken") == [{"id": 1}])
+
+
+def test_connections_and_columns_from_the_source(bare, broker):
+    side = Kafka(broker)
+    bare.environment |= side.environment()
+    feed = Feed(side)
+    feed.write()
+    bare.start().sql(f"CREATE CONNECTION other WITH (connector = 'kafka', brokers = '{broker.address}')")
+    assert "id bigint" in bare.command("describe", "--connection", "other", "--option", "topic=clicks")
+    assert bare.command("connector", "check", "other").endswith("ok\n")
+    bare.sql("CREATE SOURCE events WITH (connection = 'other', topic = 'clicks', offset_column = 'place')")
+    feed.arrive(bare)
+    assert list(bare.sql("SELECT * FROM events LIMIT 1")[0]) == ["id", "note", "place"]
+    for statement, reason in [
+        ("CREATE CONNECTION other WITH (connector = 'kafka', brokers = 'b')", "already exists"),
+        ("CREATE CONNECTION c WITH (connector = 'kafka')", "needs option"),
+        ("CREATE CONNECTION c WITH (connector = 'generator')", "has no connections"),
+        ("ALTER CONNECTION other SET (sasl_password = 'hunter2')", "where the secret is"),
+        ("ALTER CONNECTION other SET (topic = 't')", "not one of a connection"),
+        ("CREATE SOURCE s (id int) WITH (connection = 'other', brokers = 'b')", "belongs to connection"),
+        ("CREATE SOURCE s WITH (connection = 'other', topic = 'absent')", "there is no topic"),
+        ("CREATE SINK s FROM events WITH (connection = 'otter', topic = 't')", "does not exist"),
+        ("DROP CONNECTION other", "is used by events"),
+    ]:
+        with pytest.raises(Refused) as refused:
+            bare.sql(statement)
+        assert reason in refused.value.body.decode() and b"hunter2" not in refused.value.body
+
+    bare.sql("ALTER CONNECTION other SET (sasl_password = 'env:DATAPRISM_SECRET_NONE')")
+    until("the new option", lambda: "DATAPRISM_SECRET_NONE" in (tasks(bare)[0]["error"] or ""))
+    bare.sql("ALTER CONNECTION other RESET (sasl_password)")
+    bare.kill()
+    feed.write()
+    feed.arrive(bare.start())
+    assert [(row["name"], row["used_by"]) for row in bare.sql("SHOW CONNECTIONS")] == [("other", "events")]
+    bare.sql("DROP CONNECTION other CASCADE")
+    assert bare.sql("SHOW SOURCES") == bare.sql("SELECT name FROM dataprism.connections") == []
