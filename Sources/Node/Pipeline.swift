@@ -24,9 +24,15 @@ struct Pipeline: Sendable {
     /// Its schemas are created before these, if they are missing. Its comments are set after them.
     private var schemas: [String] = []
     private var comments: [String] = []
+    private let path: String
+    /// The statements that were given their source's columns, by their places in the file.
+    private let completed: [Int: String]
+    /// The first source whose columns are still to be found. What follows it is not bound yet.
+    private var lacking: (statement: ParsedStatement, draft: TableSchema)?
 
     /// Reads and binds a file of CREATE statements. Each may use those before it.
-    init(path: String) throws {
+    init(path: String, completed: [Int: String] = [:]) throws {
+        (self.path, self.completed) = (path, completed)
         let text: String
         do {
             text = try String(contentsOfFile: path, encoding: .utf8)
@@ -37,7 +43,14 @@ struct Pipeline: Sendable {
             var catalog = Catalog()
             catalog.numbersIDs = true
             var statements: [(name: String, text: String)] = []
-            for parsed in try SQLCompiler.parse(text, own: SQLSession.ownStatements) {
+            for var parsed in try SQLCompiler.parse(text, own: SQLSession.ownStatements) {
+                if let whole: String = completed[parsed.position] {
+                    parsed = try parsed.rewritten(as: whole, own: SQLSession.ownStatements)
+                } else if let draft: TableSchema = try parsed.draft(catalog, ConnectorRegistry.shared.descriptions) {
+                    lacking = (parsed, draft)
+                    statements.append((draft.name, Self.normalized(parsed.text)))
+                    break
+                }
                 let bound: BoundStatement = try SQLCompiler.bind(
                     parsed, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
                 if case .change(_, tag: "COMMENT") = bound {
@@ -51,11 +64,19 @@ struct Pipeline: Sendable {
                     schemas.append("CREATE SCHEMA IF NOT EXISTS \(SQLText.identifier(new.name))\(owner)")
                     continue
                 }
+                if case .change(let operations, tag: "CREATE CONNECTION") = bound,
+                    case .connection(_, let new?) = operations[0]
+                {
+                    catalog.apply(operations[0])
+                    schemas.append(
+                        parsed.words(3).last == "if" ? Self.normalized(parsed.text) : new.statement(replacing: true))
+                    continue
+                }
                 guard case .create(let deployment, _) = bound else {
                     throw SQLError(
                         code: .featureNotSupported,
                         message:
-                            "a pipeline file may hold only CREATE statements of tables, views, sinks and schemas, and comments",
+                            "a pipeline file may hold only CREATE statements of tables, views, sinks, schemas and connections, and comments",
                         position: parsed.position,
                         hint: "Run other statements with: dataprism sql")
                 }
@@ -67,6 +88,24 @@ struct Pipeline: Sendable {
             throw CommandFailure(Self.describe(error, path, text))
         }
         guard !statements.isEmpty else { throw CommandFailure("\(path): the file has no statements") }
+    }
+
+    /// The pipeline with the columns of all its sources. One that is deployed keeps those that it has.
+    func withColumns(_ deployed: [DeployedRelation], _ connectors: ConnectorRegistry) async throws -> Pipeline {
+        guard let (statement, draft) = lacking else { return self }
+        var text: String? = deployed.first { $0.name == draft.name && statement.isCompleted(as: $0.statement) }?
+            .statement
+        do throws(ConnectorError) {
+            if text == nil {
+                let found: FoundColumns = try await connectors.columns(for: draft)
+                text = statement.completed(with: found.columns, key: found.key)
+            }
+        } catch {
+            throw CommandFailure("\(path): the columns of \"\(draft.name)\" cannot be found: \(error.message)")
+        }
+        var known: [Int: String] = completed
+        known[statement.position] = text
+        return try await Pipeline(path: path, completed: known).withColumns(deployed, connectors)
     }
 
     /// Two statements are the same if they differ only in blanks at their ends.
@@ -155,9 +194,9 @@ struct Pipeline: Sendable {
     /// Deploys the file on the node of this process.
     func deploy(to node: NodeAssembly, replacing: Bool, force: Bool = false) async throws {
         let (catalog, version) = await node.coordinator.catalog()
-        let change = try change(
-            of: DeployedRelation.all(of: catalog, node.coordinator.lastPolicy?.access), replacing: replacing,
-            force: force)
+        let deployed: [DeployedRelation] = DeployedRelation.all(of: catalog, node.coordinator.lastPolicy?.access)
+        let change = try await withColumns(deployed, node.coordinator.connectors)
+            .change(of: deployed, replacing: replacing, force: force)
         if !change.drops.isEmpty {
             do throws(CoordinationError) {
                 try await node.coordinator.change(
@@ -174,7 +213,8 @@ struct Pipeline: Sendable {
         let deployed = try await node.request("GET", "/admin/v1/pipeline")
         guard deployed.status == 200 else { throw CommandFailure(answer: deployed.body) }
         let relations = try JSONDecoder().decode([String: [DeployedRelation]].self, from: Data(deployed.body.utf8))
-        let change = try change(of: relations["relations"] ?? [], replacing: replacing, force: force)
+        let change = try await withColumns(relations["relations"] ?? [], .shared).change(
+            of: relations["relations"] ?? [], replacing: replacing, force: force)
         for text in change.drops.map(\.dropText) + [change.text] where !text.isEmpty {
             let answer = try await node.request("POST", "/sql", body: text)
             guard answer.status == 200 else { throw CommandFailure(answer: answer.body, about: text) }

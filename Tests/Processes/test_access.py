@@ -117,6 +117,13 @@ STATEMENTS = {
     "VACUUM ": EVERYBODY, "ANALYZE ": EVERYBODY, "ANALYSE ": EVERYBODY, "CHECKPOINT": EVERYBODY,
     "REFRESH MATERIALIZED VIEW teams": "reader", "BEGIN; LOCK staff; COMMIT": "writer", "LOCK staff IN ACCESS SHARE MODE": "reader",
     "SET CONSTRAINTS ALL DEFERRED": EVERYBODY, "TABLE dataprism.views": EVERYBODY, "TABLE dataprism.nodes": "operator",
+    "CREATE CONNECTION {n} WITH (connector = 'kafka', brokers = '127.0.0.1:1')": "", "SHOW CONNECTIONS": EVERYBODY,
+    "CREATE OR REPLACE CONNECTION bus WITH (connector = 'kafka', brokers = '127.0.0.1:1', client_id = '{n}')": "",
+    "ALTER CONNECTION bus SET (client_id = '{n}')": "", "GRANT USAGE ON CONNECTION bus TO bob": "",
+    "CREATE SINK {n} FROM teams WITH (connection = 'bus', topic = 't')": "", "DROP CONNECTION IF EXISTS nothing": EVERYBODY,
+    "CHECK CONNECTOR out": "operator", "CHECK CONNECTOR WITH (connector = 'file', path = '/nowhere')": "",
+    "CREATE SOURCE {n} WITH (connector = 'file', path = '/nowhere')": "",
+    "ALTER SOURCE clicks PAUSE": "operator", "ALTER SOURCE clicks RESET": "",
     "ALTER SINK out PAUSE": "operator", "ALTER SINK out RESUME": "operator", "ALTER SINK out SKIP": "operator",
     "ALTER SINK out SET FROM teams": "", "ALTER SINK out RESYNC": "", "ALTER SINK out RENAME TO gone": "", "DROP SINK gone": "",
     "DROP VIEW sales": "", "DROP SOURCE clicks CASCADE": "", "BEGIN; DROP TABLE staff CASCADE; ROLLBACK": "",
@@ -131,6 +138,7 @@ STATEMENTS = {
 
 def test_every_statement_has_a_rule(admin, users, folder):
     admin.sql(f"CREATE SINK out FROM teams WITH (connector = 'file', path = '{folder}')")
+    admin.sql("CREATE CONNECTION bus WITH (connector = 'kafka', brokers = '127.0.0.1:1')")
     # Whoever adds a statement must add it above.
     sources = "".join(path.read_text() for path in Path(ROOT, "Sources").glob("S*/**/*.swift"))
     forms = re.findall(r'static let form(?:: String)? =\s+"([A-Z]+ ?[A-Z]*)', sources)

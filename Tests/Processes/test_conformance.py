@@ -165,3 +165,17 @@ def test_connections_and_columns_from_the_source(bare, broker):
     assert [(row["name"], row["used_by"]) for row in bare.sql("SHOW CONNECTIONS")] == [("other", "events")]
     bare.sql("DROP CONNECTION other CASCADE")
     assert bare.sql("SHOW SOURCES") == bare.sql("SELECT name FROM dataprism.connections") == []
+
+
+def test_a_pipeline_file_keeps_the_columns_that_were_found(node, folder):
+    (folder / "1.csv").write_text("id,note\n1,a\n")
+    pipeline = f"""
+        CREATE CONNECTION unused WITH (connector = 'kafka', brokers = '127.0.0.1:1');
+        CREATE SOURCE events WITH (connector = 'file', path = '{folder}/*.csv');
+        CREATE MATERIALIZED VIEW total AS SELECT sum(id) AS n FROM events;"""
+    for _ in range(2):
+        node.deploy(pipeline)
+        until("the row", lambda: node.sql("TABLE total") == [{"n": 1}])
+        assert node.sql("TABLE events") == [{"id": 1, "note": "a"}] and len(node.sql("SHOW CONNECTIONS")) == 1
+        assert node.stop() == 0
+        (folder / "0.csv").write_text("other\nx\n")

@@ -166,6 +166,9 @@ extension StatementBinder {
                 "\"\(catalog.name(of: table.id))\" reads a virtual topic with connection \"\(connection.name)\", so that cannot change",
                 at: location, hint: "Create another connection, and the table anew with it.")
         }
+        guard connection != catalog.connections[connection.name] else {
+            return .nothing(notice: "connection \"\(connection.name)\" is so already, skipping")
+        }
         return .change([.connection(connection.name, connection)], tag: tag)
     }
 }
