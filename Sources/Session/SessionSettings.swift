@@ -30,6 +30,8 @@ package struct SessionSettings: Sendable {
     package var searchPath: [String] = ["$user", "public"]
     /// Whether a table that is dropped and created again leaves out its old records.
     package var emptiesNewTables: Bool = false
+    /// Whether an amendment may build views again that lose what came of deleted records.
+    var acceptsLoss: Bool = false
     /// The modes with which transactions begin.
     var transactionModes: TransactionModes = TransactionModes()
     /// Those of the running transaction. Only ``SQLSession/shownSettings`` has them.

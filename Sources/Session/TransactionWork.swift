@@ -22,6 +22,7 @@ struct TransactionWork {
     private(set) var version: Int64 = 0
     private(set) var created: [RelationID: Deployment] = [:]
     var topics: [String: Rows] = [:]
+    var amendments: [PendingAmendment] = []
     /// For tables that it has created or restarted, the next numbers of those columns that have given some.
     var numbers: [RelationID: [String: Int64]] = [:]
     /// Whether COMMIT waits until all sessions see the changes.
@@ -29,7 +30,7 @@ struct TransactionWork {
     /// COMMIT waits for these views, even if they were created for the background.
     var refreshed: Set<RelationID> = []
 
-    var isEmpty: Bool { operations.isEmpty && topics.isEmpty }
+    var isEmpty: Bool { operations.isEmpty && topics.isEmpty && amendments.isEmpty }
 
     mutating func add(
         _ added: [CatalogOperation], of statement: ParsedStatement, _ settings: SessionSettings, _ before: Catalog,

@@ -41,7 +41,13 @@ extension EpochDriver {
     }
 
     mutating func takeDismissed() -> [RelationID: OffsetSet]? {
-        deadLetters.dismissed.isEmpty ? nil : exchange(&deadLetters.dismissed, with: [:])
+        guard !deadLetters.dismissed.isEmpty else { return nil }
+        deadLetters.dismissedAt = clock.epoch
+        return exchange(&deadLetters.dismissed, with: [:])
+    }
+
+    func hasDismissals(_ fold: ControlState) -> Bool {
+        deadLetters.version != fold.catalogVersion || !deadLetters.dismissed.isEmpty || deadLetters.dismissedAt > committed.epoch
     }
 
     struct DeadLetters: Sendable {
@@ -53,5 +59,7 @@ extension EpochDriver {
         /// By table, those that go with the next step, and the number of the last amendment that dismissed some.
         var dismissed: [RelationID: OffsetSet] = [:]
         var lastDismissals: [RelationID: Int] = [:]
+        /// The last epoch with which some have gone.
+        var dismissedAt: Epoch = .min
     }
 }

@@ -118,7 +118,9 @@ internal import Log
             defer { generation.bell.ring() }
             return try await control.decide(.change(change))
         }
-        return try await append(.change(change))
+        let version: Int64 = try await append(.change(change))
+        if case .dismiss? = change.operations.first { await awaitNextEpoch() }
+        return version
     }
 
     /// Checks that a change drops no table from which a sink has still to compute what it has written.
@@ -129,6 +131,12 @@ internal import Log
             makesSnapshots ? newest?.has(sink) == true : active[sink.id] != nil
         }
         if let reason { throw CoordinationError(.refused, reason) }
+    }
+
+    /// Dismissed dead letters go with the next epoch that begins.
+    private func awaitNextEpoch() async {
+        let end: ContinuousClock.Instant = .now + .seconds(30)
+        while generation.runsEpochs, generation.hasDismissals, .now < end, (try? await Task.sleep(for: .milliseconds(2))) != nil {}
     }
 
     /// How long another node waits for the driver's partial replay.

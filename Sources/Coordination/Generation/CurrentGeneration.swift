@@ -67,6 +67,9 @@ internal import Synchronization
         driver.slices.last?.version == version ? driver.slices.last?.report : nil
     }
 
+    /// Whether dead letters were dismissed that queries may still see.
+    var hasDismissals: Bool { driver.hasDismissals(control.state) }
+
     /// The topic is read no further.
     func stop(topic: String, _ source: StoppedSource) { tell(.stopped(topic: topic, source)) }
 

@@ -14,6 +14,11 @@ extension Coordinator {
     /// How far the partial replay of a view is. nil if there is none.
     package func replayProgress(of view: RelationID) -> Progress? { served.buildProgress(EpochDriver.replay(of: view)) }
 
+    /// Closes dead letters. Returns once they are no longer listed.
+    package func dismiss(_ amendment: Amendment, of table: RelationID, after version: Int64) async throws(CoordinationError) {
+        try await change([.dismiss(table, amendment)], after: version)
+    }
+
     /// Whether snapshots are kept.
     package var keepsSnapshots: Bool { !control.state.snapshots.isEmpty }
 

@@ -25,7 +25,7 @@ package final class SliceSieve {
     /// The rows in the slice, or those outside of it. What truncates a table belongs to every slice.
     package func rows(of delta: Delta, inside: Bool = true) -> Delta {
         if takesAll, inside { return delta }
-        if delta.count == 1, delta.weight(at: 0) == UpsertWeight.truncation { return delta }
+        if delta.count == 1, UpsertWeight.swept(by: delta.weight(at: 0)) != nil { return delta }
         let passes: [Bool] = passes(delta.columns, count: delta.count)
         return delta.kept { passes[$0] == inside }
     }

@@ -50,6 +50,15 @@ extension Setting {
             return settings.replacesRows || text.lowercased() == "error"
         },
         Setting(
+            name: "accept_loss", summary: "Whether an amendment may cost views what came of deleted records.", kind: .enum,
+            choices: ["off", "on"]
+        ) {
+            $0.acceptsLoss ? "on" : "off"
+        } change: { settings, text in
+            settings.acceptsLoss = ["on", "true"].contains(text.lowercased())
+            return settings.acceptsLoss || ["off", "false"].contains(text.lowercased())
+        },
+        Setting(
             name: "recreated_tables", summary: "What a table has that is dropped and created again.", kind: .enum,
             choices: ["restored", "empty"]
         ) {

@@ -4,6 +4,7 @@ extension SQLSession {
     /// The statements that Dataprism has besides PostgreSQL's.
     package static let ownStatements: [any OwnStatement.Type] =
         SQLCompiler.definitions + [
+            Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,
             ResumeView.self, Rename.self, SetDeadLetters.self, OrderSink.self, Subscribe.self,
             Vacuum.self, Analyze.self, Analyse.self, Checkpoint.self, RefreshView.self, LockTables.self,
             CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self, GrantStatement.self,

@@ -21,7 +21,7 @@ extension SQLSession {
             throw Self.concurrent("\"\(id.label)\" was dropped")
         }
         let work: TransactionWork = try await changeCatalog(ended.work)
-        var notices: [String?] = []
+        var notices: [String?] = try await commitAmendments(of: ended)
         if !work.topics.isEmpty {
             let (frontier, late): (Frontier, Verdict.Lateness)
             do throws(SessionError) {

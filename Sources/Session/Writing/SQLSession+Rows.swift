@@ -60,7 +60,7 @@ extension SQLSession {
             write)
     }
 
-    private static func places(_ count: Int, _ write: RunningWrite) -> Column {
+    static func places(_ count: Int, _ write: RunningWrite) -> Column {
         defer { write.seenCount += count }
         return Column.bigints(Array(Int64(write.seenCount)..<Int64(write.seenCount + count)))
     }
@@ -188,7 +188,7 @@ extension SQLSession {
         }
     }
 
-    private func rows(from source: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) -> Delta
+    func rows(from source: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) -> Delta
     {
         var rows: Delta = try rules.rows(from: source)
         for index in rules.rewrite.numbered {

@@ -11,6 +11,7 @@ extension SQLSession {
         OwnRows]
     {
         guard let open: Transaction = transaction else { return [:] }
+        try refuseIfAmended(relations, in: open)
         if open.isolation == .serializable { open.read.formUnion(relations) }
         guard plan.locks != nil || !open.work.isEmpty else { return [:] }
         let catalog: Catalog = await catalogForRows()

@@ -27,7 +27,9 @@ extension SQLSession {
             return try await end(write)
         }
         let source: Rows = try await rows(of: query)
-        if given.verb == .update || given.verb == .delete {
+        if given.verb == .update || given.verb == .delete, write.table.primaryKey.isEmpty {
+            try await amend(source, rules, write)
+        } else if given.verb == .update || given.verb == .delete {
             try await change(source, rules, write)
         } else {
             while let batch: Delta = try await source.pull() { try await insert(batch, rules, write) }
@@ -119,7 +121,9 @@ extension SQLSession {
         }
         for target in plan.targets {
             let write: RunningWrite = try await begin(plan, target, in: open)
-            if target.tables.allSatisfy({ $0.rules >= ReadingRules.origins }) {
+            if target.schema.primaryKey.isEmpty {
+                try await amend(truncating: write)
+            } else if target.tables.allSatisfy({ $0.rules >= ReadingRules.origins }) {
                 var records: RecordSet = RecordSet()
                 records.append(key: RecordMark.key([.truncate]), value: nil)
                 try write.take(RunningWrite.Encoded(records: records))

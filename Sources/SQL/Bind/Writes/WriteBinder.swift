@@ -78,7 +78,9 @@ struct WriteBinder {
         guard var schema: TableSchema = relation.schema else { preconditionFailure("\(relation.name) is no table") }
         (schema.name, schema.id) = (relation.name, relation.id)
         let pushed: [String] = statement.connectors.filter { $0.source?.isPushed == true }.map(\.name)
-        guard pushed.contains(schema.connector) else {
+        // An amendment mends any history, wherever it came from.
+        let amends: Bool = schema.primaryKey.isEmpty && ["update", "delete from"].contains(action)
+        guard pushed.contains(schema.connector) || amends else {
             let verb: String = action.prefix { $0 != " " }.uppercased()
             throw .unsupported(
                 "\(verb)\(action.dropFirst(verb.count)) table \"\(relation.name)\", whose rows come from connector \"\(schema.connector)\",",
@@ -104,11 +106,7 @@ struct WriteBinder {
     func checkChangeable(_ target: WriteTarget, by verb: WritePlan.Verb, at location: Int) throws(Failure) {
         func key(_ table: TableSchema) -> [String] { table.primaryKey.map { table.columns[$0].name } }
         let (schema, word): (TableSchema, String) = (target.schema, verb == .truncate ? "TRUNCATE" : verb.rawValue)
-        guard !schema.primaryKey.isEmpty else {
-            throw .unsupported(
-                "\(word) of table \"\(schema.name)\", which has no primary key,", at: location,
-                hint: "Such a table only grows. Give it a PRIMARY KEY, or leave rows out with a view's WHERE.")
-        }
+        guard !schema.primaryKey.isEmpty else { return }
         let names: Set<String> = Set(schema.columns.map(\.name))
         for other in target.tables.dropFirst()
         where key(other) != key(schema) || verb == .update && !other.columns.allSatisfy({ names.contains($0.name) }) {
@@ -134,9 +132,14 @@ struct WriteBinder {
         try checkChangeable(target, by: verb, at: syntax.name.location)
         let carries: Bool = !syntax.clauses.items.isEmpty && !syntax.clauses.from.isEmpty
         let all: ExpressionSyntax = ExpressionSyntax(.star(qualifier: carries ? nil : syntax.tableName))
-        let (rewrite, scope): (WritePlan.Rewrite, Scope) = try rewrite(
-            target, assignments, beside: [all], QueryBinder(catalog: catalog, mode: .adHoc)
+        // An amendment names records. Their places come behind what is carried.
+        let place: [ExpressionSyntax] = (target.schema.primaryKey.isEmpty ? ["_partition", "_offset"] : []).map {
+            ExpressionSyntax(.column(qualifier: syntax.tableName, name: $0))
+        }
+        var (rewrite, scope): (WritePlan.Rewrite, Scope) = try rewrite(
+            target, assignments, beside: [all] + place, QueryBinder(catalog: catalog, mode: .adHoc)
         ) { items throws(Failure) in try found(by: syntax, items: items) }
+        rewrite.carried = rewrite.carried.dropLast(place.count)
         let carried: [Scope.Column] =
             carries ? try scope.star(nil, at: -1)[rewrite.carried].map { scope.columns[$0] } : []
         return WritePlan(
@@ -216,13 +219,10 @@ struct WriteBinder {
                     && (other.dependencies.contains(id) || other.schema?.topic == target.schema.topic
                         || other.constraints?.contains { $0.target == id } == true)
             }
+            // Then it is an amendment.
             guard user == nil, catalog.numbersIDs else {
-                throw .unsupported(
-                    "TRUNCATE of table \"\(target.schema.name)\", which has no primary key,", at: name.location,
-                    hint: user.map {
-                        "It is possible while nothing else uses its rows, but \"\(catalog.name(of: $0.id))\" does."
-                    }
-                        ?? "Upgrade all nodes first.")
+                plan.targets.append(target)
+                continue
             }
             guard let empty: Deployment = after[id]?.emptied(in: after) else { continue }
             for operation in [CatalogOperation.drop([id]), .create(empty)] {

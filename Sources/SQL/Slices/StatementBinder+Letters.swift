@@ -1,0 +1,18 @@
+package import Dataflow
+
+extension StatementBinder {
+    /// The partition, the offset, the reason and the `record` of a table's open dead letters.
+    package func deadLetters(of table: Relation, where condition: ExpressionSyntax?, record: ExpressionSyntax?)
+        throws(Failure) -> WritePlan.Query
+    {
+        func column(_ name: String) -> ExpressionSyntax { ExpressionSyntax(.column(qualifier: nil, name: name)) }
+        // Other tables of the topic have letters of their own.
+        let own: ExpressionSyntax = ExpressionSyntax(.binary("=", column("source"), ExpressionSyntax(.string(table.schema?.name ?? ""))))
+        let text: [ExpressionSyntax] = record.map { [ExpressionSyntax(.assigned($0, ColumnSchema(name: "record", type: .text)))] } ?? []
+        let query: QuerySyntax = QuerySyntax(
+            items: (["_partition", "_offset", "reason"].map(column) + text).map { ($0, nil) },
+            from: [.relation(NameSyntax(name: table.name + RelationID.deadSuffix, location: -1), nil)],
+            where: condition.map { ExpressionSyntax(.and([own, $0])) } ?? own)
+        return try QueryBinder(catalog: catalog, mode: .adHoc).query(query).query
+    }
+}

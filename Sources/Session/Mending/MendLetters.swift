@@ -1,0 +1,224 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import Reading
+internal import SQL
+internal import Synchronization
+
+/// What the statements about a table's dead letters have in common. Each closes the letters that it names.
+struct LetterOrder: Sendable {
+    let kind: Amendment.Kind
+    var table: NameSyntax
+    var condition: ExpressionSyntax?
+    /// The corrected record.
+    var record: ExpressionSyntax?
+    /// Of a backfill.
+    var times: (from: ExpressionSyntax?, to: ExpressionSyntax?)
+
+    init(_ kind: Amendment.Kind, _ parser: inout StatementParser) throws(Failure) {
+        (self.kind, table) = (kind, try parser.name())
+        if kind == .correct {
+            try parser.expect("SET record =")
+            record = try parser.expression(before: "WHERE")
+        }
+        if kind == .backfill, parser.take("FROM") { times.from = try parser.expression(before: "TO", "WHERE") }
+        if kind == .backfill, parser.take("TO") { times.to = try parser.expression(before: "WHERE") }
+        if parser.take("WHERE") { condition = try parser.expression() }
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let table: Relation = try binder.relation(table, "table") { $0.schema != nil && $0.standby == nil }
+        guard let schema: TableSchema = table.schema, kind == .dismiss || schema.primaryKey.isEmpty else {
+            throw .unsupported(
+                "\(kind.rawValue.uppercased()) for a table with a primary key", at: self.table.location,
+                hint: "Send the row again, and then DISMISS its dead letter.")
+        }
+        let type: DataType = schema.eventTime.map { schema.columns[$0.column].type } ?? .timestamp
+        let range: (Int64, Int64) = try binder.times(from: times.from, to: times.to, as: type)
+        let query: WritePlan.Query = try binder.deadLetters(of: table, where: condition, record: record)
+        let tag: String = kind.rawValue.uppercased()
+        let found: Found = Found()
+        var action: Action = Action(name: tag, needs: [.own(table.id)], isReadOnly: false) { [kind] context in
+            let (rows, acceptsLoss): ([Delta], Bool) = found.value.withLock { $0 }
+            let letters: Letters = Letters(table: table, schema: schema, rows: rows, context: context, acceptsLoss: acceptsLoss)
+            let (count, notice): (Int64, String?) =
+                switch kind {
+                case .dismiss: try await letters.dismiss()
+                case .correct: try await letters.correct()
+                default: try await letters.admit(kind, from: range.0, to: range.1)
+                }
+            return StatementResult(.wrote(tag, Int(count)), notice: notice)
+        }
+        action.onSession = { session throws(SessionError) in
+            let rows: [Delta] = try await session.rows(of: query).all().filter { $0.count > 0 }
+            let acceptsLoss: Bool = session.settings.acceptsLoss
+            found.value.withLock { $0 = (rows, acceptsLoss) }
+        }
+        return .action(action)
+    }
+
+    /// What the session hands to the action.
+    private final class Found: Sendable {
+        let value: Mutex<([Delta], Bool)> = Mutex(([], false))
+    }
+}
+
+/// Open dead letters: see ``StatementBinder/deadLetters(of:where:record:)``. Each order returns how many it has closed.
+private struct Letters {
+    let table: Relation
+    let schema: TableSchema
+    let rows: [Delta]
+    let context: Action.Context
+    let acceptsLoss: Bool
+
+    /// A letter that was closed a moment ago may still be listed.
+    private func offsets(_ batches: [Delta], at column: Int = 0) -> OffsetSet {
+        let closed: OffsetSet = OffsetSet(joining: (schema.amendments ?? []).flatMap { [$0.void, $0.admitted] })
+        var found: [Int: [Int64]] = [:]
+        for (partition, offset) in batches.flatMap({ $0.places(at: column) }) where !closed.contains(offset, in: partition) {
+            found[partition, default: []].append(offset)
+        }
+        return OffsetSet(offsets: found)
+    }
+
+    func dismiss() async throws -> (Int64, String?) {
+        let void: OffsetSet = offsets(rows)
+        guard !void.isEmpty else { return (0, nil) }
+        // The other version may have accepted these records.
+        if await context.coordinator.catalog().0.ordered.contains(where: { $0.standby?.serving == table.id }) {
+            throw SessionError(
+                .statement, .objectNotInPrerequisiteState, "a release keeps another version of \"\(table.name)\"",
+                hint: "Wait until that release is over, or discard it.")
+        }
+        let amendment: Amendment = try context.numbered(Amendment(.dismiss, void: void), of: table).0
+        try await context.coordinator.dismiss(amendment, of: table.id, after: context.version)
+        return (void.count, nil)
+    }
+
+    /// Lets those count that were refused for their time.
+    func admit(_ kind: Amendment.Kind, from: Int64, to: Int64) async throws -> (Int64, String?) {
+        let open: OffsetSet = offsets(rows.map { batch in batch.kept { kind == .retry || batch.columns[2].datum(at: $0) == .text("late") } })
+        var (places, earliest): ([Delta], Int64?) = ([], nil)
+        try await context.coordinator.forEachRow(of: table.id, at: open) { all in
+            guard let time: Int = schema.eventTime?.column else { return }
+            all.columns[time].withValues(as: Int64.self) { times in
+                for row in 0..<all.count where times[row] >= from && times[row] < to { earliest = min(earliest ?? .max, times[row]) }
+                let own: Delta = Delta(columns: Array(all.columns[schema.columns.count...].prefix(2)), count: all.count)
+                places.append(own.kept { times[$0] >= from && times[$0] < to })
+            }
+        }
+        let admitted: OffsetSet = offsets(places.filter { $0.count > 0 })
+        var notices: [String] = []
+        if !admitted.isEmpty {
+            let amendment: Amendment = Amendment(kind, admitted: admitted, earliest: earliest)
+            notices.append(try await context.amend(table, by: amendment, acceptsLoss: acceptsLoss))
+        }
+        if kind == .retry, admitted.count < open.count {
+            notices.append("\(open.count - admitted.count) stay open, because the table cannot read them. CORRECT or DISMISS these.")
+        }
+        return (admitted.count, notices.isEmpty ? nil : notices.joined(separator: " "))
+    }
+
+    func correct() async throws -> (Int64, String?) {
+        var pending: PendingAmendment = PendingAmendment(table: table, kind: .correct, void: offsets(rows))
+        var lenient: TableSchema = schema
+        lenient.eventTime?.lateness = .max
+        for batch in rows {
+            for (row, place) in batch.places(at: 0).enumerated() where pending.void.contains(place.offset, in: place.partition) {
+                var records: RecordSet = RecordSet()
+                records.append(value: batch.columns[3].isNull(row) ? [] : batch.columns[3].withRaw(row) { Array($0) })
+                var made: SourceBatch?
+                records.forEachBatch(from: 0, appendTime: WallClock.microseconds) {
+                    made = SourceDecoder(schema: lenient, partition: 0).decode($0)
+                }
+                guard let made, made.rows.count == 1 else {
+                    let reason: String = made.flatMap { $0.dead.count > 0 ? TextFormat.string($0.dead.columns[5].datum(at: 0)) : nil } ?? "it is empty"
+                    throw SessionError(
+                        .statement, .dataException,
+                        "the correction of offset \(place.offset) in partition \(place.partition) is refused too: \(reason)",
+                        hint: "Nothing has changed. Write the record as \(schema.format.rawValue.uppercased()).")
+                }
+                try pending.add(made.rows, in: [place.partition])
+            }
+        }
+        return (pending.void.count, try await pending.make(context, acceptsLoss: acceptsLoss))
+    }
+}
+
+struct RetryLetters: OwnStatement {
+    static let form: String = "RETRY DEAD LETTERS OF table [WHERE condition]"
+    private let order: LetterOrder
+
+    init(_ parser: inout StatementParser) throws(Failure) { order = try LetterOrder(.retry, &parser) }
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try order.bind(binder) }
+}
+
+struct CorrectLetters: OwnStatement {
+    static let form: String = "CORRECT DEAD LETTERS OF table SET record = text [WHERE condition]"
+    private let order: LetterOrder
+
+    init(_ parser: inout StatementParser) throws(Failure) { order = try LetterOrder(.correct, &parser) }
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try order.bind(binder) }
+}
+
+struct DismissLetters: OwnStatement {
+    static let form: String = "DISMISS DEAD LETTERS OF table [WHERE condition]"
+    private let order: LetterOrder
+
+    init(_ parser: inout StatementParser) throws(Failure) { order = try LetterOrder(.dismiss, &parser) }
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try order.bind(binder) }
+}
+
+struct Backfill: OwnStatement {
+    static let form: String = "BACKFILL table [FROM time] [TO time]"
+    private let order: LetterOrder
+
+    init(_ parser: inout StatementParser) throws(Failure) { order = try LetterOrder(.backfill, &parser) }
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try order.bind(binder) }
+}
+
+/// Takes an amendment back.
+struct UndoAmendment: OwnStatement {
+    static let form: String = "UNDO AMENDMENT number OF table"
+    private let number: Int
+    private let name: NameSyntax
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        number = Int(try parser.integer(in: 1...Int64(Int32.max)))
+        try parser.expect("OF")
+        name = try parser.name()
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let table: Relation = try binder.relation(name, "table") { $0.schema != nil && $0.standby == nil }
+        let all: [Amendment] = table.schema?.amendments ?? []
+        guard let undone: Amendment = all.first(where: { $0.number == number }), undone.kind != .erase else {
+            throw Failure(
+                .undefinedObject, "\"\(table.name)\" has no amendment \(number) that can be undone",
+                hint: "SELECT * FROM dataprism.amendments lists them.")
+        }
+        if let later: Amendment = all.last(where: { $0.number > number && $0.void.overlaps(undone.admitted) }) {
+            throw Failure(
+                .dependentObjectsStillExist, "amendment \(later.number) has changed rows of amendment \(number)", hint: "Undo that one first.")
+        }
+        return .action("UNDO AMENDMENT", needs: [.own(table.id)]) { [number] context in
+            var changed: Amendment = undone
+            if changed.kind == .truncate, table.cut != nil { changed.kind = .delete }
+            let built: String = try await context.replace(
+                table, with: all.filter { $0.number != number }, changing: changed,
+                source: "UNDO AMENDMENT \(number) OF \(table.name)", acceptsLoss: false)
+            return StatementResult(.session("UNDO AMENDMENT"), notice: built.isEmpty ? nil : String(built.dropFirst()))
+        }
+    }
+}
+
+extension OwnState {
+    static let amendments: SystemTable = table(
+        "amendments", of: Of<Amendment>.self,
+        Of.names + [
+            .count("number") { $0.part.number }, .text("kind") { $0.part.kind.rawValue }, .time("time") { $0.part.time },
+            .text("user_name") { $0.part.user }, .number("voided") { $0.part.void.count },
+            .number("admitted") { $0.part.admitted.count },
+        ]
+    ) { each($0) { $0.standby == nil ? $0.schema?.amendments ?? [] : [] } }
+}

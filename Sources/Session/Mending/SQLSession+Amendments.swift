@@ -1,0 +1,130 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// What a transaction does to the records of a table without a key. COMMIT makes an amendment of it.
+struct PendingAmendment {
+    let table: Relation
+    var kind: Amendment.Kind
+    var void: OffsetSet = OffsetSet()
+    /// By partition, the new rows as the log holds them.
+    var replacements: [Int: [[UInt8]]] = [:]
+    var earliest: Int64?
+    var byteCount: Int = 0
+
+    /// Adds rows that have the table's columns first.
+    mutating func add(_ rows: Delta, in partitions: [Int]) throws(SessionError) {
+        guard let schema: TableSchema = table.schema, rows.count > 0 else { return }
+        let records: RecordSet = RecordEncoder.records(rows, of: schema, written: Array(schema.columns.indices), deletes: false)
+        if let problem: Verdict.Problem = Verdict(records, tables: [schema], appendTime: WallClock.microseconds).firsts.first {
+            throw SessionError(
+                .statement, .dataException, "table \"\(table.name)\" refuses a row: \(problem.message)", hint: Remedy.text(problem.code))
+        }
+        for (record, partition) in zip(records.records, partitions) { replacements[partition, default: []].append(record.value ?? []) }
+        byteCount += records.bytes.count + 48 * records.count
+        guard let time: Int = schema.eventTime?.column else { return }
+        earliest = rows.columns[time].withValues(as: Int64.self) { $0.prefix(rows.count).reduce(earliest ?? .max, min) }
+    }
+
+    func make(_ context: Action.Context, acceptsLoss: Bool) async throws(SessionError) -> String? {
+        guard let schema: TableSchema = table.schema, !void.isEmpty else { return nil }
+        _ = try context.numbered(Amendment(kind, void: void), of: table)
+        let admitted: OffsetSet
+        do throws(CoordinationError) {
+            admitted = try await context.coordinator.append(replacements: replacements, to: schema)
+        } catch { throw SessionError(error) }
+        return try await context.amend(table, by: Amendment(kind, void: void, admitted: admitted, earliest: earliest), acceptsLoss: acceptsLoss)
+    }
+}
+
+extension Delta {
+    /// The records of rows whose partition is in this column, and whose offset is in the next one.
+    func places(at column: Int) -> [(partition: Int, offset: Int64)] {
+        columns[column].withValues(as: Int32.self) { partitions in
+            columns[column + 1].withValues(as: Int64.self) { offsets in (0..<count).map { (Int(partitions[$0]), offsets[$0]) } }
+        }
+    }
+}
+
+/// UPDATE, DELETE and TRUNCATE of tables without a key.
+extension SQLSession {
+    func amend(_ source: Rows, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
+        let (open, deletes): (Transaction, Bool) = (write.open, write.plan.verb == .delete)
+        var pending: PendingAmendment = try await pending(deletes ? .delete : .update, write)
+        var seen: [Int: Set<Int64>] = [:]
+        let place: Int = rules.rewrite.carried.upperBound
+        while let batch: Delta = try await source.pull() {
+            guard batch.count > 0 else { continue }
+            // A join may give a row several times. The first counts.
+            let isNew: [Bool] = batch.places(at: place).map { seen[$0.partition, default: []].insert($0.offset).inserted }
+            let old: Delta = batch.kept { isNew[$0] }
+            var rows: Delta =
+                deletes
+                ? Delta(columns: Array(old.columns[..<write.table.columns.count]), count: old.count)
+                : try await rows(from: old, rules, write)
+            if !deletes { try pending.add(rows, in: old.places(at: place).map(\.partition)) }
+            rows.columns += old.columns[rules.rewrite.carried] + [Self.places(rows.count, write)]
+            write.count += rows.count
+            if write.plan.returning != nil {
+                write.returned.append(rows)
+                write.returnedBytes += rows.byteCount
+            }
+            try holdMemory(of: open, besides: pending.byteCount + write.returnedBytes + 32 * write.count)
+        }
+        pending.void = OffsetSet(offsets: seen.mapValues(Array.init))
+        if !pending.void.isEmpty { open.work.amendments.append(pending) }
+    }
+
+    func amend(truncating write: RunningWrite) async throws(SessionError) {
+        var pending: PendingAmendment = try await pending(.truncate, write)
+        var query: RowQuery = RowQuery(relation: write.target.relation.name)
+        query.limit = 1
+        let reader: SQLSession = platform.sessions.open(settings.with(after: seen))
+        let frontier: Frontier = try await reader.execute(query).result.frontier ?? Frontier()
+        guard let topic: ControlState.Topic = await platform.coordinator.topic(of: write.table) else { return }
+        pending.void = OffsetSet(Dictionary(uniqueKeysWithValues: topic.partitions.map { ($0.partition, [0..<frontier[$0]]) }))
+        write.open.work.amendments.append(pending)
+    }
+
+    private func pending(_ kind: Amendment.Kind, _ write: RunningWrite) async throws(SessionError) -> PendingAmendment {
+        let (table, work): (Relation, TransactionWork) = (write.target.relation, write.open.work)
+        try refuseIfAmended([table.id], in: write.open)
+        var reason: String? = work.topics[write.table.topic] != nil || work.catalog != nil ? "after other changes of its transaction" : nil
+        if kind == .update, !write.uniques.isEmpty { reason = "in a column that is unique" }
+        let origin = await platform.coordinator.topic(of: write.table)?.plan.origin
+        if origin?.computed != nil || kind == .update && origin?.isStored == false { reason = "with a virtual topic" }
+        guard let reason else { return PendingAmendment(table: table, kind: kind) }
+        throw SessionError(
+            .statement, .featureNotSupported,
+            "\(kind.rawValue.uppercased()) of table \"\(table.name)\", which has no primary key, is not supported \(reason)")
+    }
+
+    /// A transaction cannot see its own amendments.
+    func refuseIfAmended(_ relations: [RelationID], in open: Transaction) throws(SessionError) {
+        guard let table: Relation = open.work.amendments.first(where: { relations.contains($0.table.id) })?.table else { return }
+        throw SessionError(
+            .statement, .featureNotSupported,
+            "this transaction has amended table \"\(table.name)\", and cannot read or change it again", hint: "COMMIT first.")
+    }
+
+    /// Returns what to tell the client.
+    func commitAmendments(of ended: Transaction) async throws(SessionError) -> [String?] {
+        var notices: [String?] = []
+        for pending in ended.work.amendments {
+            let context: Action.Context = Action.Context(
+                coordinator: platform.coordinator, sessions: platform.sessions, caller: platform.caller,
+                rights: try await platform.caller.rights(), version: await platform.catalog().version, connection: connection)
+            notices.append(try await pending.make(context, acceptsLoss: settings.acceptsLoss))
+        }
+        return notices
+    }
+}
+
+extension SessionSettings {
+    func with(after frontier: Frontier) -> SessionSettings {
+        var settings: SessionSettings = self
+        settings.after = after.merging(frontier)
+        return settings
+    }
+}
