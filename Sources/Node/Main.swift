@@ -21,7 +21,8 @@ struct Dataprism: AsyncParsableCommand {
             DevCommand.self, RunCommand.self, DescribeCommand.self, NodeCommand.self, SQLCommand.self,
             StatusCommand.self,
             ClusterCommand.self, InitCommand.self, LoginCommand.self, LogoutCommand.self, TokenCommand.self,
-            AdminCommand.self, ConnectorCommand.self, SinkCommand.self, ReplayCommand.self, BackfillCommand.self, LettersCommand.self, SnapshotCommand.self, BackupCommand.self,
+            AdminCommand.self, ConnectorCommand.self, SinkCommand.self, ReplayCommand.self, BackfillCommand.self,
+            LettersCommand.self, SnapshotCommand.self, BackupCommand.self,
             LogCommand.self,
         ])
 

@@ -47,7 +47,8 @@ extension EpochDriver {
     }
 
     func hasDismissals(_ fold: ControlState) -> Bool {
-        deadLetters.version != fold.catalogVersion || !deadLetters.dismissed.isEmpty || deadLetters.dismissedAt > committed.epoch
+        deadLetters.version != fold.catalogVersion || !deadLetters.dismissed.isEmpty
+            || deadLetters.dismissedAt > committed.epoch
     }
 
     struct DeadLetters: Sendable {

@@ -15,7 +15,9 @@ extension Coordinator {
     package func replayProgress(of view: RelationID) -> Progress? { served.buildProgress(EpochDriver.replay(of: view)) }
 
     /// Closes dead letters. Returns once they are no longer listed.
-    package func dismiss(_ amendment: Amendment, of table: RelationID, after version: Int64) async throws(CoordinationError) {
+    package func dismiss(_ amendment: Amendment, of table: RelationID, after version: Int64)
+        async throws(CoordinationError)
+    {
         try await change([.dismiss(table, amendment)], after: version)
     }
 

@@ -13,7 +13,9 @@ struct MendingTarget: ParsableArguments {
 
     func send(_ verb: String, _ middle: String = "") async throws {
         let client: SQLClient = SQLClient(try flags.client, json: flags.json, isInteractive: false)
-        guard try await client.executeAll("\(verb) \(name)\(middle)" + (condition.map { " WHERE \($0)" } ?? "")) else { throw ExitCode(1) }
+        guard try await client.executeAll("\(verb) \(name)\(middle)" + (condition.map { " WHERE \($0)" } ?? "")) else {
+            throw ExitCode(1)
+        }
     }
 }
 
@@ -82,11 +84,15 @@ struct LettersCommand: AsyncParsableCommand {
     var record: String?
 
     func validate() throws {
-        guard (order == .correct) == (record != nil) else { throw ValidationError("--record goes with correct, and only with that") }
+        guard (order == .correct) == (record != nil) else {
+            throw ValidationError("--record goes with correct, and only with that")
+        }
     }
 
     func run() async throws {
         guard order != .list else { return try await target.send("SELECT * FROM", ".dead") }
-        try await target.send("\(order.rawValue.uppercased()) DEAD LETTERS OF", record.map { " SET record = \(TimeFlags.quoted($0))" } ?? "")
+        try await target.send(
+            "\(order.rawValue.uppercased()) DEAD LETTERS OF",
+            record.map { " SET record = \(TimeFlags.quoted($0))" } ?? "")
     }
 }

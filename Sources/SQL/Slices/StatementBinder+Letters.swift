@@ -7,8 +7,10 @@ extension StatementBinder {
     {
         func column(_ name: String) -> ExpressionSyntax { ExpressionSyntax(.column(qualifier: nil, name: name)) }
         // Other tables of the topic have letters of their own.
-        let own: ExpressionSyntax = ExpressionSyntax(.binary("=", column("source"), ExpressionSyntax(.string(table.schema?.name ?? ""))))
-        let text: [ExpressionSyntax] = record.map { [ExpressionSyntax(.assigned($0, ColumnSchema(name: "record", type: .text)))] } ?? []
+        let own: ExpressionSyntax = ExpressionSyntax(
+            .binary("=", column("source"), ExpressionSyntax(.string(table.schema?.name ?? ""))))
+        let text: [ExpressionSyntax] =
+            record.map { [ExpressionSyntax(.assigned($0, ColumnSchema(name: "record", type: .text)))] } ?? []
         let query: QuerySyntax = QuerySyntax(
             items: (["_partition", "_offset", "reason"].map(column) + text).map { ($0, nil) },
             from: [.relation(NameSyntax(name: table.name + RelationID.deadSuffix, location: -1), nil)],

@@ -12,8 +12,11 @@ extension Action.Context {
     func amend(_ table: Relation, by given: Amendment, acceptsLoss: Bool) async throws(SessionError) -> String {
         let (amendment, all): (Amendment, [Amendment]) = try numbered(given, of: table)
         let source: String = "\(amendment.kind.rawValue.uppercased()) \(table.name), amendment \(amendment.number)"
-        let built: String = try await replace(table, with: all, changing: amendment, source: source, acceptsLoss: acceptsLoss)
-        let undo: String = amendment.kind == .erase ? "" : " UNDO AMENDMENT \(amendment.number) OF \(SQLText.typed(table)) takes it back."
+        let built: String = try await replace(
+            table, with: all, changing: amendment, source: source, acceptsLoss: acceptsLoss)
+        let undo: String =
+            amendment.kind == .erase
+            ? "" : " UNDO AMENDMENT \(amendment.number) OF \(SQLText.typed(table)) takes it back."
         return "This is amendment \(amendment.number) of \"\(table.name)\".\(built)\(undo)"
     }
 
@@ -39,7 +42,8 @@ extension Action.Context {
         let catalog: Catalog = await coordinator.catalog().0
         guard catalog[table.id]?.kind == table.kind, catalog[table.id]?.standby == nil else {
             throw SessionError(
-                .node(.conflict), .serializationFailure, "could not serialize access: \"\(table.name)\" was changed meanwhile",
+                .node(.conflict), .serializationFailure,
+                "could not serialize access: \"\(table.name)\" was changed meanwhile",
                 hint: "Run the statement again.")
         }
         let plan: SlicePlan = SlicePlan(amending: table, rows: try await rows(of: changed, table, catalog), catalog)
@@ -60,7 +64,9 @@ extension Action.Context {
     }
 
     /// The rows that come or go. nil if the views must be built whole.
-    private func rows(of changed: Amendment, _ table: Relation, _ catalog: Catalog) async throws(SessionError) -> [Delta]? {
+    private func rows(of changed: Amendment, _ table: Relation, _ catalog: Catalog) async throws(SessionError)
+        -> [Delta]?
+    {
         let offsets: OffsetSet = OffsetSet(joining: [changed.void, changed.admitted])
         let views: [Relation] = catalog.dependents(of: table.id).filter(\.isQueryable)
         guard changed.kind != .truncate, changed.kind != .erase, table.cut == nil, !views.isEmpty,
@@ -88,16 +94,21 @@ extension Action.Context {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState,
                 "\(catalog.limited(to: rights).names(of: losing).joined(separator: ", ")) would be built again, and lose what came of records that were deleted",
-                hint: "For an amendment, SET accept_loss = on allows that. A replay of a later range of time needs no such records.")
+                hint:
+                    "For an amendment, SET accept_loss = on allows that. A replay of a later range of time needs no such records."
+            )
         }
         try await Action.Context(
-            coordinator: coordinator, sessions: sessions, caller: caller, rights: rights, version: version, connection: connection
+            coordinator: coordinator, sessions: sessions, caller: caller, rights: rights, version: version,
+            connection: connection
         ).release(draft)
     }
 }
 
 extension Catalog {
     fileprivate func readsDeletedRecords(_ relation: Relation) -> Bool {
-        relation.dependencies.compactMap { self[$0] }.contains { $0.kind == .view ? readsDeletedRecords($0) : $0.lostRows != nil }
+        relation.dependencies.compactMap { self[$0] }.contains {
+            $0.kind == .view ? readsDeletedRecords($0) : $0.lostRows != nil
+        }
     }
 }

@@ -40,7 +40,8 @@ struct LetterOrder: Sendable {
         let found: Found = Found()
         var action: Action = Action(name: tag, needs: [.own(table.id)], isReadOnly: false) { [kind] context in
             let (rows, acceptsLoss): ([Delta], Bool) = found.value.withLock { $0 }
-            let letters: Letters = Letters(table: table, schema: schema, rows: rows, context: context, acceptsLoss: acceptsLoss)
+            let letters: Letters = Letters(
+                table: table, schema: schema, rows: rows, context: context, acceptsLoss: acceptsLoss)
             let (count, notice): (Int64, String?) =
                 switch kind {
                 case .dismiss: try await letters.dismiss()
@@ -75,7 +76,8 @@ private struct Letters {
     private func offsets(_ batches: [Delta], at column: Int = 0) -> OffsetSet {
         let closed: OffsetSet = OffsetSet(joining: (schema.amendments ?? []).flatMap { [$0.void, $0.admitted] })
         var found: [Int: [Int64]] = [:]
-        for (partition, offset) in batches.flatMap({ $0.places(at: column) }) where !closed.contains(offset, in: partition) {
+        for (partition, offset) in batches.flatMap({ $0.places(at: column) })
+        where !closed.contains(offset, in: partition) {
             found[partition, default: []].append(offset)
         }
         return OffsetSet(offsets: found)
@@ -97,12 +99,15 @@ private struct Letters {
 
     /// Lets those count that were refused for their time.
     func admit(_ kind: Amendment.Kind, from: Int64, to: Int64) async throws -> (Int64, String?) {
-        let open: OffsetSet = offsets(rows.map { batch in batch.kept { kind == .retry || batch.columns[2].datum(at: $0) == .text("late") } })
+        let open: OffsetSet = offsets(
+            rows.map { batch in batch.kept { kind == .retry || batch.columns[2].datum(at: $0) == .text("late") } })
         var (places, earliest): ([Delta], Int64?) = ([], nil)
         try await context.coordinator.forEachRow(of: table.id, at: open) { all in
             guard let time: Int = schema.eventTime?.column else { return }
             all.columns[time].withValues(as: Int64.self) { times in
-                for row in 0..<all.count where times[row] >= from && times[row] < to { earliest = min(earliest ?? .max, times[row]) }
+                for row in 0..<all.count where times[row] >= from && times[row] < to {
+                    earliest = min(earliest ?? .max, times[row])
+                }
                 let own: Delta = Delta(columns: Array(all.columns[schema.columns.count...].prefix(2)), count: all.count)
                 places.append(own.kept { times[$0] >= from && times[$0] < to })
             }
@@ -114,7 +119,9 @@ private struct Letters {
             notices.append(try await context.amend(table, by: amendment, acceptsLoss: acceptsLoss))
         }
         if kind == .retry, admitted.count < open.count {
-            notices.append("\(open.count - admitted.count) stay open, because the table cannot read them. CORRECT or DISMISS these.")
+            notices.append(
+                "\(open.count - admitted.count) stay open, because the table cannot read them. CORRECT or DISMISS these."
+            )
         }
         return (admitted.count, notices.isEmpty ? nil : notices.joined(separator: " "))
     }
@@ -124,7 +131,8 @@ private struct Letters {
         var lenient: TableSchema = schema
         lenient.eventTime?.lateness = .max
         for batch in rows {
-            for (row, place) in batch.places(at: 0).enumerated() where pending.void.contains(place.offset, in: place.partition) {
+            for (row, place) in batch.places(at: 0).enumerated()
+            where pending.void.contains(place.offset, in: place.partition) {
                 var records: RecordSet = RecordSet()
                 records.append(value: batch.columns[3].isNull(row) ? [] : batch.columns[3].withRaw(row) { Array($0) })
                 var made: SourceBatch?
@@ -132,7 +140,9 @@ private struct Letters {
                     made = SourceDecoder(schema: lenient, partition: 0).decode($0)
                 }
                 guard let made, made.rows.count == 1 else {
-                    let reason: String = made.flatMap { $0.dead.count > 0 ? TextFormat.string($0.dead.columns[5].datum(at: 0)) : nil } ?? "it is empty"
+                    let reason: String =
+                        made.flatMap { $0.dead.count > 0 ? TextFormat.string($0.dead.columns[5].datum(at: 0)) : nil }
+                        ?? "it is empty"
                     throw SessionError(
                         .statement, .dataException,
                         "the correction of offset \(place.offset) in partition \(place.partition) is refused too: \(reason)",
@@ -199,7 +209,8 @@ struct UndoAmendment: OwnStatement {
         }
         if let later: Amendment = all.last(where: { $0.number > number && $0.void.overlaps(undone.admitted) }) {
             throw Failure(
-                .dependentObjectsStillExist, "amendment \(later.number) has changed rows of amendment \(number)", hint: "Undo that one first.")
+                .dependentObjectsStillExist, "amendment \(later.number) has changed rows of amendment \(number)",
+                hint: "Undo that one first.")
         }
         return .action("UNDO AMENDMENT", needs: [.own(table.id)]) { [number] context in
             var changed: Amendment = undone
@@ -216,7 +227,8 @@ extension OwnState {
     static let amendments: SystemTable = table(
         "amendments", of: Of<Amendment>.self,
         Of.names + [
-            .count("number") { $0.part.number }, .text("kind") { $0.part.kind.rawValue }, .time("time") { $0.part.time },
+            .count("number") { $0.part.number }, .text("kind") { $0.part.kind.rawValue },
+            .time("time") { $0.part.time },
             .text("user_name") { $0.part.user }, .number("voided") { $0.part.void.count },
             .number("admitted") { $0.part.admitted.count },
         ]

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
@@ -16,12 +17,18 @@ struct PendingAmendment {
     /// Adds rows that have the table's columns first.
     mutating func add(_ rows: Delta, in partitions: [Int]) throws(SessionError) {
         guard let schema: TableSchema = table.schema, rows.count > 0 else { return }
-        let records: RecordSet = RecordEncoder.records(rows, of: schema, written: Array(schema.columns.indices), deletes: false)
-        if let problem: Verdict.Problem = Verdict(records, tables: [schema], appendTime: WallClock.microseconds).firsts.first {
+        let records: RecordSet = RecordEncoder.records(
+            rows, of: schema, written: Array(schema.columns.indices), deletes: false)
+        if let problem: Verdict.Problem = Verdict(records, tables: [schema], appendTime: WallClock.microseconds).firsts
+            .first
+        {
             throw SessionError(
-                .statement, .dataException, "table \"\(table.name)\" refuses a row: \(problem.message)", hint: Remedy.text(problem.code))
+                .statement, .dataException, "table \"\(table.name)\" refuses a row: \(problem.message)",
+                hint: Remedy.text(problem.code))
         }
-        for (record, partition) in zip(records.records, partitions) { replacements[partition, default: []].append(record.value ?? []) }
+        for (record, partition) in zip(records.records, partitions) {
+            replacements[partition, default: []].append(record.value ?? [])
+        }
         byteCount += records.bytes.count + 48 * records.count
         guard let time: Int = schema.eventTime?.column else { return }
         earliest = rows.columns[time].withValues(as: Int64.self) { $0.prefix(rows.count).reduce(earliest ?? .max, min) }
@@ -34,7 +41,8 @@ struct PendingAmendment {
         do throws(CoordinationError) {
             admitted = try await context.coordinator.append(replacements: replacements, to: schema)
         } catch { throw SessionError(error) }
-        return try await context.amend(table, by: Amendment(kind, void: void, admitted: admitted, earliest: earliest), acceptsLoss: acceptsLoss)
+        return try await context.amend(
+            table, by: Amendment(kind, void: void, admitted: admitted, earliest: earliest), acceptsLoss: acceptsLoss)
     }
 }
 
@@ -42,7 +50,9 @@ extension Delta {
     /// The records of rows whose partition is in this column, and whose offset is in the next one.
     func places(at column: Int) -> [(partition: Int, offset: Int64)] {
         columns[column].withValues(as: Int32.self) { partitions in
-            columns[column + 1].withValues(as: Int64.self) { offsets in (0..<count).map { (Int(partitions[$0]), offsets[$0]) } }
+            columns[column + 1].withValues(as: Int64.self) { offsets in
+                (0..<count).map { (Int(partitions[$0]), offsets[$0]) }
+            }
         }
     }
 }
@@ -57,7 +67,9 @@ extension SQLSession {
         while let batch: Delta = try await source.pull() {
             guard batch.count > 0 else { continue }
             // A join may give a row several times. The first counts.
-            let isNew: [Bool] = batch.places(at: place).map { seen[$0.partition, default: []].insert($0.offset).inserted }
+            let isNew: [Bool] = batch.places(at: place).map {
+                seen[$0.partition, default: []].insert($0.offset).inserted
+            }
             let old: Delta = batch.kept { isNew[$0] }
             var rows: Delta =
                 deletes
@@ -83,29 +95,36 @@ extension SQLSession {
         let reader: SQLSession = platform.sessions.open(settings.with(after: seen))
         let frontier: Frontier = try await reader.execute(query).result.frontier ?? Frontier()
         guard let topic: ControlState.Topic = await platform.coordinator.topic(of: write.table) else { return }
-        pending.void = OffsetSet(Dictionary(uniqueKeysWithValues: topic.partitions.map { ($0.partition, [0..<frontier[$0]]) }))
+        pending.void = OffsetSet(
+            Dictionary(uniqueKeysWithValues: topic.partitions.map { ($0.partition, [0..<frontier[$0]]) }))
         write.open.work.amendments.append(pending)
     }
 
     private func pending(_ kind: Amendment.Kind, _ write: RunningWrite) async throws(SessionError) -> PendingAmendment {
         let (table, work): (Relation, TransactionWork) = (write.target.relation, write.open.work)
         try refuseIfAmended([table.id], in: write.open)
-        var reason: String? = work.topics[write.table.topic] != nil || work.catalog != nil ? "after other changes of its transaction" : nil
+        var reason: String? =
+            work.topics[write.table.topic] != nil || work.catalog != nil
+            ? "after other changes of its transaction" : nil
         if kind == .update, !write.uniques.isEmpty { reason = "in a column that is unique" }
         let origin = await platform.coordinator.topic(of: write.table)?.plan.origin
         if origin?.computed != nil || kind == .update && origin?.isStored == false { reason = "with a virtual topic" }
         guard let reason else { return PendingAmendment(table: table, kind: kind) }
         throw SessionError(
             .statement, .featureNotSupported,
-            "\(kind.rawValue.uppercased()) of table \"\(table.name)\", which has no primary key, is not supported \(reason)")
+            "\(kind.rawValue.uppercased()) of table \"\(table.name)\", which has no primary key, is not supported \(reason)"
+        )
     }
 
     /// A transaction cannot see its own amendments.
     func refuseIfAmended(_ relations: [RelationID], in open: Transaction) throws(SessionError) {
-        guard let table: Relation = open.work.amendments.first(where: { relations.contains($0.table.id) })?.table else { return }
+        guard let table: Relation = open.work.amendments.first(where: { relations.contains($0.table.id) })?.table else {
+            return
+        }
         throw SessionError(
             .statement, .featureNotSupported,
-            "this transaction has amended table \"\(table.name)\", and cannot read or change it again", hint: "COMMIT first.")
+            "this transaction has amended table \"\(table.name)\", and cannot read or change it again",
+            hint: "COMMIT first.")
     }
 
     /// Returns what to tell the client.
@@ -114,7 +133,8 @@ extension SQLSession {
         for pending in ended.work.amendments {
             let context: Action.Context = Action.Context(
                 coordinator: platform.coordinator, sessions: platform.sessions, caller: platform.caller,
-                rights: try await platform.caller.rights(), version: await platform.catalog().version, connection: connection)
+                rights: try await platform.caller.rights(), version: await platform.catalog().version,
+                connection: connection)
             notices.append(try await pending.make(context, acceptsLoss: settings.acceptsLoss))
         }
         return notices

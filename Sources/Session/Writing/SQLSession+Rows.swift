@@ -188,8 +188,7 @@ extension SQLSession {
         }
     }
 
-    func rows(from source: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) -> Delta
-    {
+    func rows(from source: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) -> Delta {
         var rows: Delta = try rules.rows(from: source)
         for index in rules.rewrite.numbered {
             rows.columns[index] = try await numbered(rows.columns[index], index, write)

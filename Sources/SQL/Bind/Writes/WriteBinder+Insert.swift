@@ -195,6 +195,11 @@ extension WriteBinder {
         let relation: Relation = target.relation
         guard !syntax.assignments.isEmpty else { return .nothing }
         try catalog.check(.read, relation.id, at: table.name.location)
+        guard !target.schema.primaryKey.isEmpty else {
+            throw .unsupported(
+                "UPDATE of table \"\(target.schema.name)\", which has no primary key,", at: table.name.location,
+                hint: "ON CONFLICT DO UPDATE needs a PRIMARY KEY. A plain UPDATE works without one.")
+        }
         try checkChangeable(target, by: .update, at: table.name.location)
         let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
         binder.give(relation.scopeColumns(as: table.tableName) + relation.scopeColumns(as: "excluded"))
