@@ -15,6 +15,7 @@ package enum RareState: Int, Sendable, CaseIterable {
     case snapshotRestored, snapshotPassedOver, inputTrimmed
     case viewTooLarge, viewSlow, laneRestored
     case sinkDeparted, rowsRemembered, differenceWritten, rowLeftToNextBatch, batchMadeAgain, sinkFenced
+    case sinkHandedOver, releaseSwitched, releaseRolledBack, secondReleaseRefused, killedInRelease
 }
 
 /// What occurred in one seed or many: printed, and asserted to be complete.

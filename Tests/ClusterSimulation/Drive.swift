@@ -30,6 +30,8 @@ final class Drive {
     /// By sink: the logs that no task has taken yet, and the tasks.
     var logs: [Int64: (writer: Int64, last: SinkRecord?)] = [:]
     var sinks: [Int64: SinkRun] = [:]
+    /// The version of the released views that its last notice has shown.
+    var shown: (epoch: Epoch, view: RelationID)?
 
     /// Microseconds: an append without an answer is made again.
     static let appendTimeout: Int64 = 1_500_000
@@ -102,6 +104,8 @@ enum DriveStep {
     case openSink(SinkDefinition)
     /// The next step of a sink's task.
     case sink(Int64)
+    /// Its process is killed in the middle of a release.
+    case crash
 }
 
 /// What a node's workers have done in a generation.

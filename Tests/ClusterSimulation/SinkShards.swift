@@ -57,6 +57,18 @@ struct SinkShard {
         if let former { (changes, taken) = (former.changes, former.taken) }
     }
 
+    /// Between two steps, at an offset: the next epoch takes back the rows of the former input, and adds its own.
+    mutating func takeOver(from former: SinkShard, at offset: Int64, epoch: Epoch) {
+        // Before the first step, no view has rows.
+        guard former.feeding == .flows else { return feeding = .begins }
+        var (rows, old, new) = (Rows(), former.term, term)
+        (old.end, new.end) = (offset, offset)
+        rows.add(old, -1)
+        rows.add(new, 1)
+        changes.append((epoch, rows))
+        (feeding, forgotten) = (.flows, former.forgotten)
+    }
+
     /// A step from one offset to another. If it `isSpoiled`, the input was given up within it.
     mutating func run(_ plan: StepPlan, _ records: Range<Int64>, isSpoiled: Bool, remembersRows: Bool) {
         forgotten = max(forgotten, plan.forgetBefore)
@@ -162,6 +174,15 @@ struct SinkShards {
                 }
                 let term = Rows.Term(
                     logic: Rows.logic(of: input), first: input == "t" ? start : 0, end: 0, place: installs)
+                if let handover = setup.handover {
+                    guard let old = lanes[lane]?.shards.removeValue(forKey: handover.former.sink) else {
+                        return "the main lane has no changes of \(handover.former.sink.rawValue)"
+                    }
+                    var shard = SinkShard(node: node.id, term: term, feeding: .flows, after: old)
+                    shard.takeOver(from: old, at: lanes[lane]?.position ?? 0, epoch: handover.epoch + 1)
+                    lanes[lane]?.shards[sink.id] = shard
+                    continue
+                }
                 lanes[lane]?.shards[sink.id] = SinkShard(
                     node: node.id, term: term, feeding: isFed || input == "t" ? .begins : .awaitsSeed,
                     after: former ?? nil)

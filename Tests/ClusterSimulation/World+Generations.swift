@@ -224,6 +224,7 @@ extension World {
         case .publish(let notice):
             guard notice.isReady else { return }
             serve(index, notice)
+            checkVersion(index, drive, notice)
             for node in drive.nodes where node != drive.own { call(index, node, .notice(notice)) }
         case .suspend(let record, let lane):
             step(index, .suspend(record, lane), in: 500 + sinks.random.below(plan.logDelayMost))
@@ -295,6 +296,7 @@ extension World {
         case .suspend(let record, let lane): suspend(index, drive, record, lane)
         case .openSink(let sink): openSink(index, drive, sink)
         case .sink(let id): sinkStep(index, drive, id)
+        case .crash: crashInRelease(index)
         }
     }
 
@@ -325,6 +327,7 @@ extension World {
             if drive.isReady, let state = machines[index].core?.state, let change = sinkChange(state, by: drive.own) {
                 sendToLog(.control(change), by: index)
             }
+            if drive.isReady, let state = machines[index].core?.state { release(index, drive, state) }
             if drive.isReady, changeRandom.chance(80), let state = machines[index].core?.state,
                 let change = change(state, by: drive.own, isOld: machines[index].isOld)
             {
@@ -336,7 +339,7 @@ extension World {
     /// A change that the coordinator decides; nil for one that it refuses.
     private mutating func change(_ state: ControlState, by author: NodeID, isOld: Bool) -> ControlRecord? {
         if changeRandom.chance(200), let trim = askForRoom(state, by: author) { return trim }
-        let views = state.catalog.ordered.filter(\.isQueryable)
+        let views = state.catalog.ordered.filter { $0.isQueryable && !Self.isReleased($0) }
         if views.count > 3, let last = views.last {
             return .change(
                 .init(after: state.catalogVersion, operations: drop(last, state), author: author.incarnation))

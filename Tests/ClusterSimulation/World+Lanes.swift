@@ -73,6 +73,7 @@ extension World {
             let views = setup.nodes.compactMap { if case .view(let view) = $0.kind { view.id } else { nil } }
             let own = setup.copies.map { $0.departure == nil ? Set(views).subtracting($0.views) : [$0.payer] }
             drive.views[lane, default: []].formUnion(own ?? Set(views))
+            if setup.handover != nil { occurred(.sinkHandedOver) }
             if let departure = setup.copies?.departure {
                 occurred(departure.remembersRows ? .rowsRemembered : .sinkDeparted)
             }

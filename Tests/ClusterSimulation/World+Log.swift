@@ -129,6 +129,7 @@ extension World {
             }
             judge(deploy.operations.deployments.isEmpty ? .drop : .deploy, counts)
             if counts { noteRelations() }
+            checkRelease(deploy.operations, counts: counts)
         case .snapshot(let snapshot):
             let counts = reference.snapshot(snapshot)
             if counts, let made = snapshot.made { checkFiles(of: made) }

@@ -35,6 +35,9 @@ struct SinkWorld {
     /// Whether this cluster has sinks, and views that are too large or too slow.
     let isOn: Bool
     var random: SeededRandom
+    /// Whether it has releases, too.
+    let hasReleases: Bool
+    var releases: SeededRandom
     var logs: [Int64: (writer: Int64, last: SinkRecord?)] = [:]
     /// What the logs keep of batches that have left their rows to the next one.
     var left: [Int64: [Epoch: Rows]] = [:]
@@ -50,7 +53,10 @@ struct SinkWorld {
 
     init(seed: UInt64) {
         (random, refusals) = (.stream(seed, 7), .stream(seed, 71))
+        releases = .stream(seed, 72)
         isOn = random.chance(500)
+        let releasesAny = releases.chance(500)
+        hasReleases = isOn && releasesAny
     }
 
     /// Fences earlier writers.
@@ -232,7 +238,7 @@ extension World {
         }
         guard !isLiveness, sinks.random.chance(70) else { return nil }
         let idle = state.idle
-        let inputs = state.catalog.ordered.filter { $0.kind != .sink && !idle.contains($0.id) }
+        let inputs = state.catalog.ordered.filter { $0.kind != .sink && $0.standby == nil && !idle.contains($0.id) }
         let input = inputs[sinks.random.below(inputs.count)]
         let all = state.catalog.ordered.filter { $0.kind == .sink }
         var operations: [CatalogOperation] = [.create(sink(of: input, state))]
@@ -255,10 +261,11 @@ extension World {
         return exchange + [.drop(readers.dropFirst().map(\.id) + [view.id])]
     }
 
-    private mutating func exchange(
-        _ old: Relation, for input: Relation, beginsAnew: Bool, _ state: ControlState
+    /// - Parameter skipped: how many operators the same change creates before.
+    mutating func exchange(
+        _ old: Relation, for input: Relation, beginsAnew: Bool, _ state: ControlState, skipping skipped: Int = 0
     ) -> [CatalogOperation]? {
-        var new = sink(of: input, state, like: SinkDefinition(old, state.catalog))
+        var new = sink(of: input, state, like: SinkDefinition(old, state.catalog), skipping: skipped)
         new.relation.follow(old, beginsAnew: beginsAnew, state.catalog)
         // An operator sees that the target takes nothing long before the history is full.
         let written = sinks.logs[new.relation.history?.id ?? 0]?.last.map { ($0.from ?? $0.to).input ?? 0 } ?? 0
@@ -267,9 +274,10 @@ extension World {
         return [.drop([old.id]), .create(new)]
     }
 
-    private mutating func sink(of input: Relation, _ state: ControlState, like old: SinkDefinition? = nil) -> Deployment
-    {
-        let number = state.catalog.nextOperator
+    private mutating func sink(
+        of input: Relation, _ state: ControlState, like old: SinkDefinition? = nil, skipping skipped: Int = 0
+    ) -> Deployment {
+        let number = state.catalog.nextOperator + skipped
         let id = RelationID("s#\(number)")
         let connector = old?.connector ?? (sinks.random.chance(500) ? "file" : "http")
         let node = GraphNode(

@@ -185,6 +185,9 @@ enum GoldenCalls {
                 try await $0.writeSnapshot(number, run: "r", epoch: 9)
             },
             try asking("facts", [generation], facts) { try await $0.facts(number) },
+            try asking("sink", [generation, argument(SinkRequest.example, isStruct: true)], SinkAnswer()) {
+                try await $0.sink(number, .example)
+            },
             commit,
             try asking(
                 "change", [argument(change, isStruct: true)], ChangeAnswer(version: 7, notice: notice)

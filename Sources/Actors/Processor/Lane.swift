@@ -170,7 +170,7 @@ final class Lane {
     }
 
     private func apply(_ seed: StepPlan.Seed) {
-        guard let shard = shards.views[seed.view] else {
+        guard let shard = shards.shard(.views, of: seed.view) else {
             preconditionFailure("no shard of view \(seed.view.rawValue) to seed from")
         }
         guard let rows = shard.assumeIsolated({ $0.seed(asOf: seed.epoch) }) else {

@@ -274,7 +274,8 @@ package actor Processor {
         if let handover = setup.handover { try lane.handOver(handover, to: outlets, install) } else { try install() }
         // Other lanes also have copies of the main lane's tables.
         let own: Set<RelationID> = Set(setup.sources.flatMap(\.tables).filter(\.keepsDeadLetters).map(\.schema.id))
-        for node in setup.nodes where id == .main || own.contains(node.owner) {
+        // A sink that departs takes the rows of these copies back.
+        for node in setup.nodes where id == .main || own.contains(node.owner) || setup.copies?.departure != nil {
             if let rows: TableRows = lane.worker.rows(ofUpsert: node.id) { outlets.keep(rows, of: node.owner) }
         }
         for source in setup.sources {

@@ -94,7 +94,11 @@ package actor ViewShard {
     }
 
     /// The same for operators that read the view from the next epoch on. They may be as new as the view itself.
-    func seed(asOf epoch: Epoch) -> [Delta]? { hasChanges(after: epoch) ? table.rows(asOf: epoch.rawValue) : nil }
+    func seed(asOf epoch: Epoch) -> [Delta]? {
+        guard hasChanges(after: epoch) else { return nil }
+        // A table's rows live until the greatest epoch.
+        return source.rows(asOf: min(epoch.rawValue, .max - 1), slots: 0..<Int32.max, needed: nil, sieve: RowSieve())
+    }
 
     /// The net change of a view's rows between two finished epochs. nil if the first was forgotten.
     package func changes(after epoch: Epoch, upTo end: Epoch) -> [Delta]? {

@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 /// A change that creates relations, and also drops or renames others. The fold has it at once, but queries get the
 /// former relations under their former names until all new ones have their rows.
@@ -36,7 +36,7 @@ extension ControlState {
     /// - Parameters:
     ///   - isPending: whether the change of a version has not taken effect yet.
     ///   - hasRows: whether the workers still keep a view's rows.
-    func catalogForQueries(isPending: (Int64) -> Bool, hasRows: (RelationID) -> Bool) -> Catalog {
+    package func catalogForQueries(isPending: (Int64) -> Bool, hasRows: (RelationID) -> Bool) -> Catalog {
         var shown: Catalog = catalog
         // If two changes wait, the names of before the first one count.
         for (relation, heir) in switches.reversed().filter({ isPending($0.version) }).flatMap(\.former) {

@@ -1,4 +1,5 @@
 internal import Actors
+internal import Cluster
 internal import Dataflow
 internal import Log
 
@@ -140,8 +141,10 @@ struct CoursePlanner {
         let canCatchUp: Bool =
             reached == points.count && input.sequence == sink.sequence && !goesBack(input.nodes, from: clock, to: time)
         // With seeds, departing skips whatever the views have gone through since, such as what made them too large.
-        let seeds = input.seeds
-        if !canCatchUp || seeds != nil { course.departure = .init(sink: id, seeds: seeds, pointsPassed: reached) }
+        if !canCatchUp || input.seeds(fromTables: []) != nil {
+            course.departure = .init(
+                sink: id, seeds: input.seeds(fromTables: fold.seedingTables), pointsPassed: reached)
+        }
         return course
     }
 
@@ -165,10 +168,18 @@ struct CoursePlanner {
     }
 }
 
+extension ControlState {
+    /// The nodes of tables with a key, if all workers can take their rows back from a sink.
+    var seedingTables: [GraphNode] {
+        guard member(below: WireVersions.releases) == nil else { return [] }
+        return nodes.filter { if case .upsert = $0.kind { true } else { false } }
+    }
+}
+
 extension SinkInput {
-    /// What takes all rows back from the sink. nil unless they come from materialized views, through operators without
-    /// state.
-    var seeds: [StepPlan.Seed]? {
+    /// What takes all rows back from the sink. nil unless they come from materialized views or these nodes of tables,
+    /// through operators without state.
+    func seeds(fromTables tables: [GraphNode]) -> [StepPlan.Seed]? {
         var seeds: [OperatorID: StepPlan.Seed] = [:]
         var open: [GraphNode] = nodes.suffix(1)
         while let node = open.popLast() {
@@ -177,12 +188,15 @@ extension SinkInput {
             default: return nil
             }
             for id in node.inputs {
-                guard let input = nodes.first(where: { $0.id == id }) else { return nil }
-                guard case .view(let view) = input.kind else {
+                guard let input = (nodes + tables).first(where: { $0.id == id }) else { return nil }
+                var owner: RelationID = input.owner
+                if case .view(let view) = input.kind {
+                    owner = view.id
+                } else if !tables.contains(input) {
                     open.append(input)
                     continue
                 }
-                seeds[id, default: StepPlan.Seed(view: view.id, output: id, consumers: [], epoch: .max)]
+                seeds[id, default: StepPlan.Seed(view: owner, output: id, consumers: [], epoch: .max)]
                     .consumers.insert(node.id)
                 seeds[id]?.isNegated = true
             }

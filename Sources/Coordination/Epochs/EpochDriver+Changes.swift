@@ -97,7 +97,7 @@ extension EpochDriver {
             seed(inputs.views)
             activate(Set(activation.ids), atNextEpoch: !activation.holdsTablesOnly)
             keepUp(activation.ids, turn.now)
-            if activation.holdsTablesOnly, activation.versions == nil {
+            if activation.holdsTablesOnly {
                 publish(&turn)
                 finish(activation.version, nil, &turn)
             }
@@ -121,12 +121,15 @@ extension EpochDriver {
 
     /// The change has taken effect, or never will.
     mutating func finish(_ version: Int64, _ error: CoordinationError?, _ turn: inout Turn) {
-        guard pending.remove(version) != nil else { return }
+        // The names of a release move with an epoch, whatever becomes of its sinks.
+        let awaitsEpoch: Bool = switching[version]?.versions != nil
+        if awaitsEpoch { isForced = true }
+        guard !awaitsEpoch || error != nil, pending.remove(version) != nil else { return }
         var error: CoordinationError? = error
         if switching[version] != nil, let reason: String = error?.message {
             error?.message = "the change was made, and what it has dropped is gone, but \(reason)"
         }
-        endSwitch(version, &turn)
+        if !awaitsEpoch { endSwitch(version, &turn) }
         turn.effects.append(.finish(version: version, error))
     }
 

@@ -13,7 +13,8 @@ extension EpochDriver {
         guard fold.cluster.speaks(WireVersions.releases, in: generation), let sink: Relation = fold.catalog[id],
             let history: SinkHistory = sink.history, let input: SinkInput = history.inputs.last,
             let last: GraphNode = input.nodes.last, last.owner != id, activeSince[last.owner] != nil,
-            !roster.unreadable.contains(last.owner), fold.suspension(of: id) == nil
+            !roster.unreadable.contains(last.owner), !roster.spoiled.contains(last.owner),
+            fold.suspension(of: id) == nil
         else { return nil }
         if case .failed(_, nil) = roster.states[history.id] { return nil }
         func find(_ id: OperatorID) -> GraphNode? { fold.nodes.last { $0.id == id } }

@@ -172,6 +172,7 @@ extension EpochDriver {
         rebuildSinks(of: start.stops, &turn)
         // Constant rows and aggregates of nothing appear with the first epoch. What was set aside leaves with it.
         isForced = !asides.isEmpty || start.last == nil && !nodes.isEmpty
+        if switching.values.contains(where: { $0.versions != nil }) { isForced = true }
         if isCovered(startEnds), !isForced { catchUp(&turn) }
         beginSnapshots(&turn)
         publish(&turn)

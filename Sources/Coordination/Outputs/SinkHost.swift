@@ -4,7 +4,7 @@ internal import Dataflow
 internal import Log
 
 /// The driver's call for one task of a sink.
-package struct SinkRequest: Sendable, Codable {
+package struct SinkRequest: Sendable, Codable, Equatable {
     var call: SinkCall
     /// The places of the members whose rows the task writes.
     var members: [Int]
@@ -12,7 +12,7 @@ package struct SinkRequest: Sendable, Codable {
     var number: Int64
 
     /// For the table of methods.
-    static var example: SinkRequest {
+    package static var example: SinkRequest {
         let sink: SinkDefinition = SinkDefinition(
             name: "", id: 0, connector: "", options: [:], columns: [], key: [], isAppendOnly: false)
         return SinkRequest(call: SinkCall(.close, sink, nil), members: [], number: 0)

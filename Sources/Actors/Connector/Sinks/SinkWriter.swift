@@ -2,7 +2,7 @@ package import Dataflow
 internal import Log
 
 /// One call of a ``SinkTarget``, for a task that may be on another node.
-package struct SinkCall: Sendable, Codable {
+package struct SinkCall: Sendable, Codable, Equatable {
     package enum Step: String, Sendable, Codable {
         /// Take the task's rows of a batch from the shards, and count them.
         case take
@@ -27,7 +27,7 @@ package struct SinkCall: Sendable, Codable {
     package var record: SinkRecord? { encoded.flatMap { SinkRecord(Array($0.utf8)) } }
 }
 
-package struct SinkAnswer: Sendable, Codable {
+package struct SinkAnswer: Sendable, Codable, Equatable {
     package var count: Int64 = 0
     package var hasArrived: Bool = false
     package var note: String?
