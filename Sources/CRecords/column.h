@@ -59,6 +59,7 @@ public:
 
 struct Column {
     std::string name;
+    std::vector<std::string> aliases;
     FieldName field;
     dp_type type;
     dp_detail detail;

@@ -35,7 +35,8 @@ Key dp_decoder::find(std::string_view raw, std::string_view name) const {
         }
     int others = 0;
     for (size_t i = 0; i < columns.size(); i++)
-        if (is_same_word(columns[i].name, name)) {
+        if (is_same_word(columns[i].name, name) ||
+            std::any_of(columns[i].aliases.begin(), columns[i].aliases.end(), [&](auto &alias) { return is_same_word(alias, name); })) {
             key.column = i;
             key.is_exact = false;
             others++;
@@ -155,6 +156,8 @@ dp_decoder *dp_decoder_new(const dp_column *columns, size_t count, dp_parse_time
     for (size_t i = 0; i < count; i++) {
         Column column;
         column.name.assign(columns[i].name, columns[i].name_length);
+        for (size_t at; (at = column.name.rfind('\0')) != std::string::npos; column.name.resize(at))
+            column.aliases.push_back(column.name.substr(at + 1));
         column.type = columns[i].type;
         column.detail = columns[i].detail;
         column.limit = columns[i].limit;

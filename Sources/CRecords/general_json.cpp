@@ -391,6 +391,11 @@ public:
                     if (field.unescaped_key().get(name)) return fail("a key is not a valid string");
                     for (size_t i = 0; i < columns.size(); i++)
                         if (columns[i].name == name) found = i;
+                    for (size_t i = 0; i < columns.size() && found == columns.size(); i++)
+                        if (std::count(columns[i].aliases.begin(), columns[i].aliases.end(), name)) {
+                            found = i;
+                            is_exact = false;
+                        }
                 }
             }
             place++;

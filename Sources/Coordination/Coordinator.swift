@@ -225,7 +225,9 @@ package import Logging
     }
 
     /// The tables that read a topic, in order of creation.
-    package func tables(of topic: String) -> [TableSchema] { control.state.topics[topic]?.tables.map(\.schema) ?? [] }
+    package func tables(of topic: String) -> [TableSchema] {
+        control.state.topics[topic].map(control.state.servingTables)?.map(\.schema) ?? []
+    }
 
     /// Makes a change of the catalog with one record. Returns the new version once it has taken effect. Until then the
     /// status shows the progress of new relations. The topics and records of dropped tables stay.

@@ -75,7 +75,7 @@ package struct Verdict: Sendable {
     }
 
     private mutating func decode(_ records: RecordSet, as table: TableSchema, isFirst: Bool, _ appendTime: Int64) {
-        var schema = table
+        var schema = table.present
         schema.eventTime?.lateness = .max
         let decoder = SourceDecoder(schema: schema, partition: 0, explainsSkew: true)
         decoder.needs = schema.sourceColumns.map { _ in .nothing }

@@ -86,7 +86,7 @@ extension RecordSet {
         value == nil && key?.elementsEqual(truncation.bytes) == true
     }
 
-    func forEachRecord(_ body: (_ key: UnsafeRawBufferPointer?, _ value: UnsafeRawBufferPointer?) -> Void) {
+    package func forEachRecord(_ body: (_ key: UnsafeRawBufferPointer?, _ value: UnsafeRawBufferPointer?) -> Void) {
         bytes.withUnsafeBytes { all in
             var position: Int = 0
             func take(_ length: Int32) -> UnsafeRawBufferPointer? {

@@ -155,6 +155,27 @@ extension Lane {
         _ tables: [StateTable], _ source: SnapshotSource, from folder: String,
         _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: () -> Bool
     ) throws(SnapshotError) {
+        var tables: [StateTable] = tables
+        for (id, heir) in source.heirs ?? [:] {
+            guard let plan: Inheritance.Rows = heir.rows, let (new, old) = heir.operators.first,
+                let place: Int = tables.firstIndex(where: { $0.name == "\(new).0" }),
+                let rows: CarriedRows = CarriedRows(plan, from: OperatorID(old), to: OperatorID(new), on: worker)
+            else { continue }
+            tables.remove(at: place)
+            let wanted: [Int32] = rows.moves ? owners.map { _ in Int32(index) } : owners
+            try read([rows.table], owners: wanted, source, from: folder, nil, isOver)
+            do throws(StateError) { try rows.handOver() } catch {
+                throw SnapshotError("a row of \"\(id.label)\"", "cannot be carried over: \(error)")
+            }
+        }
+        for place in tables.indices { tables[place].name = source.formerName(ofTable: tables[place].name) }
+        try read(tables, owners: owners, source, from: folder, inherited, isOver)
+    }
+
+    private func read(
+        _ tables: [StateTable], owners: [Int32], _ source: SnapshotSource, from folder: String,
+        _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: () -> Bool
+    ) throws(SnapshotError) {
         let names = tables.map(\.name)
         let loader = StateLoader(tables, worker: index, workerCount: workerCount, owners: owners)
         if let inherited { loader.skip(inherited.names, restoredBy: inherited.undo) }
@@ -167,5 +188,19 @@ extension Lane {
                 try file.load(names, into: loader, isOver: isOver)
             }
         }
+    }
+}
+
+extension SnapshotSource {
+    /// The name under which it has a table of a lane.
+    fileprivate func formerName(ofTable name: String) -> String {
+        let number: Substring = name.prefix { $0 != "." }
+        for (id, heir) in heirs ?? [:] {
+            if let old: Int = Int(number).flatMap({ heir.operators[$0] }) { return "\(old)\(name.dropFirst(number.count))" }
+            for kind in [ShardSet.Kind.views, .errors] where name == "\(kind.rawValue)/\(id.rawValue)" {
+                return "\(kind.rawValue)/\(heir.from.rawValue)"
+            }
+        }
+        return name
     }
 }

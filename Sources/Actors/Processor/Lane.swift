@@ -21,6 +21,9 @@ final class Lane {
 
     /// nil unless it has copies of other lanes' views.
     var copies: LaneSetup.Copies?
+    var taps: LaneTaps = LaneTaps()
+    /// The taps of other lanes at this one's operators.
+    var lent: [TappedRows] = []
     /// The bytes that single views may keep on a node, as the last step has them.
     private(set) var memoryLimits: [RelationID: Int] = [:]
 
@@ -145,6 +148,8 @@ final class Lane {
         for (table, offsets) in plan.dismissed ?? [:] {
             shards.deadLetters[table]?.assumeIsolated { $0.dismiss(offsets) }
         }
+        for rows in lent { rows.epoch = plan.epoch.rawValue }
+        if plan.copiesErrors == true { copyErrors() }
         let changed: Set<OperatorID>? = plan.changed?.union(plan.seeds.flatMap(\.consumers))
         worker.beginEpoch(watermarks: plan.watermarks, clock: plan.clock, changed: changed)
         for seed in plan.seeds { apply(seed) }
@@ -228,6 +233,7 @@ final class Lane {
         for (name, shard) in shards.views {
             bytes[name, default: 0] += shard.assumeIsolated { $0.size.bytes }
         }
+        if !taps.rows.isEmpty, let first = shards.views.keys.min() { bytes[first, default: 0] += taps.backlogBytes }
         guard let copies else { return bytes }
         bytes[copies.account] = copies.views.reduce(0) { $0 + operators[$1, default: 0] }
         return copies.departure == nil ? bytes : [copies.account: bytes.values.reduce(0, +)]
@@ -339,7 +345,9 @@ final class Lane {
         guard let plan = running?.plan else { return .idle }
         var isBusy = false
         if running?.hasFinishedSources == false {
-            if running?.unfinished.isEmpty == true {
+            if let last: Epoch = plan.tappedUpTo, fabric.isCongested(from: index) || advanceTaps(upTo: last) {
+                isBusy = !fabric.isCongested(from: index)
+            } else if running?.unfinished.isEmpty == true {
                 running?.hasFinishedSources = true
                 worker.finishSources { plan.awaitsSeeds == true ? [:] : watermarks }
             } else if !fabric.isCongested(from: index) {
@@ -444,6 +452,7 @@ final class Lane {
         var report = StepReport(worker: index, sources: sources, bytesRead: bytesRead, failures: failures)
         if !overgrown.isEmpty { report.overgrown = overgrown }
         if !slow.isEmpty { report.slow = slow }
+        if taps.donorsErr { report.donorsErr = true }
         slow = []
         return report
     }

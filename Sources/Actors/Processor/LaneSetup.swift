@@ -22,6 +22,10 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     package var handover: SinkHandover?
     /// nil unless the lane builds only a slice.
     package var splice: Splice?
+    /// Where the lane gets rows from the main lane, which must be between two epochs. nil for nowhere.
+    package var taps: [Supply.Tap]?
+    /// Views whose row errors may be those of operators before the taps, each with the new views that need these.
+    package var donors: [RelationID: Set<RelationID>]?
 
     /// Views that a lane computes only to feed its own relations.
     package struct Copies: Hashable, Sendable, Codable {
@@ -54,6 +58,8 @@ package struct LaneSetup: Hashable, Sendable, Codable {
         package var epoch: Epoch
         /// See ``SnapshotSource/cuts``.
         package var cuts: [RelationID: [Epoch]]
+        /// See ``SnapshotSource/heirs``.
+        package var heirs: [RelationID: Inheritance]?
 
         package init(epoch: Epoch, cuts: [RelationID: [Epoch]]) { (self.epoch, self.cuts) = (epoch, cuts) }
     }

@@ -226,7 +226,10 @@ package actor Processor {
 
     func closeLane(_ id: LaneID) {
         // Its work may still be running further down on this thread's stack.
-        lanes.first { $0.id == id }?.worker.end()
+        if let lane = lanes.first(where: { $0.id == id }) {
+            lane.worker.end()
+            lanes.first?.release(lane.taps)
+        }
         lanes.removeAll { $0.id == id }
         memory?.forget(ViewMemory.Place(worker: index, lane: id))
     }
@@ -272,6 +275,7 @@ package actor Processor {
             try lane.worker.install(setup.nodes, spread: setup.spread ?? [], outlets: outlets)
         }
         if let handover = setup.handover { try lane.handOver(handover, to: outlets, install) } else { try install() }
+        if setup.taps != nil { try lane.tap(self.lane(.main), for: setup) }
         // Other lanes also have copies of the main lane's tables.
         let own: Set<RelationID> = Set(setup.sources.flatMap(\.tables).filter(\.keepsDeadLetters).map(\.schema.id))
         // A sink that departs takes the rows of these copies back.

@@ -58,6 +58,10 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var awaitsSeeds: Bool?
     /// Views and tables whose names go to other versions with this epoch. nil for none.
     package var superseded: Set<RelationID>?
+    /// The step takes what the lane's taps have up to the end of this committed epoch. nil if it has no taps.
+    package var tappedUpTo: Epoch?
+    /// Whether new views get the row errors of their ``LaneSetup/donors``. nil if not.
+    package var copiesErrors: Bool?
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {
@@ -134,6 +138,8 @@ package struct StepReport: Hashable, Sendable, Codable {
     package var overgrown: [RelationID: Int]?
     /// Views that have worked for longer than the step's plan allows; nil for none. Their rows are not the step's.
     package var slow: Set<RelationID>?
+    /// Whether one of the lane's ``LaneSetup/donors`` has row errors. nil if not.
+    package var donorsErr: Bool?
 
     /// Only in the answer to a splice.
     package var spliced: SpliceReport?

@@ -117,7 +117,8 @@ final class RecordCursor {
             return nil
         }
         pass(min(Int(position - batch.firstOffset), batch.records.count) - done.records, of: batch)
-        let count: Int = min(most, batch.records.count - done.records)
+        let inEra: Int = Int(table.schema.endOfEra(at: position, in: part.partition) - position)
+        let count: Int = min(most, inEra, batch.records.count - done.records)
         let rows: Delta? = count > 0 ? decode(count, of: batch, with: decoder) : nil
         if count > 0, firstTime == nil { firstTime = batch.appendTime }
         pass(count, of: batch)

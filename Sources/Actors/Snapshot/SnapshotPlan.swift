@@ -33,6 +33,8 @@ package struct SnapshotRows: Hashable, Sendable, Codable {
     package var epoch: Epoch
     package var tables: Set<RelationID>
     package var lane: LaneID
+    /// See ``SnapshotSource/heirs``.
+    package var heirs: [RelationID: Inheritance]?
 
     package init(epoch: Epoch, tables: Set<RelationID>, lane: LaneID) {
         (self.epoch, self.tables, self.lane) = (epoch, tables, lane)
@@ -58,6 +60,8 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     package var lane: LaneID?
     /// Whether more nodes are spread now, although all vnodes may have their former owners. nil if not.
     package var isSpreadFurther: Bool?
+    /// Relations that it lacks, and that begin with the state of their former versions. nil for none.
+    package var heirs: [RelationID: Inheritance]?
 
     /// Tells the snapshot from all others: the newest file of its first worker.
     var name: String { files.first?.first ?? "" }

@@ -10,18 +10,25 @@ internal import Reading
 package final class KeyPlacement {
     private let schema: TableSchema
     private let partitionCount: Int
-    private let encoder: KeyEncoder
     /// It passes over the other fields, so a record that is bad elsewhere still has its key.
     private let keyDecoder: SourceDecoder
+    /// A key that has changed its type stays in its partition if the first type can hold it.
+    private let firstKeyDecoder: SourceDecoder?
     /// Columns take values that are too deep to pass over. So the table's own reading has the last word.
     private lazy var tableDecoder: SourceDecoder = Self.decoder(ofKey: schema)
 
     package init(_ schema: TableSchema, partitionCount: Int) {
         precondition(!schema.primaryKey.isEmpty, "table \(schema.name) has no key")
-        self.schema = schema
+        self.schema = schema.present
         self.partitionCount = partitionCount
-        encoder = KeyEncoder(types: schema.primaryKey.map { schema.columns[$0].type }, equality: .sql)
-        keyDecoder = Self.decoder(ofKey: schema.logForm.keyTable(of: schema))
+        keyDecoder = Self.decoder(ofKey: schema.logForm.keyTable(of: schema.present))
+        firstKeyDecoder = schema.lineage?.keyTypes.map { types in
+            var first: TableSchema = schema.present
+            for (column, type) in zip(schema.primaryKey, types) where type != schema.columns[column].type {
+                first.columns[column] = ColumnSchema(name: schema.columns[column].name, type: type)
+            }
+            return Self.decoder(ofKey: first.logForm.keyTable(of: first))
+        }
     }
 
     private static func decoder(ofKey schema: TableSchema) -> SourceDecoder {
@@ -39,6 +46,7 @@ package final class KeyPlacement {
         if place(records, by: keyDecoder, in: &partitions) < records.count {
             _ = place(records, by: tableDecoder, in: &partitions)
         }
+        if let firstKeyDecoder { _ = place(records, by: firstKeyDecoder, in: &partitions) }
         return partitions
     }
 
@@ -55,7 +63,8 @@ package final class KeyPlacement {
             }
         }
         guard let rows = batch?.rows, rows.count > 0 else { return 0 }
-        let encoded = encoder.encode(decoder.schema.primaryKey.map { rows.columns[$0] }, count: rows.count)
+        let key: [Column] = decoder.schema.primaryKey.map { rows.columns[$0] }
+        let encoded = KeyEncoder(types: key.map(\.type), equality: .sql).encode(key, count: rows.count)
         // The offset, which is the record's number, follows the partition.
         rows.columns[decoder.schema.columns.count + 1].withValues(as: Int64.self) { numbers in
             for row in 0..<rows.count {

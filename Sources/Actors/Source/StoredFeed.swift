@@ -123,6 +123,9 @@ final class StoredFeed: SourceFeed {
         for input in inputs where hasGaps {
             if let gap = input.gaps.first { count = min(count, Int(max(gap.offsets.lowerBound - position, 1))) }
         }
+        for input in inputs where input.table.schema.lineage != nil {
+            count = min(count, Int(input.table.schema.endOfEra(at: position, in: partition.partition) - position))
+        }
         for range in suspects where position < range.upperBound {
             count = min(count, max(1, Int(range.lowerBound - position)))
         }

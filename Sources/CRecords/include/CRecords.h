@@ -25,7 +25,7 @@ typedef enum {
 } dp_detail;
 
 typedef struct {
-    const char *name;      // UTF-8, copied
+    const char *name;      // UTF-8, copied. Other names may follow, each behind a zero byte
     size_t name_length;
     dp_type type;
     dp_detail detail;

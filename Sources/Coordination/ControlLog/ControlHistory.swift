@@ -193,6 +193,7 @@ extension CatalogOperation {
         case .dropSchema(let name): "drop schema \(name)"
         case .comment(let id, _, _): "comment on \(catalog.name(of: id))"
         case .addConstraint(let id, let constraint): "add constraint \(constraint.name) to \(catalog.name(of: id))"
+        case .setOptions(let id, _, _): "set options of \(catalog.name(of: id))"
         case .release(let release): "release \(release.number) (\(release.source)) is \(release.state.rawValue)"
         case .standBy(let id, let standby): "\(catalog.name(of: id)) \(standby == nil ? "serves" : "stands by")"
         case .dismiss(let id, let amendment): "dismiss \(amendment.void.count) dead letters of \(catalog.name(of: id))"

@@ -334,6 +334,7 @@ package struct ControlState: Sendable {
                 case .bind(let id, let name, _): next.update(id, operation, naming: name)
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
                 case .index(let id, _, _), .standBy(let id, _): next.update(id, operation)
+                case .setOptions(let id, _, _): next.update(id, operation) ?? next.followOptions(of: id)
                 case .release(let release): next.catalog.obstacle(to: release) ?? next.changeSchemas(operation)
                 case .dismiss(let id, _): next.dismiss(id, operation)
                 case .own(let id, let owner): unfit(owner: owner) ?? next.update(id, operation)
@@ -378,7 +379,7 @@ package struct ControlState: Sendable {
             }
         }
         relation.sequence = sequence
-        relation.since = catalog.since(relation)
+        relation.since = catalog.since(deployment)
         catalog.apply(Deployment(relation: relation, graph: deployment.graph))
         return nil
     }
@@ -387,7 +388,7 @@ package struct ControlState: Sendable {
     private func unfit(_ deployment: Deployment) -> String? {
         let name = deployment.relation.name
         var own: Set<OperatorID> = []
-        let known = catalog.known
+        let known = deployment.relation.sharesState == true ? KnownNodes(withState: nodes) : catalog.known
         func isOffered(_ id: OperatorID) -> Bool {
             known.isShareable(id) || catalog.relations.values.contains { $0.node == id }
                 || deployment.readsSources && topics.values.contains { $0.tables.contains { $0.node == id } }
@@ -444,7 +445,8 @@ package struct ControlState: Sendable {
         if let partitions = plan.partitions, partitions != topic.partitionCount {
             return "topic \"\(schema.topic)\" has \(topic.partitionCount) partitions, not \(partitions)"
         }
-        if connectors.hasTask(schema),
+        let former: Topic.Table? = topic.tables.first { $0.schema.id == schema.lineage?.predecessor }
+        if connectors.hasTask(schema), former == nil,
             let other = topic.tables.first(where: { connectors.hasTask($0.schema) })
         {
             return "topic \"\(schema.topic)\" is written by the connector of \"\(other.schema.name)\""
@@ -455,7 +457,11 @@ package struct ControlState: Sendable {
             let offset = max(start[TopicPartition(topic.frontierName, partition)], topic.trimmed[partition] ?? 0)
             if offset > 0 { starts[partition] = offset }
         }
-        topic.tables.append(Topic.Table(schema: schema, node: source.id, start: starts))
+        var table: Topic.Table = Topic.Table(schema: schema, node: source.id, start: former?.start ?? starts)
+        if deployment.relation.inheritance?.keepsTimes == true {
+            (table.highest, table.origins) = (former?.highest, former?.origins)
+        }
+        topic.tables.append(table)
         topics[schema.topic] = topic
         return nil
     }
@@ -494,6 +500,14 @@ package struct ControlState: Sendable {
             let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
         else { return "\"\(id.label)\" is no table" }
         topics[schema.topic]?.tables[place].schema.amendments = schema.amendments
+        return nil
+    }
+
+    private mutating func followOptions(of id: RelationID) -> String? {
+        guard let schema: TableSchema = catalog[id]?.schema,
+            let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
+        else { return "\"\(catalog.name(of: id))\" is no table" }
+        topics[schema.topic]?.tables[place].schema = schema
         return nil
     }
 

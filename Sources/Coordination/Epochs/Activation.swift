@@ -146,6 +146,8 @@ struct Build: Sendable {
     var replayed: [RelationID]?
     /// The last tick that its lane was told.
     var clock: Int64?
+    /// nil unless it is built from state.
+    var taps: Taps?
 
     init(
         version: Int64, ids: Set<RelationID>, nodes: Set<OperatorID>, shared: Set<OperatorID>,

@@ -63,7 +63,7 @@ struct CoursePlanner {
         }
         guard !isComputable || readsHistory else { return nil }
         let nodes = fold.catalog.feeders(of: Set(own.map(\.id)))
-        let usable = snapshots.filter { $0.has(relation) && hasRecords(for: nodes, behind: $0) }
+        let usable = snapshots.filter { fold.begins(relation, with: $0) && hasRecords(for: nodes, behind: $0) }
         return usable.first { !goesBack(nodes, from: $0.clock, to: time) } ?? (isComputable ? nil : usable.first)
     }
 

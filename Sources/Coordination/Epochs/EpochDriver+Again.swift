@@ -131,7 +131,7 @@ extension EpochDriver {
         }
         let ids = Set(relations.map(\.id))
         func baseline(_ relation: Relation) -> SnapshotManifest? {
-            guard fold.snapshots.contains(where: { $0.has(relation) }) else { return nil }
+            guard fold.snapshots.contains(where: { fold.begins(relation, with: $0) }) else { return nil }
             let own = fold.nodes(onlyFor: fold.dependents(of: [relation.id])).filter { $0.owner == relation.id }
             return self.planner(for: relation.id, fold).baseline(of: relation, own)
         }
@@ -159,7 +159,7 @@ extension EpochDriver {
         func course(_ group: [Relation]) -> Course? {
             planner.course(of: group, batches.filter { batch in group.contains { $0.id == batch.key } }, from: snapshot)
         }
-        let group = group { $0.allSatisfy(snapshot.has) && course($0) != nil }
+        let group = group { $0.allSatisfy { fold.begins($0, with: snapshot) } && course($0) != nil }
         return (group, course(group).map(CoursePlanner.Choice.course) ?? .afresh)
     }
 
@@ -202,12 +202,16 @@ extension EpochDriver {
             departure: course.departure.map { .init(sink: $0.sink, remembersRows: $0.seeds == nil) })
         setup.inherited = activation.handover.map { [course.departure?.sink ?? activation.ids[0]: $0.lane] }
         // Rows must lie where the main lane has them.
+        let heirs: [RelationID: Inheritance]? = course.baseline.flatMap { fold.heirs(among: ids.union(tables), of: $0) }
+        for (new, old) in (heirs ?? [:]).values.flatMap(\.operators)
+        where spread.contains(OperatorID(old)) && !nodes.contains(OperatorID(new)) { spread.insert(OperatorID(new)) }
         let moved = spread.intersection(setup.nodes.map(\.id))
         setup.spread = moved.isEmpty ? nil : moved
         let lane = LaneID(nextLane)
         var start = setup.starts
         if let snapshot = course.baseline {
             setup.baseline = LaneSetup.Baseline(epoch: snapshot.epoch, cuts: course.cuts)
+            setup.baseline?.heirs = heirs
             let frontier = Frontier(token: snapshot.frontier) ?? Frontier()
             for partition in start.keys { start[partition] = frontier[partition] }
         } else {

@@ -18,11 +18,20 @@ extension EpochDriver {
                 setup.nodes.append(node)
             }
         }
+        begin(setup, for: new, inputs, activation, &turn)
+    }
+
+    /// Opens the lane of a build. `given` has the operators that it does not take over. nil if it cannot be built.
+    @discardableResult
+    mutating func begin(
+        _ given: LaneSetup, for new: [GraphNode], _ inputs: Inputs, _ activation: Activation, _ turn: inout Turn
+    ) -> LaneID? {
+        var setup: LaneSetup = given
         setup.nodes += new
         setup.splice = slice(of: activation)
         setup.inherited = activation.inherited
         // What is shared must lie where the main lane has it.
-        let moved = spread.intersection(inputs.shared)
+        let moved = spread.intersection(inputs.shared).filter { _ in given.taps == nil }
         setup.spread = moved.isEmpty ? nil : moved
         forgetMoves(of: new)
         let touched = inputs.tables.union(activation.tables)
@@ -32,9 +41,12 @@ extension EpochDriver {
             setup.sources.append(LaneSetup.Source(topic, tables: tables, keeping: activation.tables))
         }
         let lane = LaneID(nextLane)
-        if let table = setup.takeRows(of: inputs.tables, in: lane, below: clock.frontier, avoid: passedOver, turn.fold)
+        let carried: Set<RelationID> = activation.tables.filter { activation.catalog[$0]?.inheritance?.rows != nil }
+        if let table = setup.takeRows(
+            of: inputs.tables.union(carried), in: lane, below: clock.frontier, avoid: passedOver, turn.fold)
         {
-            return refuse(activation, without: table, &turn)
+            refuse(activation, without: table, &turn)
+            return nil
         }
         nextLane += 1
         builds[lane] = Build(
@@ -43,6 +55,7 @@ extension EpochDriver {
             start: setup.starts)
         builds[lane]?.splice = setup.splice
         turn.effects.append(.command(.install(setup, isNew: true), lane))
+        return lane
     }
 
     /// The lane has finished its command. It continues with steps until it is at most one epoch behind.
@@ -53,6 +66,7 @@ extension EpochDriver {
             }
         }
         builds[lane]?.reports.take(stepReports)
+        followTaps(of: lane, stepReports, &turn)
         guard let build = builds[lane] else { preconditionFailure("nothing is built in lane \(lane.rawValue)") }
         builds[lane]?.finished = build.position
         if case .changing(.closingUp(lane)) = phase { return takeOver(lane, &turn) }
@@ -84,6 +98,12 @@ extension EpochDriver {
     private func isNearlyDone(_ build: Build, _ now: Instant) -> Bool {
         if let departure = build.course?.departure { return departure.isDone }
         guard build.course?.stops.isEmpty != false else { return false }
+        // The changes that its taps have got meanwhile may take as long.
+        if build.taps != nil, now - build.began > Self.closingLimit, build.lag(to: clock.frontier) == 0,
+            build.taps?.upTo != committed.epoch
+        {
+            return false
+        }
         let lag = build.lag(to: clock.frontier)
         guard build.step > 0, lag > 0 else { return build.step > 0 }
         let expected = Double(now - build.began) * Double(lag) / Double(max(build.stepRecords, 1))
@@ -93,6 +113,7 @@ extension EpochDriver {
     mutating func buildFailed(_ lane: LaneID, _ error: CoordinationError, _ turn: inout Turn) {
         builds[lane]?.failure = error
         builds[lane]?.isEnding = true
+        if case .changing(.tapping(lane)) = phase { return takeOver(lane, &turn) }
         if case .changing(.closingUp(lane)) = phase { return takeOver(lane, &turn) }
         turn.effects.append(.hurry)
     }
@@ -124,6 +145,8 @@ extension EpochDriver {
             watermarks: watermarks, clock: build.clock, forgetBefore: ViewShard.replayEpoch + build.step - 1)
         plan.memoryLimits = memoryLimits(turn.fold)
         if !build.seeds.isEmpty { plan.awaitsSeeds = true }
+        if case .changing(.closingUp(lane)) = phase { build.taps?.close(&plan) }
+        build.taps?.feed(&plan, upTo: committed.epoch)
         if let stop, build.lag(to: target) == 0 {
             plan.cuts = stop.cuts
             build.course?.stops.removeFirst()
@@ -158,6 +181,7 @@ extension EpochDriver {
             turn.effects.append(.command(.close(lane), .main))
         } else if build.lag(to: clock.frontier) > 0 || build.step == 0 || build.replayed != nil
             || build.course != nil && build.clock != time
+            || build.taps?.isClosed == false
         {
             phase = .changing(.closingUp(lane))
             runStep(of: lane, &turn)

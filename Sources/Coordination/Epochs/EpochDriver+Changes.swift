@@ -10,6 +10,8 @@ extension EpochDriver {
         case dropping(Activation)
         /// The last steps of a build.
         case closingUp(LaneID)
+        /// A build takes the rows that the main lane's operators have.
+        case tapping(LaneID)
         case adopting(LaneID)
         case givingUp(LaneID)
         case splicing(LaneID)
@@ -23,6 +25,8 @@ extension EpochDriver {
         var views: [RelationID: Build.Seed] = [:]
         /// Operators of other views between the tables and the new operators.
         var shared: Set<OperatorID> = []
+        /// Whether some of these read views.
+        var passesViews: Bool = false
     }
 
     enum Outcome {
@@ -46,7 +50,7 @@ extension EpochDriver {
         // A switch may need nothing but its epoch.
         if change.versions != nil { isForced = true }
         if change.versions == nil || !change.ids.isEmpty {
-            changes += separateExchanges(of: resuming(change, turn.fold))
+            changes += separateExchanges(of: resuming(change, turn.fold)).flatMap { separateHeirs(of: $0) }
         }
         turn.effects.append(.hurry)
     }
@@ -109,7 +113,7 @@ extension EpochDriver {
                 interrupted = nil
                 return runStep(replay, &turn)
             }
-        case .closingUp: preconditionFailure("steps of a build are not the main lane's")
+        case .closingUp, .tapping: preconditionFailure("steps of a build are not the main lane's")
         case .adopting(let lane):
             keepUp(builds[lane]?.ids ?? [], turn.now)
             adopted(lane)
@@ -222,6 +226,7 @@ extension EpochDriver {
             refuse(activation, without: table, &turn)
             return .done
         }
+        if let outcome: Outcome = buildFromState(new, inputs, activation, &turn) { return outcome }
         let newTables = activation.tables
         let touched = inputs.tables.union(newTables)
         // Shared operators may have rows even before the first record, such as a count of nothing.
@@ -342,6 +347,11 @@ extension EpochDriver.Inputs {
     private mutating func share(_ node: GraphNode, _ catalog: Catalog) {
         if case .table = catalog[node.owner]?.kind {
             tables.insert(node.owner)
+            return
+        }
+        if case .view(let view) = node.kind {
+            views[view.id] = views[view.id] ?? Build.Seed(output: node.id)
+            passesViews = true
             return
         }
         guard shared.insert(node.id).inserted else { return }

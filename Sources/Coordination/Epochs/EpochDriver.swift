@@ -303,6 +303,8 @@ package struct EpochDriver: Sendable {
     var builds: [LaneID: Build] = [:]
     var slices: Slices = Slices()
     var nextLane = 1
+    /// Views whose shared operators must run again, to find their row errors.
+    var repeatsErrors: Set<RelationID> = []
     /// Relations that could not be built, and why.
     var failedBuilds: [RelationID: String] = [:]
     /// The relations that leave the main lane with its next step.

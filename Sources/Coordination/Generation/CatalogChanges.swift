@@ -92,10 +92,12 @@ internal import Log
         // Drops are also accepted during a replay, because the dropped relation may be what makes it long.
         if !deployments.isEmpty { try checkReady() }
         try checkVersion(request.after)
+        try await keepHistory(through: request.operations)
         var change: ControlRecord.Change = record(of: request)
         if !deployments.isEmpty {
             try checkCount(deployments.count - request.operations.dropped.count)
             try await resolveTopics(of: &change)
+            try await endEras(of: &change)
             try generation.progress.checkReadable(deployments, state)
             if let reason = deployments.lazy.compactMap({ [state] in state.obstacle(toFollowing: $0.relation) }).first {
                 throw CoordinationError(.refused, reason)

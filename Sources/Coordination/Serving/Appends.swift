@@ -146,13 +146,16 @@ package struct AppendRequest: Sendable {
         var requests: [AppendRequest]
         /// Whether requests without an origin go to one partition after the other.
         var spreads: Bool = false
+        /// While a rollback is possible, records keep the names that the former version reads.
+        var renaming: FieldRenaming?
 
         /// `first` is the place of the first record in its append.
         func place(_ records: RecordSet, from first: Int = 0) -> PlacedRecords {
             let hasOrigins: Bool = requests.contains { $0.origin != nil }
+            let named: RecordSet = renaming.map(records.renamed) ?? records
             let records: RecordSet =
                 hasOrigins
-                ? records.marked(only: requests.flatMap { repeatElement($0.origin, count: $0.count) }) : records
+                ? named.marked(only: requests.flatMap { repeatElement($0.origin, count: $0.count) }) : named
             if let keyed { return KeyPlacement(keyed, partitionCount: partitionCount).place(records, from: first) }
             guard spreads || hasOrigins else { return PlacedRecords(records, partition: partition) }
             var next: Int = partition
@@ -167,10 +170,16 @@ package struct AppendRequest: Sendable {
 
     func target(_ name: String, _ requests: [AppendRequest]) throws(CoordinationError) -> AppendTarget {
         try served.check()
-        let topic = try writableTopic(name)
+        var topic = try writableTopic(name)
+        let all: Set<RelationID> = Set(topic.tables.map(\.schema.id))
+        topic.tables = control.state.servingTables(of: topic)
         guard let writer else { preconditionFailure("the node is ready before the writer is open") }
         var target = AppendTarget(
             writer: writer, partitionCount: topic.partitionCount, partition: 0, requests: requests)
+        if all.count > topic.tables.count {
+            let followers = topic.tables.filter { $0.schema.lineage.map { all.contains($0.predecessor) } == true }
+            target.renaming = followers.first.flatMap { FieldRenaming($0.schema) }
+        }
         if topic.tables.contains(where: { $0.schema.lateTime != nil }) {
             forecast.learn(topic, generation.sourceReports, control.state.catalog)
         }
@@ -216,5 +225,17 @@ package struct AppendRequest: Sendable {
             throw CoordinationError(.log, "the stored answer of idempotency key \"\(key.key)\" cannot be read")
         }
         return AppendReceipt(topic: topic, locations: locations, isRepeated: true)
+    }
+}
+
+extension RecordSet {
+    fileprivate func renamed(_ renaming: FieldRenaming) -> RecordSet {
+        var renamed: RecordSet = RecordSet()
+        forEachRecord { key, value in
+            renamed.append(
+                key: key.map { value == nil ? renaming.renamed($0) ?? Array($0) : Array($0) },
+                value: value.map { renaming.renamed($0) ?? Array($0) })
+        }
+        return renamed
     }
 }

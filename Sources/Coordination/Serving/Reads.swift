@@ -290,8 +290,9 @@ package struct ViewRead: Sendable {
             return [ShardPart(kind: .views, name: name)]
         }
         if let topic = state.topics[owner] {
-            for table in topic.tables { try epochs.checkNotLost(table.schema.id, state) }
-            return topic.tables.map { ShardPart(kind: .deadLetters, name: $0.schema.id) }
+            let tables: [ControlState.Topic.Table] = topic.tables(servingIn: catalog)
+            for table in tables { try epochs.checkNotLost(table.schema.id, state) }
+            return tables.map { ShardPart(kind: .deadLetters, name: $0.schema.id) }
         }
         guard let relation = catalog[RelationID(owner)] else {
             throw CoordinationError(.relationUnknown, "there is no topic or view \"\(RelationID(owner).label)\"")

@@ -39,7 +39,7 @@ extension ControlState {
     func cutTable(neededFor ids: Set<RelationID>) -> RelationID? {
         guard hasCutTables else { return nil }
         let idle = idle
-        return ids.sorted().first { isCut($0) && isNeeded(table: $0) }
+        return ids.sorted().first { isCut($0) && isNeeded(table: $0) && !canBuildAgain(table: $0) }
             ?? cutTable(neededBy: missing(ids.subtracting(idle), beside: idle), catalog)
     }
 
@@ -53,7 +53,7 @@ extension ControlState {
         if !keyed.isEmpty, snapshots(withRowsOf: keyed).isEmpty { return keyed.min() }
         return tables.sorted().first { id in
             guard isCut(id), let cut = self.catalog[id]?.lostRows else { return false }
-            let older = nodes.filter { $0.id.rawValue < cut.nextOperator }
+            let older = nodes.filter { cut.wasSeen(by: $0.id) }
             return EpochDriver.Inputs(of: older, catalog).tables.contains(id)
         }
     }
@@ -67,7 +67,7 @@ extension ControlState {
         snapshots.compactMap { snapshot in
             let frontier = Frontier(token: snapshot.frontier) ?? Frontier()
             let hasAll = tables.allSatisfy { id in
-                guard catalog[id].map(snapshot.has) == true, let topic = schema(of: id)?.topic else { return false }
+                guard let table = catalog[id], begins(table, with: snapshot), let topic = schema(of: id)?.topic else { return false }
                 return topics[topic]?.trimmed.allSatisfy { frontier[TopicPartition(topic, $0.key)] >= $0.value } == true
             }
             return hasAll ? (snapshot.epoch, frontier) : nil
@@ -135,6 +135,7 @@ extension LaneSetup {
             return tables.min()
         }
         rows = SnapshotRows(epoch: snapshot.epoch, tables: tables, lane: lane)
+        rows?.heirs = fold.snapshots.first { $0.epoch == snapshot.epoch }.flatMap { fold.heirs(among: tables, of: $0) }
         for (place, source) in sources.enumerated() {
             for index in source.tables.indices where tables.contains(source.tables[index].schema.id) {
                 for partition in 0..<source.partitionCount {

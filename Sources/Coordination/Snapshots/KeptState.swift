@@ -73,7 +73,7 @@ extension ControlState {
         return names.filter { name in
             guard let relation = catalog[name] else { return false }
             if case .table = relation.kind { return false }
-            return snapshots.contains { $0.input(of: relation) != nil }
+            return snapshots.contains { $0.input(of: relation) != nil || begins(relation, with: $0) }
         }
     }
 
@@ -98,6 +98,8 @@ extension LaneSetup {
     package mutating func begin(
         with manifest: SnapshotManifest, _ content: SnapshotContent, in lane: LaneID, owners: [Int32]
     ) throws(CoordinationError) -> SnapshotSource {
+        var content: SnapshotContent = content
+        for (id, heir) in baseline?.heirs ?? [:] { content.add(heir, as: id) }
         let before = Set(content.spread).intersection(nodes.map(\.id))
         let move = content.owners == owners ? StateMove([]) : StateMove(nodes)
         let needed = before.union(move.spread)
@@ -119,6 +121,19 @@ extension LaneSetup {
             epoch: manifest.epoch, clock: manifest.clock, owners: content.owners, files: manifest.stateFiles,
             cuts: baseline?.cuts ?? [:])
         (source.lane, source.isSpreadFurther) = (lane, spread ?? [] != before)
+        source.heirs = baseline?.heirs
         return source
+    }
+}
+
+extension SnapshotContent {
+    /// What it says of a former version also holds for this one.
+    fileprivate mutating func add(_ heir: Inheritance, as id: RelationID) {
+        spread += heir.operators.filter { spread.contains(OperatorID($0.value)) }.keys.map { OperatorID($0) }
+        for var report in reports where report.table == heir.from {
+            report.table = id
+            if !heir.keepsTimes { (report.highestEventTime, report.origins) = (nil, nil) }
+            reports.append(report)
+        }
     }
 }

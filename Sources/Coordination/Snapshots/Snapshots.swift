@@ -211,7 +211,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         do throws(CoordinationError) {
             let owners = try await content(of: manifest, try ownStore()).owners
             var source = SnapshotSource(epoch: rows.epoch, clock: nil, owners: owners, files: manifest.stateFiles)
-            source.only = rows
+            (source.only, source.heirs) = (rows, rows.heirs)
             return source
         } catch {
             throw failure(of: rows, error)

@@ -46,7 +46,7 @@ package class Operator {
     /// Its only table tells all that was ever emitted and not taken back; see ``DerivedView``.
     var showsWhatItReads: Bool { false }
 
-    /// Between two epochs, if it ``showsWhatItReads``: passes on all its rows once more.
+    /// Between two epochs, if it keeps them all: passes on all its rows once more.
     func showAll(_ emit: (Delta) -> Void) {}
 
     /// These get what comes of the rows that are read from a snapshot.

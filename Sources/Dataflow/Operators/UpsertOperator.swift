@@ -194,6 +194,8 @@ final class UpsertOperator: Operator {
         }
     }
 
+    override func showAll(_ emit: (Delta) -> Void) { tables[0].showAll(emit) }
+
     override var tables: [StateTable] {
         [StateTable(rows, keys: keys, key: key, of: self, drop: drop) { [self] slot, add in add(current[slot], 1) }]
     }

@@ -34,7 +34,7 @@ extension Worker {
     }
 
     private func findNeeds(of node: Node, _ readers: inout [Node]) -> [Need] {
-        var needs: [Need] = node.spec.types.map { _ in .nothing }
+        var needs: [Need] = node.spec.types.map { _ in node.taps.isEmpty ? .nothing : .whole }
         for (consumer, _) in consumers[node.spec.id] ?? [] where consumer.outlet(for: .ofTable) == nil {
             guard consumer.spec.kind.isRowByRow else {
                 needs = needs.map { _ in .whole }

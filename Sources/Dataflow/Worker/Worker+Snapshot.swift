@@ -130,8 +130,14 @@ extension Worker {
     ) throws(Failure) {
         let upserts = installed.filter { tables.contains($0.spec.owner) && $0.operation is UpsertOperator }
         let names = Set(upserts.map { "\($0.spec.id.rawValue).0" })
+        let operators: [UpsertOperator] = upserts.compactMap { $0.operation as? UpsertOperator }
+        // Queries learn of the rows when they are announced.
+        let readers: [TableRows?] = operators.map { $0.reader.take() }
         try load(stateTables.filter { names.contains($0.name) })
-        for case (_, let upsert as UpsertOperator) in upserts { upsert.announceRows() }
+        for (upsert, reader) in zip(operators, readers) {
+            upsert.reader = reader
+            upsert.announceRows()
+        }
     }
 
     /// Before the first epoch: `load` gives the operators what they kept, as of a time of the clock. What comes of it

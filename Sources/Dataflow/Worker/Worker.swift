@@ -80,6 +80,8 @@ package final class Worker {
         var sieves: [SliceSieve] = []
         /// The relations that need its rows, as ``Worker/route(errors:)`` last found them.
         var readers: Set<RelationID> = []
+        /// These get its rows for operators of other lanes.
+        var taps: [TappedRows] = []
 
         init(_ spec: GraphNode, _ operation: Operator, inputs: [[DataType]], _ common: StopFlag) {
             self.spec = spec
@@ -451,6 +453,7 @@ package final class Worker {
 
     func emit(_ delta: Delta, from node: Node) {
         node.rowsOut += Int64(delta.count)
+        for tap in node.taps { tap.add(delta) }
         for (consumer, port) in consumers[node.spec.id] ?? [] { deliver(delta, to: consumer, port: port) }
     }
 

@@ -45,6 +45,19 @@ package struct Catalog: Sendable {
 
     /// The relation of which a new version is compiled. A release sets it for binding.
     package var replaced: RelationID?
+    /// How the columns of a table's new version come from the old ones. nil to find that out from their names.
+    package var columnChanges: ColumnChanges?
+    /// What a new view may share with others. A release sets it for binding.
+    package var sharing: Sharing = .ordinary
+
+    package enum Sharing: Sendable {
+        /// Operators that a replay gives again.
+        case ordinary
+        /// All equal operators, and it is built from their state.
+        case withState
+        /// Nothing: all is computed again.
+        case nothing
+    }
 
     package enum Use: Sendable { case see, read, readDeadLetters, write }
 
@@ -126,6 +139,12 @@ package struct Catalog: Sendable {
             update(id) { $0.constraints = ($0.constraints ?? []) + [constraint] }
         case .dropConstraint(let id, let name): update(id) { $0.removeConstraints { $0.name == name } }
         case .release(let release): releases.set(release)
+        case .setOptions(let id, let options, let statement):
+            update(id) { table in
+                guard var schema: TableSchema = table.schema else { return }
+                schema.options = options
+                (table.kind, table.statement) = (.table(schema), statement)
+            }
         case .standBy(let id, let standby): update(id) { $0.standby = standby }
         }
     }
@@ -157,6 +176,19 @@ package struct Catalog: Sendable {
             for node in deployment.graph.nodes { index?.add(node) }
         }
         for node in deployment.graph.nodes { nextOperator = max(nextOperator, node.id.rawValue + 1) }
+        if relation.schema == nil ? relation.inheritance != nil : relation.cut != nil { noteHeirs(deployment) }
+    }
+
+    /// The operators of a new version that take the state of former ones have seen deleted records, too.
+    private mutating func noteHeirs(_ deployment: Deployment) {
+        let heirs: [Int] = deployment.relation.inheritance?.operators.keys.sorted() ?? []
+        var (open, seen): ([RelationID], Set<RelationID>) = (deployment.relation.dependencies, [])
+        while let id: RelationID = open.popLast() {
+            guard seen.insert(id).inserted, let input: Relation = relations[id] else { continue }
+            open += input.dependencies
+            if let cut: Relation.Cut = input.lostRows { update(id) { $0.cut?.heirs = (cut.heirs ?? []) + heirs } }
+        }
+        index = nil
     }
 
     /// Removes relations with their nodes. Nodes that other relations share go to the first of these.
@@ -284,6 +316,8 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case dismiss(RelationID, Amendment)
     /// Stores the record of a release, in the place of the one with its number.
     case release(Release)
+    /// Gives a table options that read the same rows, such as another retention, and the statement that says so.
+    case setOptions(RelationID, [String: String], statement: String)
     /// Sets ``Relation/standby``. The version that serves in its place gets its grants.
     case standBy(RelationID, Standby?)
 }

@@ -19,14 +19,21 @@ package struct KnownNodes: Sendable {
     /// Of the others the first: in keys it stands for them.
     private var twins: [OperatorID: OperatorID] = [:]
     private var shareable: [OperatorID: Bool] = [:]
-    /// For nodes over tables that have lost rows: state with a lower id than this has rows that no replay gives.
-    private var floors: [OperatorID: Int] = [:]
+    /// For nodes over tables that have lost rows: state that has seen these has rows that no replay gives.
+    private var cuts: [OperatorID: Set<Relation.Cut>] = [:]
 
     package init(_ nodes: [GraphNode] = [], _ relations: [Relation] = []) {
         for relation in relations {
-            if let node = relation.node, let cut = relation.lostRows { floors[node] = cut.nextOperator }
+            if let node = relation.node, let cut = relation.lostRows { cuts[node] = [cut] }
         }
         for node in nodes { add(node) }
+    }
+
+    /// For a view that is built from state (``Supply``). It may also read what no replay gives, and what reads views.
+    package init(withState nodes: [GraphNode], without excluded: Set<OperatorID> = []) {
+        for node in nodes where !excluded.contains(node.id) {
+            if case .view = node.kind { shareable[node.id] = false } else { add(node) }
+        }
     }
 
     /// Adds a node whose inputs were added before.
@@ -39,9 +46,10 @@ package struct KnownNodes: Sendable {
         default: break
         }
         guard inputs.count == node.inputs.count else { return }
-        if let floor = node.inputs.compactMap({ floors[$0] }).max() {
-            if isShareable, node.id.rawValue < floor { return }
-            floors[node.id] = floor
+        let own: Set<Relation.Cut> = Set(node.inputs.compactMap { cuts[$0] }.joined())
+        if !own.isEmpty {
+            if isShareable, own.contains(where: { $0.wasSeen(by: node.id) }) { return }
+            cuts[node.id] = own
         }
         shareable[node.id] = isShareable
         let key = key(node.kind, node.inputs)

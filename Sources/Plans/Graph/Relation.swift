@@ -87,11 +87,23 @@ package struct Relation: Hashable, Sendable, Codable {
     /// nil unless it is the version of a release that does not serve.
     package var standby: Standby?
 
+    /// For a view, whether it is built from the state of what it shares (``Supply``). nil for no.
+    package var sharesState: Bool?
+    /// nil if it takes nothing from a former version.
+    package var inheritance: Inheritance?
+
     package struct Cut: Hashable, Sendable, Codable {
         /// Operators with lower ids have seen the deleted records.
         package var nextOperator: Int
         /// The append time of the newest deleted record, in microseconds since 1970.
         package var time: Int64
+        /// Later operators that have taken the state of such ones. nil if there are none.
+        package var heirs: [Int]?
+
+        /// Whether the operator has seen the deleted records.
+        package func wasSeen(by id: OperatorID) -> Bool {
+            id.rawValue < nextOperator || heirs?.contains(id.rawValue) == true
+        }
     }
 
     /// The same as ``cut``, but nil for an upsert table: it keeps its rows when their records go.
@@ -133,7 +145,7 @@ package struct Relation: Hashable, Sendable, Codable {
         var empty: Relation = self
         table.id = new
         (empty.ownID, empty.kind, empty.node) = (new, .table(table), source)
-        (empty.sequence, empty.cut, empty.since) = (0, nil, nil)
+        (empty.sequence, empty.cut, empty.since, empty.inheritance) = (0, nil, nil, nil)
         for place in eventTimes.indices { empty.eventTimes[place].sources = [new] }
         for (place, constraint) in (constraints ?? []).enumerated() where constraint.target == id {
             empty.constraints?[place].target = new

@@ -122,6 +122,8 @@ package struct TableSchema: Hashable, Sendable, Codable {
     package var hasNullKeys: Bool?
     /// The oldest first. nil if it never had any.
     package var amendments: [Amendment]?
+    /// nil for the first version of a table.
+    package var lineage: Lineage?
 
     package enum Format: String, Hashable, Sendable, Codable {
         /// Each record is one JSON object.

@@ -24,7 +24,7 @@ package enum ErasedRecord {
             value.withUnsafeBytes { bytes in
                 guard let base = bytes.baseAddress, let sizes = lengths.baseAddress else { return nil }
                 let record = RawRecords(bytes: base, lengths: sizes, count: 1, firstOffset: 0, appendTime: appendTime)
-                return SourceDecoder(schema: table, partition: 0).decode(record).rows
+                return SourceDecoder(schema: table.present, partition: 0).decode(record).rows
             }
         }
         guard let rows, rows.count == 1, rows.weight(at: 0) > 0, !rows.columns[column].isNull(0) else { return nil }

@@ -15,9 +15,10 @@ package struct KeptColumns {
     package static func prefix(_ names: [String]) -> [UInt8] { [1] + names.flatMap { Array($0.utf8) + [1] } }
 
     func weight(in table: TableSchema) -> Int64 {
-        let names: [Slice<UnsafeRawBufferPointer>] = names.split(separator: 1)
+        let aliases: [String: String] = table.lineage?.fields.aliases ?? [:]
+        let names: [String] = names.split(separator: 1).map { String(decoding: $0, as: UTF8.self) }
         return table.columns.indices.prefix(UpsertWeight.keptColumnsMax)
-            .filter { column in names.contains { $0.elementsEqual(table.columns[column].name.utf8) } }
+            .filter { column in names.contains { (aliases[$0] ?? $0) == table.columns[column].name } }
             .reduce(1) { UpsertWeight.keeping($1, $0) }
     }
 }

@@ -48,7 +48,7 @@ package enum RecordMark: Equatable, Sendable {
 
     /// How a floor names the table's column of event times.
     package static func column(of table: TableSchema) -> UInt64 {
-        table.eventTime.map { Origin(name: table.columns[$0.column].name).id } ?? 0
+        table.eventTime.map { Origin(name: table.lineage?.timeName ?? table.columns[$0.column].name).id } ?? 0
     }
 
     @inline(__always)

@@ -22,6 +22,8 @@ final class TextRecordParser: RecordParser {
     private let columns: [ColumnSchema]
     private let reader: JSONValueReader
     private let readsFields: Bool
+    /// nil unless lines of fields have other columns than the table.
+    private var lines: NamedFields?
     private let isLenient: Bool
     /// nil for the columns that somebody reads.
     private var unread: [UnreadColumn?]
@@ -39,7 +41,12 @@ final class TextRecordParser: RecordParser {
         precondition(isLenient || !readsFields, "fields by the first rules have a parser of their own")
         let timeUnit = TimeUnit.code(options.timeUnit)
         reader = JSONValueReader(schema.columns, lenient: isLenient ? InputText(options, rules: schema.rules) : nil)
-        let names = schema.columns.map { Array($0.name.utf8.map { CChar(bitPattern: $0) }) }
+        if readsFields { lines = schema.lineage?.fields.ofLines.map { NamedFields($0, of: schema) } }
+        let aliases: [String: String] = schema.lineage?.fields.aliases ?? [:]
+        let names: [[CChar]] = schema.columns.map { column in
+            let all: [String] = [column.name] + aliases.filter { $0.value == column.name }.keys.sorted()
+            return all.joined(separator: "\0").utf8.map { CChar(bitPattern: $0) }
+        }
         let flat = names.flatMap { $0 }
         let context = Unmanaged.passUnretained(reader).toOpaque()
         decoder = flat.withUnsafeBufferPointer { text in
@@ -162,7 +169,7 @@ final class TextRecordParser: RecordParser {
     }
 
     func addOrdinary(_ records: RawRecords, from first: Int, size: Int, position: inout Int) -> Int {
-        guard isLenient else { return 0 }
+        guard isLenient, lines == nil else { return 0 }
         return dp_decoder_add_ordinary(
             decoder, readsFields ? 1 : 0, records.bytes.assumingMemoryBound(to: CChar.self), size, &position,
             records.lengths.assumingMemoryBound(to: Int32.self) + 2 * first, records.count - first,
@@ -188,12 +195,23 @@ final class TextRecordParser: RecordParser {
     }
 
     func add(_ record: UnsafeRawBufferPointer, readable: Int, isTombstone: Bool) -> String? {
+        if readsFields, record.first == NamedFields.mark {
+            return add(object: UnsafeRawBufferPointer(rebasing: record[1...]), isTombstone: isTombstone)
+        }
+        if let object: [UInt8] = lines?.object(of: record) {
+            return object.withUnsafeBytes { add(object: $0, isTombstone: isTombstone) }
+        }
         let start = record.baseAddress?.assumingMemoryBound(to: CChar.self)
         let problem =
             readsFields
             ? dp_decoder_add_fields(decoder, start, record.count, isTombstone ? 1 : 0)
             : dp_decoder_add(decoder, start, record.count, readable, isTombstone ? 1 : 0)
         return problem.map { String(cString: $0) }
+    }
+
+    private func add(object: UnsafeRawBufferPointer, isTombstone: Bool) -> String? {
+        let start: UnsafePointer<CChar>? = object.baseAddress?.assumingMemoryBound(to: CChar.self)
+        return dp_decoder_add(decoder, start, object.count, object.count, isTombstone ? 1 : 0).map { String(cString: $0) }
     }
 
     /// Fields of JSON objects that match no column, and how many records had each.

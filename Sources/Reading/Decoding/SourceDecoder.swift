@@ -9,6 +9,8 @@ package final class SourceDecoder {
     package let schema: TableSchema
     private let partition: Int
     private let parser: any RecordParser
+    /// For the records that former versions of the table have written, oldest first.
+    private let eras: [EraReader]
     private let isLenient: Bool
     /// Dead letters say how far ahead a record is. For older tables they do not, so that a replay gives the same ones.
     private let explainsSkew: Bool
@@ -36,6 +38,7 @@ package final class SourceDecoder {
             var built: [Need] = needs ?? schema.columns.map { _ in .whole }
             if let eventTime = schema.eventTime { built[eventTime.column] = .whole }
             parser.build(built)
+            for era in eras { era.build(built) }
         }
     }
 
@@ -81,6 +84,9 @@ package final class SourceDecoder {
         isLenient = schema.rules >= ReadingRules.lenient
         self.explainsSkew = explainsSkew || isLenient
         parser = schema.logForm.parser(for: schema)
+        eras = (schema.lineage?.eras ?? []).compactMap { era in
+            era.ends?[partition].map { EraReader(era, of: schema, end: $0) }
+        }
     }
 
     /// Fields of records that match no column, and how many records had each.
@@ -99,6 +105,8 @@ package final class SourceDecoder {
         let scratch = DecimalScratch.count
         defer { DecimalScratch.release(to: scratch) }
         let dead = DeadLetters(schema.name, partition, records)
+        let era: EraReader? = eras.first { records.firstOffset < $0.end }
+        let parser: any RecordParser = era?.parser ?? parser
         parser.begin(appendTime: records.appendTime)
         numbers.removeAll(keepingCapacity: true)
         tombstones.removeAll(keepingCapacity: true)
@@ -178,6 +186,7 @@ package final class SourceDecoder {
             }
         }
         var columns = parser.finish()
+        if let era { convert(&columns, &keeping, by: era, records, dead) }
         let parsed = numbers.count
         let malformed = records.count - markCount - parsed
         if addsWatermarks { watermarks = (Array(repeating: .min, count: parsed), [:]) }
@@ -204,6 +213,20 @@ package final class SourceDecoder {
             applied: rows.count + truncations.count, late: dead.late, skewed: dead.skewed,
             malformed: malformed + dead.withoutEventTime, skipped: skipped,
             parts: truncations.isEmpty ? nil : parts(of: rows, between: truncations, records))
+    }
+
+    /// Makes the parsed rows those of the table, and leaves out those that do not fit.
+    private func convert(
+        _ columns: inout [Column], _ keeping: inout [(row: Int, weight: Int64)], by era: EraReader,
+        _ records: RawRecords, _ dead: DeadLetters
+    ) {
+        let failed: [Int: String] = era.convert(&columns, tombstones: tombstones, appendTime: records.appendTime)
+        guard !failed.isEmpty else { return }
+        for (row, message) in failed.sorted(by: { $0.key < $1.key }) { refuse(row, .malformed, message, records, dead) }
+        let kept: [Int32] = (0..<Int32(numbers.count)).filter { failed[Int($0)] == nil }
+        columns = kept.withUnsafeBufferPointer { rows in columns.map { $0.gather(rows) } }
+        keeping = keeping.compactMap { row, weight in kept.firstIndex(of: Int32(row)).map { ($0, weight) } }
+        (numbers, tombstones, passed) = (kept.map { numbers[Int($0)] }, kept.map { tombstones[Int($0)] }, (0, 0))
     }
 
     private static let noKeyToTruncate: String = "the record truncates the table, but the table has no primary key"

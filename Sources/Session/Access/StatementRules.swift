@@ -67,7 +67,7 @@ extension Caller {
         case .drop(let ids): return Self.drop(ids, catalog)
         case .dismiss(let id, _), .index(let id, _, _): return [.own(id)]
         case .order(let id, _): return [.steer(id)]
-        case .standBy(let id, _): return [.own(id)]
+        case .standBy(let id, _), .setOptions(let id, _, _): return [.own(id)]
         case .release: return []
         case .own(let id, let owner): return [.own(id), .member(owner ?? Access.admin)]
         case .bind(let id, _, _), .setDeadLetters(let id, _), .limit(let id, _): return [.own(id)]

@@ -82,7 +82,7 @@ final class OwnTable {
         var timeless: TableSchema = schema
         timeless.eventTime?.lateness = .max
         let (decoder, now): (SourceDecoder, Int64) = (
-            SourceDecoder(schema: timeless, partition: 0), WallClock.microseconds
+            SourceDecoder(schema: timeless.present, partition: 0), WallClock.microseconds
         )
         var offset: Int64 = Self.firstOffset + Int64(first)
         do throws(CoordinationError) {

@@ -58,6 +58,11 @@ package struct CSVRecordFormat: LogForm {
     }
 
     package func reader(_ input: FormatInput) -> any RecordReader {
+        let lines: any RecordReader = lineReader(input)
+        return input.table.lineage?.fields.ofLines == nil ? lines : NamingReader(lines, input.table)
+    }
+
+    private func lineReader(_ input: FormatInput) -> any RecordReader {
         guard let layout = input.layout else { return CSVMessageReader(input) }
         return switch layout.shape {
         case .fields: CSVReader(layout, rules: input.table.rules)
@@ -80,6 +85,7 @@ package struct CSVRecordFormat: LogForm {
     }
 
     package func keyTable(of table: TableSchema) -> TableSchema {
+        if table.lineage?.fields.ofLines != nil { return JSONRecordFormat().keyTable(of: table) }
         var reduced = table
         for index in table.columns.indices where !table.primaryKey.contains(index) {
             reduced.columns[index] = ColumnSchema(name: table.columns[index].name, type: .text)
@@ -90,6 +96,13 @@ package struct CSVRecordFormat: LogForm {
     package func recordWriter(of table: TableSchema, _ indexes: [Int], _ columns: [Column]) -> RecordWriter {
         guard table.rules >= ReadingRules.lenient else {
             return JSONRecordFormat().recordWriter(of: table, indexes, columns)
+        }
+        if table.lineage?.fields.ofLines != nil {
+            let write: RecordWriter = JSONRecordFormat().recordWriter(of: table, indexes, columns)
+            return { row, bytes in
+                bytes.append(NamedFields.mark)
+                write(row, &bytes)
+            }
         }
         let fields = table.columns.indices.map { index in indexes.firstIndex(of: index).map { columns[$0] } }
         return { row, bytes in CSVReader.append(fields, row: row, to: &bytes) }

@@ -11,8 +11,14 @@ struct HeaderMatch {
     let names: [String]
     private let columns: [ColumnSchema]
 
-    init(_ names: [String], _ columns: [ColumnSchema]) {
-        self.names = names.map { Self.trimmed($0) }
+    /// - Parameter aliases: the present names of columns that were renamed.
+    init(_ names: [String], _ columns: [ColumnSchema], aliases: [String: String] = [:]) {
+        let given: [String] = names.map { Self.trimmed($0) }
+        self.names = given.map { name in
+            aliases.first { Self.word($0.key) == Self.word(name) && !given.contains($0.value) }.flatMap { alias in
+                columns.contains { $0.name == name } ? nil : alias.value
+            } ?? name
+        }
         self.columns = columns
         fields = Array(repeating: nil, count: columns.count)
         // Tries the exact name first, then ignores case, then also the marks between words.

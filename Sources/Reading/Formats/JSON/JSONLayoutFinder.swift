@@ -46,7 +46,8 @@ package struct JSONLayoutFinder {
         guard let start = sample.firstIndex(of: 0x7B), let end = JSONCutter.documentEnd(sample, start, sample.count),
             object.read(UnsafeRawBufferPointer(rebasing: sample[start..<end]))
         else { return layout }
-        let names = object.fields.map { String(decoding: $0.name, as: UTF8.self) }
+        let aliases: [String: String] = schema.lineage?.fields.aliases ?? [:]
+        let names = object.fields.map { String(decoding: $0.name, as: UTF8.self) }.map { aliases[$0] ?? $0 }
         let given = Set(names.map { $0.lowercased() })
         let missing = schema.columns.map(\.name).filter { !given.contains($0.lowercased()) }
         if missing.isEmpty { return layout }

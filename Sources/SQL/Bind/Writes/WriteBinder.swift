@@ -90,7 +90,9 @@ struct WriteBinder {
             constraint.check.flatMap(relation.condition(ofCheck:)).map { (constraint.name, $0) }
         }
         let others: [TableSchema] = catalog.ordered.compactMap { other in
-            guard case .table(let table) = other.kind, table.topic == schema.topic, other.id != relation.id else {
+            guard case .table(let table) = other.kind, table.topic == schema.topic, other.id != relation.id,
+                other.standby == nil, table.lineage?.predecessor != relation.id
+            else {
                 return nil
             }
             return table

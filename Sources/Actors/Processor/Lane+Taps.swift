@@ -1,0 +1,54 @@
+internal import Dataflow
+internal import Log
+
+/// What a lane gets from the main lane's operators while it builds a new version. See ``Supply``.
+struct LaneTaps {
+    var rows: [(standIn: OperatorID, rows: TappedRows)] = []
+    /// The shards of row errors of the ``LaneSetup/donors``.
+    var donors: [(errors: ViewShard, heirs: Set<RelationID>)] = []
+
+    var backlogBytes: Int { rows.reduce(0) { $0 + $1.rows.backlogBytes } }
+    var donorsErr: Bool { donors.contains { $0.errors.assumeIsolated { $0.size.rows } > 0 } }
+}
+
+extension Lane {
+    /// The main lane must be between two epochs.
+    func tap(_ main: Lane, for setup: LaneSetup) throws(GraphError) {
+        for tap in setup.taps ?? [] {
+            let shard: ViewShard? = tap.view.flatMap { main.shards.views[$0] }
+            let all: [Delta]? = shard?.assumeIsolated { $0.seed(asOf: .max) }
+            guard tap.view == nil || all != nil, let rows: TappedRows = main.worker.open(tap, rows: all) else {
+                throw GraphError("operator \(tap.node.rawValue), whose state it is built from, has stopped")
+            }
+            taps.rows.append((tap.standIn, rows))
+            main.lent.append(rows)
+        }
+        for (donor, heirs) in setup.donors ?? [:] {
+            if let errors: ViewShard = main.shards.errors[donor] { taps.donors.append((errors, heirs)) }
+        }
+    }
+
+    /// Another lane no longer reads its taps.
+    func release(_ taps: LaneTaps) {
+        guard !taps.rows.isEmpty else { return }
+        worker.close(taps.rows.map(\.rows))
+        lent.removeAll { own in taps.rows.contains { $0.rows === own } }
+    }
+
+    /// Passes on one batch. Returns false if the step has got all.
+    func advanceTaps(upTo epoch: Epoch) -> Bool {
+        for (standIn, tapped) in taps.rows {
+            guard let rows: Delta = tapped.next(upTo: epoch.rawValue) else { continue }
+            worker.push(rows, source: standIn)
+            return true
+        }
+        return false
+    }
+
+    func copyErrors() {
+        for (errors, heirs) in taps.donors {
+            let rows: [Delta] = errors.assumeIsolated { $0.seed(asOf: .max) } ?? []
+            for heir in heirs { shards.errors[heir]?.assumeIsolated { rows.forEach($0.apply) } }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+/// The rows of a table's former version, on their way from a snapshot into the new one.
+package struct CarriedRows {
+    private let former: UpsertOperator
+    private let heir: UpsertOperator
+    private let plan: Inheritance.Rows
+    private let own: [Bool]
+    /// Takes them from the snapshot.
+    package let table: StateTable
+
+    /// Whether the key has other types now. Then a row of any former worker may be this one's.
+    package var moves: Bool { plan.key.map { plan.types[$0] } != heir.keys.encoder.types }
+
+    /// nil if the worker has no such upsert operator.
+    package init?(_ plan: Inheritance.Rows, from old: OperatorID, to new: OperatorID, on worker: Worker) {
+        guard let heir: UpsertOperator = worker.nodes[new]?.operation as? UpsertOperator else { return nil }
+        (self.plan, self.heir, own) = (plan, heir, worker.ownVNodes)
+        former = UpsertOperator(key: plan.key, types: plan.types)
+        var table: StateTable = former.tables[0]
+        (table.name, table.place) = ("\(old.rawValue).0", .columns(plan.key))
+        self.table = table
+    }
+
+    /// Converts what ``table`` has got.
+    /// - Throws: if a row does not fit the new version. None is left out.
+    package func handOver() throws(StateError) {
+        let values: [CompiledExpression]
+        do throws(GraphError) {
+            values = try plan.values.map { (value) throws(GraphError) in try CompiledExpression(value) }
+        } catch { throw StateError(error.message) }
+        var problem: String?
+        former.showAll { rows in
+            guard problem == nil else { return }
+            var errors: [RowError] = []
+            let columns: [Column] = values.map { $0.evaluate(rows.columns, count: rows.count, errors: &errors) }
+            let lacking: String? = plan.required.first { (0..<rows.count).contains(where: columns[$0.key].isNull) }?.value
+            problem = errors.first?.message ?? lacking.map { "column \"\($0)\" would be NULL" }
+            guard problem == nil else { return }
+            var converted: Delta = Delta(columns: columns, count: rows.count)
+            if moves {
+                let keys: EncodedKeys = heir.keys.encoder.encode(heir.key.map { columns[$0] }, count: rows.count)
+                converted = converted.kept { own[VNode.of(hash: keys.hash(at: $0))] }
+            }
+            if converted.count > 0 { heir.takeBack(converted) }
+        }
+        if let problem { throw StateError(problem) }
+    }
+}

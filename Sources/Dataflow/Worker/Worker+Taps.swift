@@ -1,0 +1,65 @@
+/// Rows on their way from a running operator to new ones that are built beside it: first all that have passed, and then
+/// the changes of each epoch. See ``Supply``.
+package final class TappedRows {
+    /// Of the changes that come now.
+    package var epoch: Int64 = .min
+    /// The bytes of the changes that wait.
+    package private(set) var backlogBytes: Int = 0
+    private var waiting: [(epoch: Int64, rows: Delta?)] = []
+    private var taken: Int = 0
+
+    func add(_ rows: Delta) {
+        guard rows.count > 0 else { return }
+        if epoch > .min { backlogBytes += rows.byteCount }
+        waiting.append((epoch, rows))
+    }
+
+    /// The next batch, unless it is of a later epoch.
+    package func next(upTo last: Int64) -> Delta? {
+        guard taken < waiting.count, waiting[taken].epoch <= last, let rows: Delta = waiting[taken].rows.take() else {
+            waiting.removeFirst(exchange(&taken, with: 0))
+            return nil
+        }
+        if waiting[taken].epoch > .min { backlogBytes -= rows.byteCount }
+        taken += 1
+        return rows
+    }
+}
+
+extension Worker {
+    /// Between two epochs. `rows` are those of the tap's view, if it has one. nil if the operator was given up.
+    package func open(_ tap: Supply.Tap, rows: [Delta]?) -> TappedRows? {
+        guard let node: Node = nodes[tap.node], !node.stop.isSet else { return nil }
+        let tapped: TappedRows = TappedRows()
+        if let rows {
+            rows.forEach(tapped.add)
+        } else if let port: Int = tap.port {
+            let table: StateTable = node.operation.tables[port]
+            table.showAll { tapped.add(Delta(columns: Array($0.columns[..<tap.types.count]), weights: $0.weights, count: $0.count)) }
+        } else {
+            node.operation.showAll(tapped.add)
+        }
+        nodes[tap.port.map { node.spec.inputs[$0] } ?? tap.node]?.taps.append(tapped)
+        demands = [:]
+        return tapped
+    }
+
+    package func close(_ tapped: [TappedRows]) {
+        for node in nodes.values { node.taps.removeAll { own in tapped.contains { $0 === own } } }
+        demands = [:]
+    }
+}
+
+extension StateTable {
+    /// Passes on the rows of all keys.
+    func showAll(_ emit: (Delta) -> Void) {
+        guard let keys else { return }
+        withoutActuallyEscaping(emit) { emit in
+            for start in stride(from: 0, to: keys.slotEnd, by: Delta.rowsMax) {
+                keys.liveSlots(in: start..<start + Int32(Delta.rowsMax)).withUnsafeBufferPointer { slots in
+                    DecimalScratch.scoped { write(slots) { emit($1) } }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,110 @@
+/// What a later version of a table must know to read the records that earlier ones have written.
+package struct Lineage: Hashable, Sendable, Codable {
+    /// The version that it follows.
+    package var predecessor: RelationID
+    /// For each column, the predecessor's column that it comes from. nil for one that was added.
+    package var origins: [Int?] = []
+    /// The columns whose values may differ from those of their origins.
+    package var converted: [Int] = []
+    /// The present names of the predecessor's columns that were renamed.
+    package var renamed: [String: String] = [:]
+    package var fields: Fields = Fields()
+    /// Names that mean something else in old records, so a new column must not read them there.
+    package var retired: [String] = []
+    /// Oldest first. Later records are read by the table's own columns.
+    package var eras: [Era] = []
+    /// The types that the key had at first. They still choose a record's partition. nil if they are the same.
+    package var keyTypes: [DataType]?
+    /// The name by which marks know the column of the event time. nil if that is its own.
+    package var timeName: String?
+
+    /// How the fields of a record find their columns.
+    package struct Fields: Hashable, Sendable, Codable {
+        /// For other names that a field may have, the name of the column.
+        package var aliases: [String: String] = [:]
+        /// For CSV in the log: the column of each field of a line, or an empty text. nil if they are all columns in
+        /// their order. Otherwise new records name their fields.
+        package var ofLines: [String]?
+
+        package init() {}
+    }
+
+    /// Records that are read by other columns, and then converted.
+    package struct Era: Hashable, Sendable, Codable {
+        package var columns: [ColumnSchema]
+        package var fields: Fields
+        /// For each column of the table, its value over ``columns``.
+        package var values: [Expression]
+        /// By partition, the offset at which it ends. nil until the driver has looked.
+        package var ends: [Int: Int64]?
+
+        package init(columns: [ColumnSchema], fields: Fields, values: [Expression]) {
+            (self.columns, self.fields, self.values) = (columns, fields, values)
+        }
+    }
+
+    package init(predecessor: RelationID) { self.predecessor = predecessor }
+}
+
+/// What a statement says about the next version of a table that its definition cannot say.
+package struct ColumnChanges: Sendable {
+    /// For each column, the old one that it comes from. nil for one that is added.
+    package var origins: [Int?]
+    /// By column, its value in the rows that are there, over the old columns.
+    package var values: [Int: Expression] = [:]
+
+    package init(origins: [Int?]) { self.origins = origins }
+}
+
+/// The state that a new version may take from a snapshot of the one before it, if the log no longer has the records.
+package struct Inheritance: Hashable, Sendable, Codable {
+    package var from: RelationID
+    /// That relation's ``Relation/sequence``.
+    package var sequence: Int64
+    /// For the number of each operator that it needs, the number of the one that did the same.
+    package var operators: [Int: Int] = [:]
+    /// For a table with a key. nil if its rows cannot be taken.
+    package var rows: Rows?
+    /// For a table: whether it has the same event time.
+    package var keepsTimes: Bool = false
+
+    package struct Rows: Hashable, Sendable, Codable {
+        /// Of the former upsert operator.
+        package var types: [DataType]
+        package var key: [Int]
+        /// Each of the ``TableSchema/sourceColumns``, over the former ones.
+        package var values: [Expression]
+        /// The names of the columns that must be checked for NULL, by place.
+        package var required: [Int: String] = [:]
+
+        package init(types: [DataType], key: [Int], values: [Expression]) {
+            (self.types, self.key, self.values) = (types, key, values)
+        }
+    }
+
+    package init(from relation: Relation) { (from, sequence) = (relation.id, relation.sequence) }
+}
+
+extension TableSchema {
+    /// The table as it reads records that are appended now.
+    package var present: TableSchema {
+        guard lineage?.eras.isEmpty == false else { return self }
+        var table: TableSchema = self
+        table.lineage?.eras = []
+        return table
+    }
+
+    /// The table that reads the records of an era.
+    package func reading(_ era: Lineage.Era) -> TableSchema {
+        var table: TableSchema = present
+        (table.columns, table.eventTime) = (era.columns, nil)
+        table.primaryKey = Set(primaryKey.flatMap { era.values[$0].columns }).sorted()
+        table.lineage?.fields = era.fields
+        return table
+    }
+
+    /// The offset at which the era of this record ends. Records of two eras are never decoded together.
+    package func endOfEra(at offset: Int64, in partition: Int) -> Int64 {
+        lineage?.eras.lazy.compactMap { $0.ends?[partition] }.first { $0 > offset } ?? .max
+    }
+}

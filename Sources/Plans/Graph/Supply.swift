@@ -1,0 +1,188 @@
+/// Where the operators of a new version get the rows that have passed before they were there: from the state of the
+/// operators that they share where that has all of them, and else from the log.
+package struct Supply: Sendable {
+    /// Gives all rows that have passed a place of the graph, and then their changes.
+    package struct Tap: Hashable, Sendable, Codable {
+        package var node: OperatorID
+        /// The input whose rows the node keeps. nil for its output.
+        package var port: Int?
+        /// The view that has the same rows. nil if the node itself has them.
+        package var view: RelationID?
+        package var types: [DataType]
+
+        /// The node that stands for it among the ``Supply/copies``.
+        package var standIn: OperatorID { port.map { OperatorID(1 << 40 + 2 * node.rawValue + $0) } ?? node }
+    }
+
+    package private(set) var taps: [Tap] = []
+    /// Shared operators that run once more while the new ones are built, in order.
+    package private(set) var copies: [GraphNode] = []
+    /// The tables whose records are read.
+    package private(set) var tables: Set<RelationID> = []
+    /// Copies whose state is made of records that were deleted. They would not give the same rows again.
+    package private(set) var lost: Set<OperatorID> = []
+    /// Operators that do not run again and may have met row errors.
+    package private(set) var fallible: Set<OperatorID> = []
+
+    private let catalog: Catalog
+    private let nodes: [OperatorID: GraphNode]
+    /// The views that have rows, by the node that gives them.
+    private var views: [OperatorID: RelationID] = [:]
+    private let repeatsErrors: Bool
+
+    /// - Parameters:
+    ///   - repeatsErrors: whether all operators that may have met row errors must run again.
+    ///   - hasRows: whether a view has the rows of its input, on the workers that gave them.
+    package init(
+        for new: [GraphNode], _ catalog: Catalog, repeatsErrors: Bool = false,
+        hasRows: (GraphNode) -> Bool = { _ in true }
+    ) {
+        (self.catalog, self.repeatsErrors) = (catalog, repeatsErrors)
+        nodes = Dictionary(catalog.nodes.map { ($0.id, $0) }) { first, _ in first }
+        let own: Set<OperatorID> = Set(new.map(\.id))
+        for node in catalog.nodes.reversed() where !own.contains(node.id) {
+            if case .view(let view) = node.kind, hasRows(node) { views[node.inputs[0]] = view.id }
+        }
+        var wanted: Set<OperatorID> = Set(new.flatMap(\.inputs)).subtracting(own)
+        for node in catalog.nodes.reversed() where wanted.contains(node.id) { supply(node, &wanted) }
+        // A table that is read anyway has its own operators in the lane.
+        taps.removeAll { [tables, nodes] in nodes[$0.node].map { tables.contains($0.owner) } == true }
+        copies.reverse()
+        findLost()
+        for tap in taps { fallible.formUnion(fallible(upTo: tap)) }
+        fallible.subtract(copies.map(\.id))
+    }
+
+    private mutating func supply(_ node: GraphNode, _ wanted: inout Set<OperatorID>) {
+        var whole: Tap = Tap(node: node.id, types: node.types)
+        if case .view(let view) = node.kind {
+            whole.view = view.id
+            return taps.append(whole)
+        }
+        if node.kind.keepsOutput, allows(whole) { return taps.append(whole) }
+        guard catalog[node.owner]?.schema == nil else {
+            tables.insert(node.owner)
+            return
+        }
+        whole.view = views[node.id]
+        if whole.view != nil, allows(whole) { return taps.append(whole) }
+        var copy: GraphNode = node
+        for (port, input) in node.inputs.enumerated() {
+            let tap: Tap = Tap(node: node.id, port: port, types: nodes[input]?.types ?? [])
+            if keepsInput(port, of: node), allows(tap) {
+                taps.append(tap)
+                copy.inputs[port] = tap.standIn
+            } else {
+                wanted.insert(input)
+            }
+        }
+        copies.append(copy)
+    }
+
+    private func allows(_ tap: Tap) -> Bool { !repeatsErrors || fallible(upTo: tap).isEmpty }
+
+    /// Views and tables answer for their own errors.
+    private func fallible(upTo tap: Tap) -> Set<OperatorID> {
+        var open: [OperatorID] = tap.port.flatMap { nodes[tap.node]?.inputs[$0] }.map { [$0] } ?? [tap.node]
+        var (seen, found): (Set<OperatorID>, Set<OperatorID>) = ([], [])
+        while let id: OperatorID = open.popLast() {
+            guard seen.insert(id).inserted, let node: GraphNode = nodes[id] else { continue }
+            if case .view = node.kind { continue }
+            if node.mayFail { found.insert(id) }
+            open += node.inputs
+        }
+        return found
+    }
+
+    private mutating func findLost() {
+        var cuts: [OperatorID: [Relation.Cut]] = [:]
+        for table in tables.compactMap({ catalog[$0] }) {
+            if let node: OperatorID = table.node, let cut: Relation.Cut = table.lostRows { cuts[node] = [cut] }
+        }
+        guard !cuts.isEmpty else { return }
+        for copy in copies {
+            let own: Set<Relation.Cut> = Set(copy.inputs.flatMap { cuts[$0] ?? [] })
+            cuts[copy.id] = Array(own)
+            if copy.kind.keepsState, own.contains(where: { $0.wasSeen(by: copy.id) }) { lost.insert(copy.id) }
+        }
+    }
+
+    /// Whether the node's state has all rows of an input that count.
+    private func keepsInput(_ port: Int, of node: GraphNode) -> Bool {
+        switch node.kind {
+        case .over(let over): return over.expiry == nil
+        case .session(let session): return session.expiry == nil
+        case .join(let join):
+            guard join.constant == nil, (port == 0 ? join.leftExpiry : join.rightExpiry) == nil else { return false }
+            guard port == 0 ? join.kind.tracksLeft && join.kind != .semi : join.kind.tracksRight else { return true }
+            // Rows with a NULL key are shown, but not kept.
+            return (port == 0 ? join.leftKeys : join.rightKeys).enumerated().allSatisfy {
+                join.nullSafe.contains($0.offset) || isNeverNull($0.element, of: node.inputs[port])
+            }
+        default: return false
+        }
+    }
+
+    private func isNeverNull(_ column: Int, of id: OperatorID) -> Bool {
+        guard let node: GraphNode = nodes[id] else { return false }
+        switch node.kind {
+        case .source(let table): return catalog[table]?.schema?.sourceColumns[column].isNullable == false
+        case .view(let view):
+            return catalog[view.id]?.columns.dropFirst(column).first?.isNullable == false
+        case .filter, .exchange, .broadcast, .upsert: return isNeverNull(column, of: node.inputs[0])
+        case .project(let expressions):
+            guard case .column(let source, _) = expressions[column] else { return false }
+            return isNeverNull(source, of: node.inputs[0])
+        case .aggregate(let aggregate):
+            return column < aggregate.groupBy.count && isNeverNull(aggregate.groupBy[column], of: node.inputs[0])
+        case .join(let join):
+            let width: Int = nodes[node.inputs[0]]?.types.count ?? 0
+            return column < width
+                ? join.kind != .full && isNeverNull(column, of: node.inputs[0])
+                : join.kind == .inner && isNeverNull(column - width, of: node.inputs[1])
+        default: return false
+        }
+    }
+}
+
+extension OperatorKind {
+    package var keepsState: Bool {
+        switch self {
+        case .aggregate, .join, .topN, .session, .over, .temporal, .asOf, .upsert, .versions, .gate: true
+        default: false
+        }
+    }
+
+    /// Whether its state tells all rows that it has given and not taken back.
+    fileprivate var keepsOutput: Bool {
+        switch self {
+        case .upsert: true
+        case .aggregate(let aggregate): aggregate.expiry == nil && aggregate.resultExpiry == nil
+        case .topN(let topN): topN.expiry == nil
+        default: false
+        }
+    }
+}
+
+extension GraphNode {
+    fileprivate var mayFail: Bool {
+        switch kind {
+        case .aggregate(let aggregate):
+            zip(aggregate.calls, types.dropFirst(aggregate.groupBy.count)).contains { call, type in
+                ![.count, .min, .max, .boolAnd, .boolOr].contains(call.function)
+                    && !([.sum, .avg].contains(call.function) && [.bigint, .numeric].contains(type))
+            }
+        case .over, .expand, .session: true
+        default: kind.expressions.contains(where: \.mayFail)
+        }
+    }
+}
+
+extension Expression {
+    private static let comparisons: Set<Substring> = ["=", "<>", "<", "<=", ">", ">="]
+
+    fileprivate var mayFail: Bool {
+        if case .call(let key, _, _) = self, !Self.comparisons.contains(key.prefix { $0 != "(" }) { return true }
+        return children.contains(where: \.mayFail)
+    }
+}

@@ -1,0 +1,57 @@
+/// Reads the records of a ``Lineage/Era``, and converts their rows to the table's columns.
+final class EraReader {
+    let parser: any RecordParser
+    /// The offset at which it ends in this partition.
+    let end: Int64
+    private let era: Lineage.Era
+    private let table: TableSchema
+    /// nil for a value that is a column as it is, or that depends on the append time.
+    private let compiled: [CompiledExpression?]
+
+    init(_ era: Lineage.Era, of table: TableSchema, end: Int64) {
+        (self.era, self.table, self.end) = (era, table, end)
+        parser = table.logForm.parser(for: table.reading(era))
+        compiled = era.values.map { value in
+            if case .column = value { nil } else { value.readsClock ? nil : Self.compile(value) }
+        }
+    }
+
+    private static func compile(_ value: Expression) -> CompiledExpression {
+        do throws(GraphError) { return try CompiledExpression(value) } catch {
+            preconditionFailure("a conversion that no plan can hold: \(error.message)")
+        }
+    }
+
+    /// What is converted is always built, because a conversion may refuse the record.
+    func build(_ needs: [Need]) {
+        var own: [Need] = era.columns.map { _ in .nothing }
+        for (value, need) in zip(era.values, needs) {
+            if case .column = value, need == .nothing { continue }
+            for column in value.columns { own[column] = .whole }
+        }
+        parser.build(own)
+    }
+
+    /// Returns the rows that do not fit, with the reason. Of a tombstone, only the key counts.
+    func convert(_ columns: inout [Column], tombstones: [Bool], appendTime: Int64) -> [Int: String] {
+        let (read, count): ([Column], Int) = (columns, tombstones.count)
+        var failed: [Int: String] = [:]
+        columns = era.values.enumerated().map { index, value in
+            if case .column(let column, _) = value { return read[column] }
+            var errors: [RowError] = []
+            let made: Column = (compiled[index] ?? Self.compile(value.at(clock: .timestamptz(appendTime))))
+                .evaluate(read, count: count, errors: &errors)
+            let (own, isKey): (ColumnSchema, Bool) = (table.columns[index], table.primaryKey.contains(index))
+            for error in errors where failed[error.row] == nil && (isKey || !tombstones[error.row]) {
+                failed[error.row] = "column \"\(own.name)\": \(error.message)"
+            }
+            // In a table with a key, later records may have filled the column.
+            guard !own.isNullable, isKey || table.primaryKey.isEmpty else { return made }
+            for row in 0..<count where made.isNull(row) && failed[row] == nil {
+                failed[row] = "column \"\(own.name)\": it must not be NULL"
+            }
+            return made
+        }
+        return failed
+    }
+}

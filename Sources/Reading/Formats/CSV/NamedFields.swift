@@ -1,0 +1,76 @@
+/// A line of CSV in the log has the columns of its table's first version. A version with other columns writes ``mark``
+/// and a JSON object instead. So each version can read the records of all others.
+final class NamedFields {
+    /// No text begins with it.
+    static let mark: UInt8 = 0xFE
+
+    private let splitter: CSVReader = CSVReader(CSVRecordFormat.layout([], [:]))
+    /// For each field of a line. nil for one that no column reads.
+    private let columns: [ColumnSchema?]
+
+    init(_ names: [String], of table: TableSchema) {
+        columns = names.map { name in table.columns.first { $0.name == name } }
+    }
+
+    /// nil if the line does not have these fields.
+    func object(of line: UnsafeRawBufferPointer) -> [UInt8]? {
+        guard var fields: [FieldText] = line.isEmpty ? [FieldText(bytes: [], isQuoted: false)] : splitter.texts(line)
+        else { return nil }
+        while fields.count > columns.count, fields.last?.bytes.isEmpty == true { fields.removeLast() }
+        guard fields.count == columns.count else { return nil }
+        var object: [UInt8] = [UInt8(ascii: "{")]
+        for case (let column?, let field) in zip(columns, fields) {
+            if object.count > 1 { object.append(UInt8(ascii: ",")) }
+            Array(column.name.utf8).withUnsafeBufferPointer { JSONFormat.appendString($0, to: &object) }
+            object.append(UInt8(ascii: ":"))
+            if field.bytes.isEmpty, !field.isQuoted || column.type != .text && column.type != .character {
+                object += "null".utf8
+            } else if column.type == .json || column.type == .jsonb {
+                object += field.bytes
+            } else {
+                field.bytes.withUnsafeBufferPointer { JSONFormat.appendString($0, to: &object) }
+            }
+        }
+        return object + [UInt8(ascii: "}")]
+    }
+}
+
+/// Gives the lines that another reader makes the names of their fields.
+final class NamingReader: RecordReader {
+    private let reader: any RecordReader
+    private let fields: NamedFields
+
+    init(_ reader: any RecordReader, _ table: TableSchema) {
+        self.reader = reader
+        fields = NamedFields(table.columns.map(\.name), of: table)
+    }
+
+    func read(
+        _ record: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer?, into builder: inout RecordBuilder
+    ) -> RecordBuilder.Outcome {
+        naming(&builder) { reader.read(record, key: key, into: &$0) }
+    }
+
+    func read(onlyKey key: UnsafeRawBufferPointer?, into builder: inout RecordBuilder) -> RecordBuilder.Outcome {
+        naming(&builder) { reader.read(onlyKey: key, into: &$0) }
+    }
+
+    /// A line with another number of fields stays as it is: its sender may still have the first columns.
+    private func naming(
+        _ builder: inout RecordBuilder, _ add: (inout RecordBuilder) -> RecordBuilder.Outcome
+    ) -> RecordBuilder.Outcome {
+        let start: Int = builder.bytes.count
+        let outcome: RecordBuilder.Outcome = add(&builder)
+        guard outcome != .nothing, builder.bytes[start...].first != 0,
+            let object: [UInt8] = builder.bytes[start...].withUnsafeBytes(fields.object)
+        else { return outcome }
+        builder.bytes.replaceSubrange(start..., with: [NamedFields.mark] + object)
+        return outcome
+    }
+
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+        reader.next(in: text, from: start, isLast: isLast)
+    }
+
+    func note(onLast record: UnsafeRawBufferPointer) -> String? { reader.note(onLast: record) }
+}
