@@ -196,7 +196,9 @@ extension SnapshotSource {
     fileprivate func formerName(ofTable name: String) -> String {
         let number: Substring = name.prefix { $0 != "." }
         for (id, heir) in heirs ?? [:] {
-            if let old: Int = Int(number).flatMap({ heir.operators[$0] }) { return "\(old)\(name.dropFirst(number.count))" }
+            if let old: Int = Int(number).flatMap({ heir.operators[$0] }) {
+                return "\(old)\(name.dropFirst(number.count))"
+            }
             for kind in [ShardSet.Kind.views, .errors] where name == "\(kind.rawValue)/\(id.rawValue)" {
                 return "\(kind.rawValue)/\(heir.from.rawValue)"
             }

@@ -9,8 +9,10 @@ extension ControlState {
 
     /// What the relation takes from this snapshot instead of its own state. nil if it has that, or neither.
     func inheritance(of id: RelationID, from snapshot: SnapshotManifest) -> Inheritance? {
-        guard let relation: Relation = catalog[id], !snapshot.has(relation), let heir: Inheritance = relation.inheritance,
-            catalog[heir.from].map(snapshot.has) == true, relation.schema?.primaryKey.isEmpty != false || heir.rows != nil
+        guard let relation: Relation = catalog[id], !snapshot.has(relation),
+            let heir: Inheritance = relation.inheritance,
+            catalog[heir.from].map(snapshot.has) == true,
+            relation.schema?.primaryKey.isEmpty != false || heir.rows != nil
         else { return nil }
         return heir
     }
@@ -69,7 +71,9 @@ extension ControlRecord.Change {
             for index in eras.indices where eras[index].ends == nil { eras[index].ends = ends }
             schema.lineage?.eras = eras.filter { era in
                 let before: [Int: Range<Int64>] = left
-                for (partition, end) in era.ends ?? [:] { left[partition] = left[partition]?.clamped(to: end..<Int64.max) }
+                for (partition, end) in era.ends ?? [:] {
+                    left[partition] = left[partition]?.clamped(to: end..<Int64.max)
+                }
                 return before.contains { $0.value.count != left[$0.key]?.count }
             }
             deployment.relation.kind = .table(schema)

@@ -70,8 +70,9 @@ extension EpochDriver {
         let fromViews: Bool = supply.taps.contains { tap in
             catalog.nodes.first { $0.id == tap.node }.flatMap { catalog[$0.owner]?.schema } == nil
         }
+        let copiesErrors: Bool = setup.donors != nil && !self.supply(of: new, catalog, repeatsErrors: true).lost.isEmpty
         builds[lane]?.taps = Build.Taps(
-            copiesErrors: setup.donors != nil && !self.supply(of: new, catalog, repeatsErrors: true).lost.isEmpty,
+            copiesErrors: copiesErrors,
             holdsWatermarks: fromViews || new.contains { if case .watermark = $0.kind { true } else { false } })
         changes.removeAll { $0.version == activation.version }
         phase = .changing(.tapping(lane))
@@ -85,7 +86,8 @@ extension EpochDriver {
     }
 
     /// See ``LaneSetup/donors``.
-    private func donors(of supply: Supply, to ids: [RelationID], _ fold: ControlState) -> [RelationID: Set<RelationID>]? {
+    private func donors(of supply: Supply, to ids: [RelationID], _ fold: ControlState) -> [RelationID: Set<RelationID>]?
+    {
         var donors: [RelationID: Set<RelationID>] = [:]
         for id in supply.fallible.isEmpty ? [] : ids {
             var needed: Set<OperatorID> = Set(fold.nodes(of: id).flatMap(\.inputs))

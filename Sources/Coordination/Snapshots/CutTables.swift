@@ -67,7 +67,9 @@ extension ControlState {
         snapshots.compactMap { snapshot in
             let frontier = Frontier(token: snapshot.frontier) ?? Frontier()
             let hasAll = tables.allSatisfy { id in
-                guard let table = catalog[id], begins(table, with: snapshot), let topic = schema(of: id)?.topic else { return false }
+                guard let table = catalog[id], begins(table, with: snapshot), let topic = schema(of: id)?.topic else {
+                    return false
+                }
                 return topics[topic]?.trimmed.allSatisfy { frontier[TopicPartition(topic, $0.key)] >= $0.value } == true
             }
             return hasAll ? (snapshot.epoch, frontier) : nil

@@ -32,7 +32,8 @@ package struct CarriedRows {
             guard problem == nil else { return }
             var errors: [RowError] = []
             let columns: [Column] = values.map { $0.evaluate(rows.columns, count: rows.count, errors: &errors) }
-            let lacking: String? = plan.required.first { (0..<rows.count).contains(where: columns[$0.key].isNull) }?.value
+            let lacking: String? = plan.required.first { (0..<rows.count).contains(where: columns[$0.key].isNull) }?
+                .value
             problem = errors.first?.message ?? lacking.map { "column \"\($0)\" would be NULL" }
             guard problem == nil else { return }
             var converted: Delta = Delta(columns: columns, count: rows.count)

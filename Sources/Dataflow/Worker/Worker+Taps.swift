@@ -35,7 +35,9 @@ extension Worker {
             rows.forEach(tapped.add)
         } else if let port: Int = tap.port {
             let table: StateTable = node.operation.tables[port]
-            table.showAll { tapped.add(Delta(columns: Array($0.columns[..<tap.types.count]), weights: $0.weights, count: $0.count)) }
+            table.showAll {
+                tapped.add(Delta(columns: Array($0.columns[..<tap.types.count]), weights: $0.weights, count: $0.count))
+            }
         } else {
             node.operation.showAll(tapped.add)
         }

@@ -51,6 +51,7 @@ extension Catalog {
     /// The value of ``Relation/since`` for a relation that is created now.
     package func since(_ deployment: Deployment) -> Int64? {
         if deployment.relation.schema != nil { return deployment.relation.since }
-        return deployment.relation.sharesState == true ? outlook(of: deployment).lacksBefore : since(deployment.relation)
+        return deployment.relation.sharesState == true
+            ? outlook(of: deployment).lacksBefore : since(deployment.relation)
     }
 }

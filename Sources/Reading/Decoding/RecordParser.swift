@@ -211,7 +211,9 @@ final class TextRecordParser: RecordParser {
 
     private func add(object: UnsafeRawBufferPointer, isTombstone: Bool) -> String? {
         let start: UnsafePointer<CChar>? = object.baseAddress?.assumingMemoryBound(to: CChar.self)
-        return dp_decoder_add(decoder, start, object.count, object.count, isTombstone ? 1 : 0).map { String(cString: $0) }
+        return dp_decoder_add(decoder, start, object.count, object.count, isTombstone ? 1 : 0).map {
+            String(cString: $0)
+        }
     }
 
     /// Fields of JSON objects that match no column, and how many records had each.

@@ -129,7 +129,8 @@ struct CSVLayoutFinder {
                 isBelowData = true
                 continue
             }
-            let match = HeaderMatch(record.map(\.string), schema.columns, aliases: schema.lineage?.fields.aliases ?? [:])
+            let match = HeaderMatch(
+                record.map(\.string), schema.columns, aliases: schema.lineage?.fields.aliases ?? [:])
             // A title may have the name of a column, too. The line with more of them wins.
             guard match.count > trial.header?.count ?? 0 else { continue }
             let isClear = match.count > 1 && 2 * match.count > record.count { !$0.isBlank }
@@ -150,7 +151,9 @@ struct CSVLayoutFinder {
         } else if options.header == true {
             trial.first = 1
             trial.layout.notes.append("the header names no column: the fields are read by position")
-        } else if HeaderMatch(record.map(\.string), schema.columns, aliases: schema.lineage?.fields.aliases ?? [:]).count > 0 {
+        } else if HeaderMatch(record.map(\.string), schema.columns, aliases: schema.lineage?.fields.aliases ?? [:])
+            .count > 0
+        {
             trial.layout.notes.append("the first line is read as a record: if it names columns, set header = 'true'")
         }
     }
