@@ -54,6 +54,8 @@ extension Action.Context {
         }.joined()
         var draft: ReleaseDraft = ReleaseDraft(source: source, tag: "ALTER TABLE")
         draft.rebuilt = [table.id]
+        // No new version may begin with state that the void records are part of.
+        draft.prepare = { _, catalog in catalog.sharing = table.cut == nil ? .ordinary : .nothing }
         draft.adjust = { new, old, _ in
             guard old?.id == table.id else { return }
             new.set(amendments: amendments)

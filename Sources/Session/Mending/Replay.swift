@@ -43,6 +43,7 @@ struct Replay: OwnStatement {
             }
             var draft: ReleaseDraft = ReleaseDraft(source: "REPLAY \(view.name)", tag: "REPLAY")
             draft.rebuilt = plan.splice == nil ? [view.id] : Set(plan.whole)
+            draft.prepare = { _, catalog in catalog.sharing = .nothing }
             if !draft.rebuilt.isEmpty { try await context.rebuild(draft, acceptsLoss: false) }
             return StatementResult(
                 .rows(Rows(Self.columns, [row]), of: .show), notice: notes.isEmpty ? nil : notes.joined(separator: " "))

@@ -7,20 +7,33 @@ internal import Session
 extension AdminRoutes {
     static let ofMending: [AdminRoute] = [
         mending("views/{view}/replay", "replay", "REPLAY", "Computes a view again, or a slice of it.", ["from", "to"]),
-        mending("tables/{table}/backfill", "backfill", "BACKFILL", "Lets late records of a range of time count.", ["from", "to"]),
-        mending("tables/{table}/dead-letters/retry", "retryLetters", "RETRY DEAD LETTERS OF", "Lets dead letters count.", []),
-        mending("tables/{table}/dead-letters/correct", "correctLetters", "CORRECT DEAD LETTERS OF", "Replaces dead letters by a record.", ["record"]),
-        mending("tables/{table}/dead-letters/dismiss", "dismissLetters", "DISMISS DEAD LETTERS OF", "Closes dead letters for good.", []),
+        mending(
+            "tables/{table}/backfill", "backfill", "BACKFILL", "Lets late records of a range of time count.",
+            ["from", "to"]),
+        mending(
+            "tables/{table}/dead-letters/retry", "retryLetters", "RETRY DEAD LETTERS OF", "Lets dead letters count.", []
+        ),
+        mending(
+            "tables/{table}/dead-letters/correct", "correctLetters", "CORRECT DEAD LETTERS OF",
+            "Replaces dead letters by a record.", ["record"]),
+        mending(
+            "tables/{table}/dead-letters/dismiss", "dismissLetters", "DISMISS DEAD LETTERS OF",
+            "Closes dead letters for good.", []),
     ]
 
-    private static func mending(_ path: String, _ id: String, _ verb: String, _ summary: String, _ own: [String]) -> AdminRoute {
+    private static func mending(_ path: String, _ id: String, _ verb: String, _ summary: String, _ own: [String])
+        -> AdminRoute
+    {
         let parameters: [AdminRoute.Parameter] = (own + ["where"]).map {
             AdminRoute.Parameter(name: $0, isRequired: $0 == "record", schema: ["type": "string"])
         }
-        var route: AdminRoute = .act(path, id, summary, parameters, answer: "It is done. The answer has the counts.") { routes, request, context in
+        var route: AdminRoute = .act(path, id, summary, parameters, answer: "It is done. The answer has the counts.") {
+            routes, request, context in
             try request.parameters.check(single: Set(own + ["where"]))
             let name: String = try context.name(path.hasPrefix("views") ? "view" : "table")
-            var text: String = "\(verb) " + name.split(separator: ".", maxSplits: 1).map { SQLText.identifier(String($0)) }.joined(separator: ".")
+            var text: String =
+                "\(verb) "
+                + name.split(separator: ".", maxSplits: 1).map { SQLText.identifier(String($0)) }.joined(separator: ".")
             for (key, words) in [("from", "FROM"), ("to", "TO"), ("record", "SET record =")] {
                 if let value: String = request.parameters.get(key) { text += " \(words) \(TimeFlags.quoted(value))" }
             }
@@ -35,7 +48,8 @@ extension AdminRoutes {
         let result: StatementResult?
         do throws(SessionError) {
             // Whatever follows a semicolon in the condition is not run.
-            var statements: StatementResults = try await sessions.open(SessionSettings(), for: context.client).statements(text)
+            var statements: StatementResults = try await sessions.open(SessionSettings(), for: context.client)
+                .statements(text)
             result = try await statements.next()
         } catch { throw Failure(error) }
         var fields: [(String, JSON)] = result?.notice.map { [("notice", JSON($0))] } ?? []
