@@ -5,6 +5,8 @@ test_conformance.py does so for files and Kafka.
 """
 
 import json
+import os
+import signal
 from collections.abc import Iterable
 
 from node import Node
@@ -138,7 +140,7 @@ def check_one_node(node: Bare, side: Side) -> None:
 
 
 def check_cluster(cluster: Cluster, side: Side) -> None:
-    """Three tasks on three nodes. They move when a node dies or joins, and their number can change."""
+    """Three tasks on three nodes. They move when a node dies, joins or stands still."""
     members = [cluster.add() for _ in range(3)]
     for member in members:
         member.environment |= side.environment()
@@ -170,3 +172,14 @@ def check_cluster(cluster: Cluster, side: Side) -> None:
     run_on(3)
     feed.write()
     feed.arrive(a)
+    if os.environ.get("TEST_LOG"):
+        # A node that wakes up must not append what others have read meanwhile. In an embedded log, it could hold the lock.
+        c.process.send_signal(signal.SIGSTOP)
+        feed.write()
+        run_on(2)
+        feed.arrive(a)
+        c.process.send_signal(signal.SIGCONT)
+        cluster.settle()
+        run_on(3)
+        feed.write()
+        feed.arrive(a)

@@ -9,7 +9,7 @@ from pathlib import Path
 import conformance
 import kafka
 import pytest
-from conformance import Feed, Side, counts, create, tasks
+from conformance import Feed, Side, counts, create, listed, tasks
 from node import Refused
 from support import until
 
@@ -91,6 +91,27 @@ def test_three_nodes(side, cluster):
     conformance.check_cluster(cluster, side)
 
 
+def test_three_nodes_with_their_log_in_kafka(broker, cluster, folder):
+    conformance.check_cluster(cluster, Files(folder))
+
+
+def test_positions_are_found_after_they_were_summed_up(bare, folder):
+    # Each position names all files, so a few appends make a summary due.
+    side = Files(folder)
+    for number in range(150):
+        (side.folder / f"{'x' * 200}{number}.ndjson").write_text(json.dumps({"id": number}) + "\n")
+    create(bare.start(), side, tasks="2")
+    feed = Feed(side)
+    feed.count = 150
+    for _ in range(2):
+        for _ in range(8):
+            feed.write(12)
+            feed.arrive(bare)
+        bare.kill()
+        feed.write(12)
+        feed.arrive(bare.start())
+
+
 def test_the_position_stays_when_the_number_of_tasks_changes(side, bare):
     bare.environment |= side.environment()
     bare.start()
@@ -114,10 +135,12 @@ def test_files_of_several_tasks_do_not_make_each_other_late_and_the_last_file_wi
     until("the last file's rows", lambda: bare.sql("SELECT count(*) AS n FROM keyed WHERE at < '2020-01-02'") == [{"n": 50}])
 
 
-def test_a_source_that_fails_in_a_loop_restarts_alone(bare, folder):
+@pytest.mark.parametrize("others", [2, pytest.param(48, marks=pytest.mark.long)])
+def test_a_source_that_fails_in_a_loop_restarts_alone(others, bare, folder):
     side = Files(folder)
     bare.start()
     create(bare, side)
+    bare.sql(";".join(f"CREATE SOURCE s{number} (id bigint) WITH (connector = 'file', {listed(side.options())})" for number in range(others)))
     bare.sql(f"CREATE SOURCE broken (id bigint) WITH (connector = 'file', path = '{folder}/later.ndjson')")
     broken = "SELECT state, restarts, error FROM dataprism.tasks WHERE name = 'broken'"
     until("restarts", lambda: bare.sql(broken)[0]["restarts"] >= 2)
@@ -125,7 +148,8 @@ def test_a_source_that_fails_in_a_loop_restarts_alone(bare, folder):
     feed.write()
     feed.arrive(bare)
     assert "no file matches" in bare.sql(broken)[0]["error"]
-    assert bare.sql("SELECT restarts FROM dataprism.tasks WHERE name = 'events'") == [{"restarts": 0}]
+    sound = "SELECT restarts, records, lag, count(*) AS n FROM dataprism.tasks WHERE name <> 'broken' GROUP BY 1, 2, 3"
+    until("no lag", lambda: bare.sql(sound) == [{"restarts": 0, "records": feed.count, "lag": 0, "n": others + 1}])
     (folder / "later.ndjson").write_text('{"id": 1}\n')
     until("its record", lambda: bare.sql("SELECT id FROM broken") == [{"id": 1}])
 

@@ -52,8 +52,9 @@ package struct SourceStart: Sendable {
         }
         // Opening a writer would fence the task that has this number in the present plan.
         try await stored.read()
+        var backoff: Backoff = Backoff(first: .milliseconds(20), most: .milliseconds(500))
         while index > 0, try await !isCurrent(Self.plan(in: stored)) {
-            try await ConnectorError.sleep(for: .milliseconds(50))
+            try await ConnectorError.sleep(for: backoff.next())
             try await stored.read()
         }
         if index == 0 { _ = try await isCurrent(Self.plan(in: stored)) }
