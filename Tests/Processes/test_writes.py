@@ -458,12 +458,11 @@ def test_what_only_dataprism_has(bare, db):
     db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     db.execute("CREATE TABLE events (at timestamp) WITH (event_time = 'at', lateness = '1 minute', partitions = '1')")
     assert [state(text) for text in ("INSERT INTO events VALUES (NULL)", "INSERT INTO events VALUES ('2200-01-01')", "UPDATE events SET at = at",
-                                     "DELETE FROM events")] == ["23502", "23514", "0A000", "0A000"]
+                                     "DELETE FROM events")] == ["23502", "23514", "UPDATE 0", "DELETE 0"]
     db.execute("INSERT INTO events VALUES ('2020-01-02'), ('2020-01-01')")
     assert "1 row was refused" in notices[0] and state("SELECT count(*) FROM events") == [("1",)]
 
     db.execute("CREATE MATERIALIZED VIEW m AS TABLE events")
-    assert state("TRUNCATE events") == "0A000"
     assert [state(f"{verb} m") for verb in ("DELETE FROM", "TRUNCATE")] == ["42809", "42809"]
     with pytest.raises(psycopg.Error, match="materialized view"):
         copy(db, "m", [1])

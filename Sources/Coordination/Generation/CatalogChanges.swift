@@ -138,9 +138,9 @@ internal import Log
     /// Dismissed dead letters go with the next epoch that begins.
     private func awaitNextEpoch() async {
         let end: ContinuousClock.Instant = .now + .seconds(30)
-        while generation.runsEpochs, generation.hasDismissals, .now < end,
-            (try? await Task.sleep(for: .milliseconds(2))) != nil
-        {}
+        while generation.runsEpochs, generation.hasDismissals, .now < end {
+            do { try await Task.sleep(for: .milliseconds(2)) } catch { return }
+        }
     }
 
     /// How long another node waits for the driver's partial replay.

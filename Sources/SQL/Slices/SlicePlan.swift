@@ -120,7 +120,9 @@ package struct SlicePlan: Sendable {
             guard let node: OperatorID = relation.node else { continue }
             roots[node] = []
             for (column, value) in (flow.known[node] ?? [:]).sorted(by: { $0.key < $1.key }) {
-                if tests[value] == nil { tests[value] = try? SliceSieve.test(among: value, of: rows) }
+                do { if tests[value] == nil { tests[value] = try SliceSieve.test(among: value, of: rows) } } catch {
+                    continue
+                }
                 guard let test: RowSlice.Test = tests[value] else { continue }
                 roots[node]?.append(
                     SliceNeeds.Term(term: RowSlice.Term(.column(column, type: value.type), test), root: next))

@@ -78,7 +78,9 @@ extension Action.Context {
         for view in views {
             var query: RowQuery = RowQuery(relation: view.name + RelationID.deadSuffix)
             query.limit = 1
-            guard (try? await sessions.open().execute(query).rows.count) == 0 else { return nil }
+            do { guard try await sessions.open().execute(query).rows.count == 0 else { return nil } } catch {
+                return nil
+            }
         }
         var rows: [Delta] = []
         do throws(CoordinationError) {
@@ -88,7 +90,10 @@ extension Action.Context {
     }
 
     /// Releases new versions that are computed from the log, unless views would lose what came of deleted records.
-    func rebuild(_ draft: ReleaseDraft, acceptsLoss: Bool) async throws(SessionError) {
+    func rebuild(_ given: ReleaseDraft, acceptsLoss: Bool) async throws(SessionError) {
+        var draft: ReleaseDraft = given
+        // Old versions may give their state to the new ones, so nothing can go back to them.
+        draft.keep = 0
         let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
         let all: [Relation] = draft.rebuilt.flatMap { [catalog[$0]].compactMap { $0 } + catalog.dependents(of: $0) }
         let losing: Set<RelationID> = Set(all.filter { $0.node != nil && catalog.readsDeletedRecords($0) }.map(\.id))

@@ -56,7 +56,8 @@ struct Replay: OwnStatement {
         async throws(CoordinationError) -> SpliceReport
     {
         let watch: Task<Void, Never> = Task {
-            while (try? await Task.sleep(for: .seconds(2))) != nil {
+            while true {
+                do { try await Task.sleep(for: .seconds(2)) } catch { return }
                 guard let progress: Progress = await context.coordinator.replayProgress(of: view.id) else { continue }
                 context.connection?.ask(
                     .notice("\"\(view.name)\" is being replayed: \(progress.done) of \(progress.total) records"))
