@@ -17,6 +17,10 @@ extension ConnectorRegistry {
                 FileConnector(folders: folders),
                 GeneratorConnector(),
                 KafkaConnector(secrets: reach.secrets),
+                AMQPConnector(reach: reach),
+                MQTTConnector(reach: reach),
+                NATSConnector(reach: reach),
+                RedisConnector(reach: reach),
                 BlackholeConnector(),
             ],
             formats: [

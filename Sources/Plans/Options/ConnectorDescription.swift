@@ -104,14 +104,18 @@ package struct ConnectorDescription: Sendable {
         package var formats: [FormatDescription] = []
         /// Refuses options that cannot be combined.
         package var check: (@Sendable (_ options: [String: String]) throws(OptionProblem) -> Void)?
+        /// Refuses options that do not go with the columns and the key of the sink's input.
+        package var checkColumns: (@Sendable ([String: String], [ColumnSchema], _ key: [Int]) throws(OptionProblem) -> Void)?
         /// What `CREATE` tells its client, such as that rows may arrive twice.
         package var notice: (@Sendable (_ options: [String: String]) -> String?)?
 
         package init(
             help: String, options: [ConnectorOption] = [], hasFormat: Bool = true,
             check: (@Sendable ([String: String]) throws(OptionProblem) -> Void)? = nil,
+            checkColumns: (@Sendable ([String: String], [ColumnSchema], [Int]) throws(OptionProblem) -> Void)? = nil,
             notice: (@Sendable ([String: String]) -> String?)? = nil
         ) {
+            self.checkColumns = checkColumns
             self.notice = notice
             self.hasFormat = hasFormat
             self.help = help

@@ -38,6 +38,12 @@ struct CreateSink: OwnStatement {
                 binder.text, binder.catalog)
             try checkMark(made.0.relation, connector: connector, options)
             made.0.notice = binder.connectors.first { $0.name == connector }?.sink?.notice?(options) ?? made.0.notice
+            do throws(OptionProblem) {
+                let sink: ConnectorDescription.Sink? = binder.connectors.first { $0.name == connector }?.sink
+                try sink?.checkColumns?(options, made.0.relation.columns, made.0.relation.key)
+            } catch {
+                throw OptionCheck.failure(error, Dictionary(written.map { ($0.name, $0) }) { first, _ in first })
+            }
             return made
         }
     }

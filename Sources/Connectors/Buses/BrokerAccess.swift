@@ -1,0 +1,119 @@
+internal import Actors
+internal import Dataflow
+internal import Glibc
+
+/// Where a broker is, and how to log in there.
+struct BrokerAccess: Sendable {
+    let host: String
+    let port: Int
+    let user: String?
+    let usesTLS: Bool
+    let options: OptionValues
+    private let reach: Reach
+    /// What a library connects to, within ``connect(_:)``.
+    private(set) var target: String
+
+    /// How long a broker may take for an answer, and how long it may be silent before it counts as gone.
+    static let patience: Duration = .seconds(15)
+
+    static func options(port: Int, tlsPort: Int) -> [ConnectorOption] {
+        [
+            ConnectorOption("host", .text, "The server's name or address.", example: "host = 'localhost'"),
+            ConnectorOption(
+                "port", .integer(1...65_535),
+                "The server's port. By default \(port)" + (port == tlsPort ? "." : ", or \(tlsPort) with TLS.")),
+            ConnectorOption("user", .text, "The user to log in as."),
+            ConnectorOption("password", .secret, "Where the password is."),
+            ConnectorOption(
+                "tls", .boolean, "Whether to use TLS. The server's certificate must fit `host`.", standard: "false"),
+            ConnectorOption(
+                "ssl_ca_pem", .secret,
+                "Where the authorities are that sign the server's certificate. By default, the system's are used."),
+            ConnectorOption("ssl_certificate_pem", .secret, "Where this client's certificate is."),
+            ConnectorOption("ssl_key_pem", .secret, "Where this client's private key is."),
+        ]
+    }
+
+    static func check(_ options: [String: String]) throws(OptionProblem) {
+        if let host: String = options["host"], host.contains("/") || host.contains("@") || host.contains(" ") {
+            throw OptionProblem(
+                "option \"host\" must be only a name or an address",
+                hint: "The rest has options of its own: port, user, password and tls.", option: "host")
+        }
+        let given: [String] = ["ssl_ca_pem", "ssl_certificate_pem", "ssl_key_pem"].filter { options[$0] != nil }
+        if let name: String = given.first, options["tls"] != "true" {
+            throw OptionProblem("option \"\(name)\" needs tls = 'true'", option: name)
+        }
+        guard given.contains("ssl_certificate_pem") == given.contains("ssl_key_pem") else {
+            throw OptionProblem("the options \"ssl_certificate_pem\" and \"ssl_key_pem\" need each other")
+        }
+    }
+
+    init(_ options: OptionValues, _ reach: Reach, port: Int, tlsPort: Int) throws(OptionError) {
+        (self.options, self.reach) = (options, reach)
+        (host, user, usesTLS) = (try options.required("host"), options.text("user"), options.isOn("tls"))
+        self.port = try options.integer("port").map { Int($0) } ?? (usesTLS ? tlsPort : port)
+        target = host
+    }
+
+    /// How the errors of a server that is not there begin.
+    static let unreachable: String = "cannot connect"
+
+    /// Tries the addresses that the node may reach. With TLS, libraries get the name, which the certificate must have.
+    func connect<Link>(_ open: (BrokerAccess) async throws(ConnectorError) -> Link) async throws(ConnectorError) -> Link {
+        let addresses: [String] = try await reach.addresses(of: host, port: port)
+        var access: BrokerAccess = self
+        if usesTLS { return try await open(access) }
+        for address in addresses.dropLast() {
+            access.target = address
+            do throws(ConnectorError) {
+                return try await open(access)
+            } catch {
+                guard error.message.contains(Self.unreachable) else { throw error }
+            }
+        }
+        access.target = addresses.last ?? host
+        return try await open(access)
+    }
+
+    var address: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+
+    /// What the option names, as it is now.
+    func secret(_ option: String) throws(ConnectorError) -> String? {
+        guard let reference: String = options.text(option) else { return nil }
+        do throws(ConnectorError) {
+            return try reach.secrets.value(reference)
+        } catch {
+            throw ConnectorError("option \"\(option)\": \(error.message)")
+        }
+    }
+
+    /// The same, for a library that wants a file.
+    func file(_ option: String) throws(ConnectorError) -> SecretFile? {
+        try secret(option).map { (text) throws(ConnectorError) in try SecretFile(text) }
+    }
+
+    /// The file with the system's authorities.
+    static var systemAuthorities: String {
+        if let named: UnsafeMutablePointer<CChar> = getenv("SSL_CERT_FILE") { return String(cString: named) }
+        let usual: [String] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"]
+        return usual.first { access($0, R_OK) == 0 } ?? usual[0]
+    }
+}
+
+/// A secret as a file in memory. It has no name that another user could open, and lasts as long as this object.
+final class SecretFile {
+    private let descriptor: Int32
+
+    var path: String { "/proc/self/fd/\(descriptor)" }
+
+    init(_ text: String) throws(ConnectorError) {
+        let name: String = "/dataprism-\(UInt64.random(in: 0...UInt64.max))"
+        descriptor = shm_open(name, O_RDWR | O_CREAT | O_EXCL, 0o600)
+        guard descriptor >= 0, shm_unlink(name) == 0,
+            write(descriptor, text + "\n", text.utf8.count + 1) == text.utf8.count + 1
+        else { throw ConnectorError("cannot keep a secret in /dev/shm: \(String(cString: strerror(errno)))") }
+    }
+
+    deinit { if descriptor >= 0 { close(descriptor) } }
+}

@@ -1,0 +1,93 @@
+internal import Actors
+
+/// The queues, topics or subjects that one source reads. Calls that throw may block.
+protocol Bus: Sendable {
+    var access: BrokerAccess { get }
+
+    /// The names of the splits. One consumer reads each.
+    ///
+    /// - Parameter known: those that have a position.
+    func splits(tasks: Int, known: [String]) -> [String]
+
+    /// Connects, and makes what the split needs at the broker.
+    func consumer(of split: BusSplit, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError)
+        -> any BusConsumer
+
+    /// Adds up to so many messages, and takes none from the broker.
+    func sample(_ count: Int, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError)
+
+    /// Removes what the consumer of a split has made at the broker.
+    func remove(_ split: BusSplit, _ access: BrokerAccess) throws(ConnectorError)
+
+    /// Whether a position means something without that.
+    var hasLastingPositions: Bool { get }
+}
+
+struct BusSplit: Sendable {
+    let name: String
+    /// See ``SourceTask/token``.
+    let token: String
+    /// The last one that is in the log. nil for a new split.
+    let position: [UInt8]?
+}
+
+/// A connection that receives messages. After an error it is given up, and the broker sends again what was not acknowledged.
+protocol BusConsumer: AnyObject {
+    /// Adds the messages that have come. If none has, it waits a moment. It tells the broker nothing about them.
+    func receive() throws(ConnectorError)
+
+    /// It covers all messages that were added.
+    var position: [UInt8] { get }
+
+    /// All messages that were added are safe in the log, and so is the position.
+    func acknowledge() throws(ConnectorError)
+
+    /// How many messages wait at the broker. nil if it does not say.
+    var backlog: Int64? { get }
+}
+
+/// A connection that sends messages. After an error it is given up.
+protocol BusPublisher: AnyObject {
+    /// Why the broker would not take a message. nil if it may.
+    func refusal(route: UnsafeRawBufferPointer, bodyBytes: Int) -> BusRefusal?
+
+    /// - Parameter route: a zero byte follows it, and also the `id`.
+    func send(_ body: UnsafeRawBufferPointer, route: UnsafeRawBufferPointer, id: UnsafeRawBufferPointer, isRemoved: Bool)
+        throws(ConnectorError)
+
+    /// Waits until the broker has all that was sent.
+    func confirm() throws(ConnectorError)
+
+    /// After an error: whether the broker has refused a message for what it is.
+    var blamesMessage: Bool { get }
+
+    /// Says whether the broker has what the sink needs, without sending anything.
+    func look(at route: String?) throws(ConnectorError)
+
+    /// Sends and reads heartbeats.
+    func keepAlive() throws(ConnectorError)
+}
+
+extension BusPublisher {
+    func look(at route: String?) throws(ConnectorError) {}
+}
+
+struct BusRefusal {
+    var reason: String
+    var isTooLarge: Bool = false
+}
+
+/// The time by which a broker must have answered.
+struct BrokerDeadline {
+    private var end: ContinuousClock.Instant = .now + BrokerAccess.patience
+
+    /// How long a consumer waits for a first message, in milliseconds. It notices only then that it is cancelled.
+    static let moment: Int32 = 100
+
+    mutating func renew() { end = .now + BrokerAccess.patience }
+
+    func check(_ what: @autoclosure () -> String) throws(ConnectorError) {
+        guard !Task.isCancelled else { throw .cancelled }
+        guard .now < end else { throw ConnectorError("\(what()) within \(BrokerAccess.patience)") }
+    }
+}

@@ -1,0 +1,209 @@
+internal import Actors
+internal import CXXHash
+internal import Dataflow
+internal import Glibc
+internal import Log
+internal import Reading
+
+/// A message, as long as its library keeps it.
+struct BusMessage {
+    var body: UnsafeRawBufferPointer
+    /// Its routing key, topic or subject.
+    var route: UnsafeRawBufferPointer
+    /// Microseconds since 1970.
+    var time: Int64?
+    var sequence: Int64?
+}
+
+/// What a broker sends with a message's body. An option names the column for it.
+enum BusPart: String, CaseIterable {
+    case routingKey = "routing_key"
+    case topic, subject, headers, time, sequence
+
+    var name: String { "\(rawValue)_column" }
+    var isRoute: Bool { self == .routingKey || self == .topic || self == .subject }
+
+    var option: ConnectorOption {
+        let help: String =
+            self == .headers
+            ? "The `json` or `jsonb` column for the message's headers, as an object."
+            : "The column for the message's \(rawValue.replacing("_", with: " "))."
+        return ConnectorOption(name, .text, help)
+    }
+
+    /// The types that its column may have; nil for all.
+    var types: [DataType]? {
+        switch self {
+        case .routingKey, .topic, .subject: nil
+        case .headers: [.json, .jsonb]
+        case .time: [.timestamp, .timestamptz, .text]
+        case .sequence: [.bigint, .numeric, .text]
+        }
+    }
+
+    /// The columns that options name must be there, and of a type that takes what they are for.
+    @Sendable static func check(_ schema: TableSchema) throws(OptionProblem) {
+        var taken: [String] = []
+        for part in allCases {
+            guard let name: String = schema.options[part.name] else { continue }
+            guard let column: ColumnSchema = schema.columns.first(where: { $0.name == name }) else {
+                throw OptionProblem("column \"\(name)\" of option \"\(part.name)\" does not exist", option: part.name)
+            }
+            if let types: [DataType] = part.types, !types.contains(column.type) {
+                throw OptionProblem(
+                    "column \"\(name)\" is of type \(column.type.name), but option \"\(part.name)\" needs \(types.map(\.name).joined(separator: " or "))",
+                    option: part.name)
+            }
+            guard !taken.contains(name) else {
+                throw OptionProblem("two options name the column \"\(name)\"", option: part.name)
+            }
+            taken.append(name)
+        }
+    }
+}
+
+/// Makes the log's records of a broker's messages, and leaves out those whose id has come before. One thread uses it.
+final class BusMessages {
+    /// Whether anything is done with headers.
+    let wantsHeaders: Bool
+    /// How many messages were added since the last ``take()``, with those that were left out.
+    private(set) var count: Int = 0
+    /// nil unless the table names an id.
+    var ids: RecentIDs?
+    /// If it is set, it gets the bodies, and no records are made.
+    var samples: [[UInt8]]?
+    /// How many messages had no id.
+    private(set) var nameless: Int = 0
+    /// The time of the last message that had one.
+    private(set) var lastTime: Int64?
+
+    private let reader: any RecordReader
+    private let input: FormatInput
+    private let parts: [BusPart]
+    private var builder: RecordBuilder
+    private var lengths: [RecordSet.Lengths] = []
+    private var headers: [UInt8] = []
+    private let keepsHeaders: Bool
+    private var idField: JSONPath?
+    private let idHeader: [UInt8]?
+    /// Of the next message.
+    private var id: UInt64?
+
+    private static let bytesMax: Int = 4 << 20
+
+    init(_ schema: TableSchema, _ format: any RecordFormat) {
+        let named: [(part: BusPart, column: ColumnSchema)] = BusPart.allCases.compactMap { part in
+            schema.columns.first { $0.name == schema.options[part.name] }.map { (part, $0) }
+        }
+        input = FormatInput(
+            messagesOf: schema, given: named.map(\.column), keyColumn: named.first { $0.part.isRoute }?.column.name)
+        (reader, builder, parts) = (format.reader(input), RecordBuilder(input), named.map(\.part))
+        idField = schema.options["id_field"].map(JSONPath.init)
+        idHeader = schema.options["id_header"].map { Array($0.utf8) }
+        keepsHeaders = parts.contains(.headers)
+        wantsHeaders = keepsHeaders || idHeader != nil
+    }
+
+    var isFull: Bool { builder.bytes.count >= Self.bytesMax }
+
+    /// A header of the next message. A value that is no text is written as `bytea` is.
+    func header(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
+        header(name, id: value) { Self.appendText(value, to: &$0) }
+    }
+
+    /// - Parameter append: writes the value as JSON.
+    func header(_ name: UnsafeRawBufferPointer, id value: UnsafeRawBufferPointer?, _ append: (inout [UInt8]) -> Void) {
+        if let idHeader, name.elementsEqual(idHeader) {
+            var text: [UInt8] = []
+            if value == nil { append(&text) }
+            id = value.map(Self.hash) ?? text.withUnsafeBytes { JSONPath.unquoted($0).flatMap(Self.hash) }
+        }
+        guard keepsHeaders else { return }
+        if !headers.isEmpty { headers.append(UInt8(ascii: ",")) }
+        Self.appendText(name, to: &headers)
+        headers.append(UInt8(ascii: ":"))
+        append(&headers)
+    }
+
+    static func appendText(_ value: UnsafeRawBufferPointer, to text: inout [UInt8]) {
+        let isText: Bool =
+            value.allSatisfy { $0 &- 1 < 0x7F } || !value.contains(0) && String(validating: value, as: UTF8.self) != nil
+        guard isText else { return RecordBuilder.appendBytea(value, to: &text) }
+        JSONFormat.appendString(value.assumingMemoryBound(to: UInt8.self), to: &text)
+    }
+
+    private static func hash(_ id: UnsafeRawBufferPointer) -> UInt64? {
+        id.isEmpty ? nil : XXH3_64bits(id.baseAddress, id.count)
+    }
+
+    /// If the route is the table's key, a message without a body deletes the row.
+    func add(_ message: BusMessage) {
+        guard samples == nil else {
+            count += 1
+            return samples?.append(Array(message.body)) ?? ()
+        }
+        for index in parts.indices { set(&builder.given[index], to: parts[index], of: message) }
+        let start: Int = builder.bytes.count
+        let key: UnsafeRawBufferPointer? = input.isKeyedByMessage ? message.route : nil
+        let body: UnsafeRawBufferPointer? = key != nil && message.body.isEmpty ? nil : message.body
+        let length: RecordSet.Lengths = RecordSet.Lengths(reading: body, key: key, with: reader, into: &builder)
+        if idField != nil {
+            id = builder.bytes.withUnsafeBytes {
+                idField?.find(in: UnsafeRawBufferPointer(rebasing: $0[start...])).flatMap(JSONPath.unquoted)
+                    .flatMap(Self.hash)
+            }
+        }
+        if let id, ids?.insert(id) == false {
+            builder.bytes.removeSubrange(start...)
+        } else {
+            lengths.append(length)
+            if id == nil, ids != nil { nameless += 1 }
+        }
+        (count, id, lastTime) = (count + 1, nil, message.time ?? lastTime)
+        headers.removeAll(keepingCapacity: true)
+    }
+
+    /// Adds a dead letter that tells of lost messages.
+    func addGap(_ text: String) {
+        let start: Int = builder.bytes.count
+        let outcome: RecordBuilder.Outcome = builder.addRefusal(.init(start: nil, count: 0), because: text)
+        lengths.append(RecordSet.Lengths(outcome, bytes: builder.bytes.count - start))
+        count += 1
+        gaps.append(text)
+    }
+
+    /// What ``addGap(_:)`` was told, for the source's status.
+    var gaps: [String] = []
+
+    func take() -> RecordSet {
+        let records: RecordSet = RecordSet(bytes: exchange(&builder.bytes, with: []), lengths: lengths)
+        builder.bytes.reserveCapacity(records.bytes.count)
+        lengths.removeAll(keepingCapacity: true)
+        count = 0
+        return records
+    }
+
+    private func set(_ column: inout RecordBuilder.Given, to part: BusPart, of message: BusMessage) {
+        column.value.removeAll(keepingCapacity: true)
+        column.isNull = false
+        switch part {
+        case .routingKey, .topic, .subject: column.value.append(contentsOf: message.route)
+        case .headers:
+            column.value.append(UInt8(ascii: "{"))
+            column.value.append(contentsOf: headers)
+            column.value.append(UInt8(ascii: "}"))
+        case .time, .sequence:
+            guard let number: Int64 = part == .time ? message.time : message.sequence else { return column.isNull = true }
+            withUnsafeBytes(of: number) {
+                TextFormat.append(part == .time ? .timestamptz : .bigint, $0, to: &column.value)
+            }
+        }
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    /// The bytes of a C string, without its end.
+    init(cString text: UnsafePointer<CChar>?) {
+        self.init(start: text, count: text.map { strlen($0) } ?? 0)
+    }
+}

@@ -1,0 +1,188 @@
+internal import Actors
+internal import CXXHash
+internal import Dataflow
+internal import Reading
+
+/// Sends each row of a batch as a message, and waits for the broker's confirms.
+///
+/// A message's id is made of a random text of its batch, which the log keeps, and of the message's bytes. So a repeated
+/// message has the same id, however the batch is cut, and no other message has it.
+actor BusSink: SinkTarget {
+    private let sink: SinkDefinition
+    private let format: RoutedFormat
+    private let access: BrokerAccess
+    private let connector: any BusConnector
+    private let thread: OwnThread = OwnThread()
+    private var publisher: (any BusPublisher)?
+    private var heart: Task<Void, Never>?
+    /// The batch that is on its way, and how many of its slices have arrived.
+    private var begun: (epoch: Epoch, slices: Int) = (0, 0)
+    private var kept: KeptText?
+
+    /// About so many rows or bytes are on their way at once.
+    private static let (rowsMax, bytesMax): (Int, Int) = (2048, 1 << 20)
+
+    init(_ sink: SinkDefinition, _ format: RoutedFormat, _ access: BrokerAccess, _ connector: any BusConnector) {
+        (self.sink, self.format, self.access, self.connector) = (sink, format, access, connector)
+    }
+
+    deinit { heart?.cancel() }
+
+    nonisolated var knowsArrival: Bool { false }
+
+    func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {
+        try await thread.run { () async throws(ConnectorError) in try await self.connect() }
+        return last == nil
+    }
+
+    /// The note has the number of slices, and the random text.
+    func prepare(_ batch: SinkBatch) -> String? {
+        let count: Int = max(SinkText.sliceCount(batch.rowCount, rowsMax: Self.rowsMax), batch.byteCount / Self.bytesMax)
+        return batch.record.note ?? "\(count),\(String(UInt128.random(in: 0..<1 << 96), radix: 36))"
+    }
+
+    func publish(_ batch: SinkBatch) async throws(ConnectorError) {
+        try await thread.run { () async throws(ConnectorError) in
+            try await self.connect()
+            try await self.send(batch)
+        }
+    }
+
+    // MARK: On the thread
+
+    private func connect() async throws(ConnectorError) {
+        keepAlive()
+        guard publisher == nil else { return }
+        publisher = try await access.connect { (access) throws(ConnectorError) in
+            try connector.publisher(access, format: format.description)
+        }
+        guard heart == nil else { return }
+        heart = Task(executorPreference: thread) { [weak self] in
+            while await self?.keepAlive() != nil {
+                do { try await Task.sleep(for: .seconds(2)) } catch { return }
+            }
+        }
+    }
+
+    /// If the broker has gone, the next batch connects again, and says what is wrong.
+    private func keepAlive() {
+        do { try publisher?.keepAlive() } catch { publisher = nil }
+    }
+
+    private func send(_ batch: SinkBatch) throws(ConnectorError) {
+        let (epoch, part): (Epoch, SinkPart?) = (batch.record.to.epoch, batch.record.part)
+        let note: [Substring] = batch.record.note?.split(separator: ",") ?? []
+        if begun.epoch != epoch { (begun, kept) = ((epoch, 0), nil) }
+        let count: Int = max(1, part?.slices ?? note.first.flatMap { Int($0) } ?? 1)
+        let kept: KeptText =
+            kept?.ifValid(for: batch)
+            ?? KeptText(SinkText(batch, of: sink, format, slices: count, isMessages: true), of: batch)
+        self.kept = kept
+        let name: [UInt8] = Array("\(note.last ?? "")-".utf8)
+        begun.slices = max(begun.slices, part?.slice ?? 0)
+        if let range: Range<Int> = part?.rows { return try send(begun.slices, range, kept, name: name) }
+        while begun.slices < count {
+            guard !Task.isCancelled else { throw .cancelled }
+            try send(begun.slices, nil, kept, name: name)
+            begun.slices += 1
+        }
+        self.kept = nil
+    }
+
+    private func send(_ slice: Int, _ range: Range<Int>?, _ kept: KeptText, name: [UInt8]) throws(ConnectorError) {
+        guard let publisher: any BusPublisher = self.publisher else { throw ConnectorError("the broker has gone") }
+        let rows: SinkRows = kept.rows(ofSlice: slice)
+        let range: Range<Int> = range ?? 0..<rows.count
+        func refused(_ error: ConnectorError, isTooLarge: Bool) -> ConnectorError {
+            var error: ConnectorError = error
+            error.refusal = kept.text.refusal(of: range, in: rows, slice: slice, isTooLarge: isTooLarge)
+            return error
+        }
+        var refusal: BusRefusal?
+        rows.forEach(in: range) { _, line, _ in
+            let (route, body) = RoutedFormat.split(line)
+            refusal = refusal ?? format.refusal(of: route) ?? publisher.refusal(route: route, bodyBytes: body.count)
+        }
+        if let refusal { throw refused(ConnectorError(refusal.reason), isTooLarge: refusal.isTooLarge) }
+        var failure: ConnectorError?
+        var (id, number): ([UInt8], Int) = (name, 0)
+        // Equal rows follow each other, and are counted.
+        var last: (hash: UInt64, repeats: UInt64) = (0, 0)
+        rows.forEach(in: 0..<range.upperBound) { _, line, isRemoved in
+            let hash: UInt64 = XXH3_64bits_withSeed(line.baseAddress, line.count, isRemoved ? 1 : 0)
+            last = (hash, hash == last.hash ? last.repeats + 1 : 0)
+            number += 1
+            guard number > range.lowerBound, failure == nil else { return }
+            id.removeLast(id.count - name.count)
+            for shift in stride(from: 60, through: 0, by: -4) {
+                let digit: UInt8 = UInt8((hash &+ last.repeats) >> UInt64(shift) & 15)
+                id.append(digit + (digit < 10 ? 0x30 : 0x57))
+            }
+            id.append(0)
+            let (route, body) = RoutedFormat.split(line)
+            id.withUnsafeBytes { id in
+                do throws(ConnectorError) {
+                    try publisher.send(body, route: route, id: .init(rebasing: id.dropLast()), isRemoved: isRemoved)
+                } catch {
+                    failure = error
+                }
+            }
+        }
+        do throws(ConnectorError) {
+            if let failure { throw failure }
+            try publisher.confirm()
+        } catch {
+            self.publisher = nil
+            throw publisher.blamesMessage ? refused(error, isTooLarge: false) : error
+        }
+    }
+}
+
+/// Writes a row's route and a zero byte before what a format writes.
+struct RoutedFormat: RecordFormat {
+    let inner: any RecordFormat
+    let route: RowTemplate
+    let sink: SinkDefinition
+
+    /// It stands for NULL in a route. No text has it.
+    private static let null: UInt8 = 0xFF
+
+    var description: FormatDescription { inner.description }
+
+    func reader(_ input: FormatInput) -> any RecordReader { inner.reader(input) }
+
+    func writer(_ output: FormatOutput) -> (any RowWriter)? {
+        // A bus has no keys, so the message itself must say that a row is removed.
+        var own: FormatOutput = FormatOutput(
+            columns: output.columns, key: output.key, hasRemovals: !sink.isAppendOnly, isMessages: true)
+        own.options = output.options
+        return inner.writer(own).map { Writer($0, route) }
+    }
+
+    static func split(_ line: UnsafeRawBufferPointer) -> (route: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer) {
+        let end: Int = line.firstIndex(of: 0) ?? 0
+        return (.init(rebasing: line[..<end]), .init(rebasing: line[(end + 1)...]))
+    }
+
+    func refusal(of text: UnsafeRawBufferPointer) -> BusRefusal? {
+        guard text.contains(Self.null) else { return nil }
+        let names: String = route.columns.map { "\"\(sink.columns[$0].name)\"" }.joined(separator: " or ")
+        return BusRefusal(reason: "\(names) is NULL, but says where the message goes")
+    }
+
+    private final class Writer: RowWriter {
+        private let inner: any RowWriter
+        private let route: RowTemplate
+
+        init(_ inner: any RowWriter, _ route: RowTemplate) { (self.inner, self.route) = (inner, route) }
+
+        func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
+            route.append(to: &bytes) { column, bytes in
+                guard !columns[column].isNull(at: row) else { return bytes.append(RoutedFormat.null) }
+                TextFormat.append(columns[column], row: row, to: &bytes)
+            }
+            bytes.append(0)
+            inner.append(columns, row: row, isRemoved: isRemoved, to: &bytes)
+        }
+    }
+}

@@ -1,0 +1,117 @@
+internal import Actors
+internal import CMosquitto
+internal import Dataflow
+
+/// Subscribes to topics of an MQTT broker, and publishes changes there.
+struct MQTTConnector: BusConnector {
+    let reach: Reach
+
+    static let routeOption: String = "topic"
+    private static let parts: [BusPart] = [.topic, .headers]
+
+    let description: ConnectorDescription = ConnectorDescription(
+        name: "mqtt",
+        source: .init(
+            help: "Subscribes to [MQTT topics](buses.md#mqtt), in a session that the broker keeps.",
+            options: [
+                ConnectorOption(
+                    "topics", .text, "The filters to subscribe to, separated by commas.", example: "topics = 'sensors/#'"),
+                ConnectorOption(
+                    "session_expiry", .interval(orNone: true),
+                    "For MQTT 5: how long the broker keeps messages for a source that is away.", standard: "7 days"),
+            ] + BusSource.options(parts, idHeader: "message_id"),
+            columnOptions: parts.map(\.name), rules: ReadingRules.messages, complete: complete, check: BusPart.check,
+            notice: { BusSource.notice($0, inputs: 1) }),
+        sink: sink(
+            "Publishes each change as an [MQTT message](buses.md#sinks) with QoS 1, at least once.",
+            options: [
+                ConnectorOption(
+                    "topic", .text, "The topic. `{name}` stands for a column's value.", example: "topic = 'rooms/{room}'"),
+                ConnectorOption(
+                    "retain", .boolean,
+                    "Whether the broker keeps each topic's last message. A removed row is then an empty message.",
+                    standard: "false"),
+            ], notice: "after a failure, a message may be sent twice. With MQTT 5, it then has the same message_id"),
+        connection: BrokerAccess.options(port: 1883, tlsPort: 8883) + [
+            ConnectorOption("version", .oneOf(["5", "3.1.1"]), "The version of MQTT.", standard: "5")
+        ])
+
+    @Sendable private static func complete(_ options: inout [String: String], _ table: String) throws(OptionProblem) {
+        try BusSource.check(options)
+        let filters: [String] = BusSource.list(options["topics"])
+        for filter in filters.isEmpty ? [""] : filters where filter.isEmpty || mosquitto_sub_topic_check(filter) != 0 {
+            throw OptionProblem(
+                "option \"topics\" has \"\(filter)\", which is no filter",
+                hint: "+ stands for one whole level, and a last # for the rest.", option: "topics")
+        }
+        for name in ["id_header", BusPart.headers.name] where options[name] != nil && options["version"] == "3.1.1" {
+            throw OptionProblem("option \"\(name)\" needs MQTT 5: version 3.1.1 has no headers", option: name)
+        }
+    }
+
+    func access(_ options: OptionValues) throws(OptionError) -> BrokerAccess {
+        try BrokerAccess(options, reach, port: 1883, tlsPort: 8883)
+    }
+
+    func bus(_ table: TableSchema, _ access: BrokerAccess) -> any Bus {
+        MQTTBus(access: access, hasIDs: BusSource.hasIDs(table.options))
+    }
+
+    func publisher(_ access: BrokerAccess, format: FormatDescription) throws(ConnectorError) -> any BusPublisher {
+        try MQTTPublisher(access)
+    }
+}
+
+/// A split is a session, such as `2/3`: the third of three that share the subscriptions.
+struct MQTTBus: Bus {
+    let access: BrokerAccess
+    let hasIDs: Bool
+    let hasLastingPositions: Bool = false
+
+    /// For a client without a session. All brokers take ids of up to 23 letters and digits.
+    static var passingID: String { "dataprism" + String(UInt64.random(in: 0...UInt64.max), radix: 36) }
+
+    private static func id(_ split: BusSplit) -> String { "dp\(split.token)x\(split.name.prefix { $0 != "/" })" }
+
+    private var filters: [String] { BusSource.list(access.options.text("topics")) }
+
+    /// The number of sessions stays, because the broker goes on sending to each.
+    func splits(tasks: Int, known: [String]) -> [String] {
+        let count: Int = known.first?.split(separator: "/").last.flatMap { Int($0) } ?? (hasIDs ? 1 : tasks)
+        return (0..<count).map { "\($0)/\(count)" }
+    }
+
+    func consumer(of split: BusSplit, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError)
+        -> any BusConsumer
+    {
+        let window: Int = access.options.text("prefetch").flatMap { Int($0) } ?? 1
+        let expiry: Int64? = access.options.text("session_expiry").flatMap(OptionType.microseconds)
+        let link: MQTTLink = try MQTTLink(
+            access, id: Self.id(split), expiry: expiry.map { max(1, UInt32(clamping: $0 / 1_000_000)) } ?? .max,
+            window: window)
+        let group: String = split.name == "0/1" ? "" : "$share/dp\(split.token)/"
+        return try MQTTConsumer(
+            link, filters: filters.map { $0.hasPrefix("$share/") ? $0 : group + $0 }, at: split.position, window: window,
+            into: messages)
+    }
+
+    /// It gets retained messages, and copies of those that come while it waits.
+    func sample(_ count: Int, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError) {
+        let unshared: [String] = filters.map {
+            $0.hasPrefix("$share/") ? String($0.split(separator: "/", maxSplits: 2).last ?? "") : $0
+        }
+        let consumer: MQTTConsumer = try MQTTConsumer(
+            try MQTTLink(access, id: Self.passingID), filters: unshared, at: nil, window: count, into: messages)
+        let end: ContinuousClock.Instant = .now + .seconds(3)
+        while messages.count < count, .now < end {
+            try consumer.receive()
+            try consumer.acknowledge()
+        }
+    }
+
+    func remove(_ split: BusSplit, _ access: BrokerAccess) throws(ConnectorError) {
+        let link: MQTTLink = try MQTTLink(access, id: Self.id(split))
+        try link.awaitAnswers()
+        try link.disconnect()
+    }
+}

@@ -1,0 +1,63 @@
+internal import Actors
+internal import CMosquitto
+internal import Glibc
+
+/// Receives messages with QoS 1, in a session that the broker keeps while the source is away.
+final class MQTTConsumer: BusConsumer {
+    private let link: MQTTLink
+    private let messages: BusMessages
+    private let batchMax: Int
+    /// The session has had its retained messages. MQTT 3.1.1 sends them again for each connection.
+    private var hasRetained: Bool
+    private var skipsRetained: Bool
+
+    /// MQTT cannot say how much waits.
+    let backlog: Int64? = nil
+    var position: [UInt8] { [hasRetained ? 2 : 1] }
+
+    init(_ link: MQTTLink, filters: [String], at position: [UInt8]?, window: Int, into messages: BusMessages)
+        throws(ConnectorError)
+    {
+        (self.link, self.messages, batchMax) = (link, messages, window)
+        (hasRetained, skipsRetained) = (position == [2], position == [2])
+        link.onMessage = { [unowned self] in add($0, $1) }
+        for filter in filters { try link.subscribe(filter) }
+        try link.awaitAnswers { messages.count == 0 }
+        guard link.hadSession == false, position != nil else { return }
+        (hasRetained, skipsRetained) = (false, false)
+        messages.addGap(
+            "the MQTT broker has forgotten the source's session, so messages may be missing. It needs persistence, and a longer session_expiry than the source is away"
+        )
+    }
+
+    func receive() throws(ConnectorError) {
+        let hasRead: Bool = try link.read(within: messages.count == 0 ? BrokerDeadline.moment : 0)
+        if !hasRead, messages.count == 0 { hasRetained = true }
+        while messages.count < batchMax, !messages.isFull, try link.read(within: 0) {}
+    }
+
+    func acknowledge() throws(ConnectorError) { try link.flush() }
+
+    private func add(_ message: mosquitto_message, _ properties: OpaquePointer?) {
+        if message.retain, skipsRetained, link.hadSession == true { return }
+        if properties != nil, messages.wantsHeaders { addHeaders(properties) }
+        messages.add(
+            BusMessage(
+                body: UnsafeRawBufferPointer(start: message.payload, count: Int(message.payloadlen)),
+                route: UnsafeRawBufferPointer(cString: message.topic)))
+    }
+
+    private func addHeaders(_ properties: OpaquePointer?) {
+        var (next, skipsFirst): (OpaquePointer?, Bool) = (properties, false)
+        while true {
+            var (name, value): (UnsafeMutablePointer<CChar>?, UnsafeMutablePointer<CChar>?) = (nil, nil)
+            next = mosquitto_property_read_string_pair(
+                next, Int32(MQTT_PROP_USER_PROPERTY.rawValue), &name, &value, skipsFirst)
+            guard next != nil else { return }
+            messages.header(UnsafeRawBufferPointer(cString: name), UnsafeRawBufferPointer(cString: value))
+            free(name)
+            free(value)
+            skipsFirst = true
+        }
+    }
+}

@@ -1,0 +1,222 @@
+internal import Actors
+internal import CNats
+internal import Dataflow
+internal import Glibc
+
+/// Reads one subject of a stream in order, with a durable consumer that pulls.
+///
+/// The position is the stream's sequence, and only that decides what is new. If the server has delivered more to a task
+/// that died, these messages are read from the stream itself first. If a delivery goes missing, the task begins anew.
+final class NATSConsumer: BusConsumer {
+    private let link: NATSLink
+    private let stream: NATSStream
+    private let subject: String
+    private let name: String
+    private let messages: BusMessages
+    private let bus: NATSBus
+    /// All messages up to this sequence of the stream were added.
+    private var sequence: Int64 = 0
+    /// The server had delivered up to this one before this connection.
+    private var delivered: Int64 = 0
+    /// The number that the server gave its last delivery.
+    private var delivery: Int64 = 0
+    /// How many messages the open request may still bring.
+    private var wanted: Int = 0
+    private var deadline: BrokerDeadline = BrokerDeadline()
+    /// The subjects to acknowledge to, each with a zero byte behind it.
+    private var replies: [CChar] = []
+    /// Whether each message needs an acknowledgement of its own.
+    private let acknowledgesEach: Bool
+    /// Nothing is pulled before the log has the position that the consumer begins at.
+    private var isRecorded: Bool = false
+    private(set) var backlog: Int64?
+
+    var position: [UInt8] { Array("\(sequence) \(stream.created)".utf8) }
+
+    init(_ link: NATSLink, _ bus: NATSBus, _ split: BusSplit, into messages: BusMessages) throws(ConnectorError) {
+        (self.link, self.bus, self.messages) = (link, bus, messages)
+        (subject, name) = (split.name, NATSBus.consumerName(split))
+        stream = try NATSStream(bus.stream, link)
+        acknowledgesEach = stream.retention != "limits"
+        let words: [Substring] = split.position.map { String(decoding: $0, as: UTF8.self).split(separator: " ") } ?? []
+        var known: Int64? = words.first.flatMap { Int64($0) }
+        var info: [UInt8]? = try link.ask("CONSUMER.INFO.\(stream.name).\(name)", absent: [NATSLink.noConsumer])
+        // Some servers change a stream's time when they restart. But a new stream has no old consumer.
+        if let last: Int64 = known, last > stream.last || info == nil && words.last != stream.created[...] {
+            let isNew: Bool = words.last != stream.created[...]
+            try gap(isNew ? "was deleted and made anew" : "has lost its messages \(stream.last + 1) to \(last)")
+            known = isNew ? 0 : stream.last
+            info = try remove()
+        }
+        // In other streams, that would delete the messages which wait for the consumer.
+        if known == nil, info != nil, !acknowledgesEach { info = try remove() }
+        let isKept: Bool = info != nil
+        let state: [UInt8] = try info ?? create(after: known)
+        delivered = JSONPath.integer("delivered.stream_seq", in: state) ?? 0
+        delivery = JSONPath.integer("delivered.consumer_seq", in: state) ?? 0
+        backlog = JSONPath.integer("num_pending", in: state)
+        sequence = known ?? (isKept ? JSONPath.integer("ack_floor.stream_seq", in: state) ?? 0 : delivered)
+        if sequence == 0 { sequence = max(0, stream.first - 1) }
+        try checkBeginning(stream)
+    }
+
+    private func remove() throws(ConnectorError) -> [UInt8]? {
+        _ = try link.ask("CONSUMER.DELETE.\(stream.name).\(name)", absent: [NATSLink.noConsumer])
+        return nil
+    }
+
+    private func create(after known: Int64?) throws(ConnectorError) -> [UInt8] {
+        var start: String = "\"all\""
+        if let known, stream.retention != "workqueue" {
+            start = "\"by_start_sequence\",\"opt_start_seq\":\(known + 1)"
+        } else if known == nil, bus.start == "latest" {
+            start = "\"new\""
+        } else if known == nil, let time: Int64 = OptionType.time(bus.start) {
+            var text: [UInt8] = []
+            withUnsafeBytes(of: time) { TextFormat.append(.timestamp, $0, to: &text) }
+            start = "\"by_start_time\",\"opt_start_time\":\"\(String(decoding: text, as: UTF8.self).replacing(" ", with: "T"))Z\""
+        }
+        let filter: String = isWhole ? "" : ",\"filter_subject\":\(NATSLink.quoted(subject))"
+        let settings: String =
+            "\"durable_name\":\"\(name)\",\"deliver_policy\":\(start),\"ack_policy\":\"\(acknowledgesEach ? "explicit" : "all")\""
+        return try link.ask(
+            "CONSUMER.DURABLE.CREATE.\(stream.name).\(name)",
+            "{\"stream_name\":\(NATSLink.quoted(stream.name)),\"config\":{\(settings),\"max_ack_pending\":-1\(filter)}}")
+            ?? []
+    }
+
+    private var isWhole: Bool { subject == ">" || subject == stream.onlySubject }
+
+    /// Whether a sequence that is left out can only mean that a message was deleted before it was read.
+    private var readsEach: Bool { isWhole && !acknowledgesEach && !stream.replacesMessages }
+
+    private func checkBeginning(_ now: NATSStream, before end: Int64 = .max) throws(ConnectorError) {
+        guard readsEach, now.first > sequence + 1 else { return }
+        let last: Int64 = min(now.first, end) - 1
+        try gap("has deleted its messages \(sequence + 1) to \(last) before they were read")
+        sequence = last
+    }
+
+    private func gap(_ what: String) throws(ConnectorError) {
+        let text: String = "the stream \"\(stream.name)\" \(what)"
+        guard bus.continuesAfterGaps else {
+            throw link.failure(
+                "\(text). Reset the source, or create it with on_gap = 'continue' if it shall go on next time",
+                isFinal: true)
+        }
+        messages.addGap(text)
+    }
+
+    // MARK: Receiving
+
+    func receive() throws(ConnectorError) {
+        guard isRecorded else { return }
+        while sequence < delivered {
+            guard messages.count < bus.prefetch, !messages.isFull, !Task.isCancelled else { return }
+            sequence = try stream.fetch(subject, after: sequence, upTo: delivered, link, into: messages) ?? delivered
+        }
+        if wanted == 0 { try pull() }
+        var count: Int = 0
+        while count < bus.prefetch, !messages.isFull, wanted > 0,
+            let message: OpaquePointer = try link.next(
+                within: count + messages.count == 0 ? BrokerDeadline.moment : 0, unheard: "the consumer \"\(name)\" is gone")
+        {
+            defer { natsMsg_Destroy(message) }
+            count += 1
+            try take(message)
+        }
+        // The library's thread reads the next messages while the log syncs.
+        if wanted == 0 { try pull() }
+        if count > 0 { deadline.renew() } else { try deadline.check("the NATS consumer \"\(name)\" has not answered") }
+    }
+
+    private func pull() throws(ConnectorError) {
+        let bytes: Int64 = max(8 << 20, 2 * natsConnection_GetMaxPayload(link.connection))
+        let request: String = "{\"batch\":\(bus.prefetch),\"max_bytes\":\(bytes),\"expires\":2000000000}"
+        try link.check(
+            natsConnection_PublishRequestString(
+                link.connection, "\(link.api).CONSUMER.MSG.NEXT.\(stream.name).\(name)", link.inbox, request))
+        wanted = bus.prefetch
+        deadline.renew()
+    }
+
+    private func take(_ message: OpaquePointer) throws(ConnectorError) {
+        let reply: UnsafeRawBufferPointer = UnsafeRawBufferPointer(cString: natsMsg_GetReply(message))
+        guard let numbers: Numbers = Numbers(reply) else {
+            // The request has expired, or has had its bytes.
+            let reason: String = NATSLink.header("Description", of: message) ?? ""
+            guard NATSLink.header("Status", of: message) == "408" || reason.contains("MaxBytes") else {
+                throw link.failure("the consumer \"\(name)\" has ended: \(reason)")
+            }
+            return wanted = 0
+        }
+        guard numbers.delivery == delivery + 1 else {
+            throw link.failure("a message of the consumer \"\(name)\" went elsewhere, and is read again")
+        }
+        (delivery, wanted, backlog) = (numbers.delivery, wanted - 1, numbers.pending)
+        if acknowledgesEach || numbers.sequence >= sequence || replies.isEmpty {
+            if !acknowledgesEach { replies.removeAll(keepingCapacity: true) }
+            replies.append(contentsOf: reply.assumingMemoryBound(to: CChar.self))
+            replies.append(0)
+        }
+        guard numbers.sequence > sequence else { return }
+        if numbers.sequence > sequence + 1, readsEach {
+            try checkBeginning(try NATSStream(stream.name, link), before: numbers.sequence)
+        }
+        sequence = numbers.sequence
+        if messages.wantsHeaders { addHeaders(message) }
+        messages.add(
+            BusMessage(
+                body: NATSLink.body(message), route: UnsafeRawBufferPointer(cString: natsMsg_GetSubject(message)),
+                time: numbers.nanoseconds / 1000, sequence: sequence))
+    }
+
+    private func addHeaders(_ message: OpaquePointer) {
+        var (names, count): (UnsafeMutablePointer<UnsafePointer<CChar>?>?, Int32) = (nil, 0)
+        guard natsMsgHeader_Keys(message, &names, &count) == NATS_OK else { return }
+        defer { free(names) }
+        for name in UnsafeBufferPointer(start: names, count: Int(count)) {
+            var value: UnsafePointer<CChar>?
+            guard natsMsgHeader_Get(message, name, &value) == NATS_OK else { continue }
+            messages.header(UnsafeRawBufferPointer(cString: name), UnsafeRawBufferPointer(cString: value))
+        }
+    }
+
+    func acknowledge() throws(ConnectorError) {
+        isRecorded = true
+        var start: Int = 0
+        while start < replies.count {
+            try link.check(
+                replies.withUnsafeBufferPointer {
+                    let subject: UnsafePointer<CChar> = $0.baseAddress.unsafelyUnwrapped + start
+                    start += strlen(subject) + 1
+                    return natsConnection_Publish(link.connection, subject, nil, 0)
+                })
+        }
+        replies.removeAll(keepingCapacity: true)
+    }
+
+    /// What the subject for a message's acknowledgement says. The library would allocate for it.
+    private struct Numbers {
+        var (sequence, delivery, nanoseconds, pending): (Int64, Int64, Int64, Int64) = (0, 0, 0, 0)
+
+        /// `$JS.ACK.stream.consumer.tries.sequence.delivery.time.pending`. Newer servers may have two more parts before
+        /// the stream, and others at the end.
+        init?(_ reply: UnsafeRawBufferPointer) {
+            let dots: Int = reply.count { $0 == UInt8(ascii: ".") }
+            guard dots == 8 || dots >= 10 else { return nil }
+            var part: Int = dots == 8 ? 0 : -2
+            for byte in reply {
+                let digit: Int64 = Int64(byte &- 0x30)
+                switch part {
+                case _ where byte == UInt8(ascii: "."): part += 1
+                case 5: sequence = sequence &* 10 &+ digit
+                case 6: delivery = delivery &* 10 &+ digit
+                case 7: nanoseconds = nanoseconds &* 10 &+ digit
+                case 8: pending = pending &* 10 &+ digit
+                default: break
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,95 @@
+internal import Actors
+internal import CNats
+
+/// Publishes messages to the streams that have their subjects. A stream drops a message whose id it has lately seen.
+final class NATSPublisher: BusPublisher {
+    private let link: NATSLink
+    private let payloadMax: Int
+    private var open: Int = 0
+    /// That of the first message that is not confirmed.
+    private var subject: String = ""
+    private(set) var blamesMessage: Bool = false
+
+    /// The header with the id counts as payload.
+    private static let headerBytes: Int = 128
+    /// JetStream's number for a message beyond the stream's `max_msg_size`.
+    private static let tooLarge: Int64 = 10_054
+
+    init(_ access: BrokerAccess) throws(ConnectorError) {
+        link = try NATSLink(access)
+        payloadMax = Int(natsConnection_GetMaxPayload(link.connection))
+    }
+
+    func refusal(route: UnsafeRawBufferPointer, bodyBytes: Int) -> BusRefusal? {
+        guard bodyBytes + Self.headerBytes <= payloadMax else {
+            return BusRefusal(
+                reason: "its message has \(bodyBytes) bytes and a header; the server's max_payload is \(payloadMax)",
+                isTooLarge: true)
+        }
+        // A blank or a line end would let a value write commands. The server ends a connection at a very long line.
+        var (previous, isValid): (UInt8, Bool) = (UInt8(ascii: "."), route.count <= 1024)
+        for byte in route {
+            let isSign: Bool = byte == UInt8(ascii: "*") || byte == UInt8(ascii: ">")
+            if byte <= 0x20 || isSign || byte == previous && byte == UInt8(ascii: ".") { isValid = false }
+            previous = byte
+        }
+        if isValid, previous != UInt8(ascii: "."), !route.starts(with: "$JS.".utf8), !route.starts(with: "$SYS.".utf8) {
+            return nil
+        }
+        return BusRefusal(
+            reason:
+                "\"\(String(decoding: route.prefix(200), as: UTF8.self))\" cannot be a NATS subject: it has an empty part, a blank, * or >, is too long, or is the server's own"
+        )
+    }
+
+    func send(_ body: UnsafeRawBufferPointer, route: UnsafeRawBufferPointer, id: UnsafeRawBufferPointer, isRemoved: Bool)
+        throws(ConnectorError)
+    {
+        if open == 0 { subject = String(decoding: route, as: UTF8.self) }
+        var message: OpaquePointer?
+        try link.check(
+            natsMsg_Create(
+                &message, route.assumingMemoryBound(to: CChar.self).baseAddress, link.inbox,
+                body.assumingMemoryBound(to: CChar.self).baseAddress, Int32(body.count)))
+        defer { natsMsg_Destroy(message) }
+        try link.check(natsMsgHeader_Set(message, "Nats-Msg-Id", id.assumingMemoryBound(to: CChar.self).baseAddress))
+        try link.check(natsConnection_PublishMsg(link.connection, message))
+        open += 1
+    }
+
+    func confirm() throws(ConnectorError) {
+        var deadline: BrokerDeadline = BrokerDeadline()
+        var (problem, sequence): (JSONPath, JSONPath) = (JSONPath("error"), JSONPath("seq"))
+        while open > 0 {
+            let answer: OpaquePointer? = try link.next(
+                within: BrokerDeadline.moment,
+                unheard: "no stream takes the subject \"\(subject)\", or that of a later row: create one")
+            guard let answer else {
+                try deadline.check("no NATS stream has confirmed the messages")
+                continue
+            }
+            defer { natsMsg_Destroy(answer) }
+            let body: UnsafeRawBufferPointer = NATSLink.body(answer)
+            if let error: [UInt8] = problem.find(in: body).map({ Array($0) }) {
+                blamesMessage = JSONPath.integer("err_code", in: error) == Self.tooLarge
+                throw link.failure("a message is refused: \(JSONPath.text("description", in: error) ?? "")")
+            }
+            // Other subscribers may answer, too.
+            guard sequence.find(in: body) != nil else { continue }
+            open -= 1
+            deadline.renew()
+        }
+    }
+
+    func look(at route: String?) throws(ConnectorError) {
+        guard let route, let answer: [UInt8] = try link.ask("STREAM.NAMES", "{\"subject\":\(NATSLink.quoted(route))}"),
+            JSONPath.text("streams.0", in: answer) == nil
+        else { return }
+        throw link.failure("no stream takes the subject \"\(route)\": create one", isMissing: true)
+    }
+
+    /// The library sends heartbeats by itself.
+    func keepAlive() throws(ConnectorError) {
+        guard !natsConnection_IsClosed(link.connection) else { throw link.failure("the connection is closed") }
+    }
+}

@@ -1,0 +1,63 @@
+internal import Actors
+internal import Dataflow
+internal import Foundation
+
+/// A stream of JetStream, as it was when the server was asked.
+struct NATSStream {
+    let name: String
+    /// When it was made, as the server writes it.
+    let created: String
+    let first: Int64
+    let last: Int64
+    /// `limits`, `interest` or `workqueue`. With the last two, an acknowledgement deletes a message.
+    let retention: String
+    /// Whether a newer message of a subject deletes older ones.
+    let replacesMessages: Bool
+    /// nil unless it has exactly one.
+    let onlySubject: String?
+
+    init(_ name: String, _ link: NATSLink) throws(ConnectorError) {
+        guard let info: [UInt8] = try link.ask("STREAM.INFO.\(name)", absent: [NATSLink.noStream]) else {
+            throw link.failure("there is no stream \"\(name)\": create it there", isMissing: true)
+        }
+        self.name = name
+        created = JSONPath.text("created", in: info) ?? ""
+        first = JSONPath.integer("state.first_seq", in: info) ?? 0
+        last = JSONPath.integer("state.last_seq", in: info) ?? 0
+        retention = JSONPath.text("config.retention", in: info) ?? ""
+        replacesMessages = JSONPath.integer("config.max_msgs_per_subject", in: info) ?? 0 > 0
+        onlySubject = JSONPath.text("config.subjects.1", in: info) == nil ? JSONPath.text("config.subjects.0", in: info) : nil
+    }
+
+    /// Adds the first message of a subject in a range of sequences, without a consumer. Returns its sequence, or nil if
+    /// there is none.
+    func fetch(_ subject: String, after start: Int64, upTo end: Int64, _ link: NATSLink, into messages: BusMessages)
+        throws(ConnectorError) -> Int64?
+    {
+        guard start < end,
+            let answer: [UInt8] = try link.ask(
+                "STREAM.MSG.GET.\(name)", "{\"seq\":\(start + 1),\"next_by_subj\":\(NATSLink.quoted(subject))}",
+                absent: [NATSLink.noMessage]),
+            let sequence: Int64 = JSONPath.integer("message.seq", in: answer), sequence > start, sequence <= end
+        else { return nil }
+        func bytes(_ path: String) -> [UInt8] {
+            JSONPath.text(path, in: answer).flatMap { Data(base64Encoded: $0) }.map { Array($0) } ?? []
+        }
+        // The first line is the protocol's version.
+        for line in bytes("message.hdrs").split(whereSeparator: { $0 == 0x0D || $0 == 0x0A }).dropFirst() {
+            guard let colon: Int = line.firstIndex(of: UInt8(ascii: ":")) else { continue }
+            line[..<colon].withUnsafeBytes { name in
+                line[(colon + 1)...].drop { $0 == 0x20 }.withUnsafeBytes { messages.header(name, $0) }
+            }
+        }
+        // Digits beyond microseconds are cut off, as for messages that a consumer gets.
+        let stamp: [Substring] = JSONPath.text("message.time", in: answer)?.dropLast().split(separator: ".") ?? []
+        let time: Int64? = OptionType.time((stamp.prefix(1) + stamp.dropFirst().map { $0.prefix(6) }).joined(separator: "."))
+        Array((JSONPath.text("message.subject", in: answer) ?? "").utf8).withUnsafeBytes { route in
+            bytes("message.data").withUnsafeBytes {
+                messages.add(BusMessage(body: $0, route: route, time: time, sequence: sequence))
+            }
+        }
+        return sequence
+    }
+}

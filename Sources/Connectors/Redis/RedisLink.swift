@@ -1,0 +1,133 @@
+internal import Actors
+internal import CHiredis
+internal import Dataflow
+internal import NIOCore
+internal import NIOPosix
+internal import NIOSSL
+
+/// A connection to Redis. hiredis reads the answers. The socket is NIO's, because Debian's hiredis has no TLS.
+final class RedisLink: Sendable {
+    private let channel: any Channel
+    private let address: String
+
+    /// How long Redis may take for a transaction.
+    private static let patience: TimeAmount = .seconds(60)
+
+    init(_ access: BrokerAccess) async throws(ConnectorError) {
+        address = access.address
+        let (authorities, certificate, key): (String?, String?, String?) = (
+            try access.secret("ssl_ca_pem"), try access.secret("ssl_certificate_pem"), try access.secret("ssl_key_pem")
+        )
+        do {
+            var settings: TLSConfiguration = TLSConfiguration.makeClientConfiguration()
+            if let authorities { settings.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(Array(authorities.utf8))) }
+            if let certificate, let key {
+                settings.certificateChain = try NIOSSLCertificate.fromPEMBytes(Array(certificate.utf8)).map { .certificate($0) }
+                settings.privateKey = .privateKey(try NIOSSLPrivateKey(bytes: Array(key.utf8), format: .pem))
+            }
+            let tls: NIOSSLContext? = access.usesTLS ? try NIOSSLContext(configuration: settings) : nil
+            let isAddress: Bool = access.host.contains(":") || access.host.allSatisfy { $0.isNumber || $0 == "." }
+            channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).connectTimeout(.seconds(5))
+                .channelInitializer { channel in
+                    channel.eventLoop.makeCompletedFuture {
+                        if let tls {
+                            try channel.pipeline.syncOperations.addHandler(
+                                NIOSSLClientHandler(context: tls, serverHostname: isAddress ? nil : access.host))
+                        }
+                        try channel.pipeline.syncOperations.addHandler(Answers())
+                    }
+                }.connect(host: access.target, port: access.port).get()
+        } catch {
+            throw ConnectorError("Redis \(address): \(BrokerAccess.unreachable): \(RequestFailure.reason(error))")
+        }
+        if let password: String = try access.secret("password") {
+            _ = try await ask(["AUTH"] + (access.user.map { [$0] } ?? []) + [password])
+        }
+        let database: String = access.options.text("database") ?? "0"
+        _ = try await ask(database == "0" ? ["PING"] : ["SELECT", database])
+    }
+
+    deinit { channel.close(promise: nil) }
+
+    var isOpen: Bool { channel.isActive }
+
+    func ask(_ words: [String]) async throws(ConnectorError) -> String? {
+        var bytes: [UInt8] = []
+        RedisCommands.append(words, to: &bytes)
+        return try await send(bytes, count: 1)
+    }
+
+    /// Sends so many commands. Returns the text of the last answer, which is empty for an array, and nil for nothing.
+    func send(_ commands: [UInt8], count: Int) async throws(ConnectorError) -> String? {
+        let channel: any Channel = channel
+        do {
+            return try await withTaskCancellationHandler {
+                try await channel.eventLoop.flatSubmit {
+                    let promise: EventLoopPromise<String?> = channel.eventLoop.makePromise()
+                    do {
+                        guard channel.isActive else { throw ChannelError.ioOnClosedChannel }
+                        try channel.pipeline.syncOperations.handler(type: Answers.self).expect(count, promise)
+                    } catch {
+                        promise.fail(error)
+                    }
+                    let timer: Scheduled<Void> = channel.eventLoop.scheduleTask(in: Self.patience) {
+                        channel.pipeline.fireErrorCaught(ConnectorError("no answer has come within a minute"))
+                    }
+                    channel.writeAndFlush(ByteBuffer(bytes: commands), promise: nil)
+                    return promise.futureResult.always { _ in timer.cancel() }
+                }.get()
+            } onCancel: {
+                channel.pipeline.fireErrorCaught(ConnectorError.cancelled)
+            }
+        } catch {
+            throw ConnectorError("Redis \(address): \(RequestFailure.reason(error))")
+        }
+    }
+}
+
+/// Counts answers. The first error ends the connection.
+private final class Answers: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+
+    private let reader: UnsafeMutablePointer<redisReader>? = redisReaderCreate()
+    private var missing: Int = 0
+    private var promise: EventLoopPromise<String?>?
+
+    deinit { redisReaderFree(reader) }
+
+    func expect(_ count: Int, _ promise: EventLoopPromise<String?>) { (missing, self.promise) = (count, promise) }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        Self.unwrapInboundIn(data).withUnsafeReadableBytes {
+            _ = redisReaderFeed(reader, $0.assumingMemoryBound(to: CChar.self).baseAddress, $0.count)
+        }
+        while true {
+            var next: UnsafeMutableRawPointer?
+            guard redisReaderGetReply(reader, &next) == REDIS_OK else {
+                return errorCaught(context: context, error: ConnectorError("the server does not answer as Redis does"))
+            }
+            guard let reply: redisReply = next?.load(as: redisReply.self) else { return }
+            defer { freeReplyObject(next) }
+            let parts: UnsafeBufferPointer<UnsafeMutablePointer<redisReply>?> = .init(start: reply.element, count: reply.elements)
+            let failed: redisReply? = parts.lazy.compactMap { $0?.pointee }.first { $0.type == REDIS_REPLY_ERROR }
+            guard failed == nil, reply.type != REDIS_REPLY_ERROR else {
+                return errorCaught(context: context, error: ConnectorError(Self.text(failed ?? reply)))
+            }
+            missing -= 1
+            if missing == 0 { promise.take()?.succeed(reply.type == REDIS_REPLY_NIL ? nil : Self.text(reply)) }
+        }
+    }
+
+    private static func text(_ reply: redisReply) -> String {
+        String(decoding: UnsafeRawBufferPointer(start: reply.str, count: reply.str == nil ? 0 : reply.len), as: UTF8.self)
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        promise.take()?.fail(error)
+        context.close(promise: nil)
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        promise.take()?.fail(ConnectorError("the server has closed the connection"))
+    }
+}

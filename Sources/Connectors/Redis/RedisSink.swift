@@ -1,0 +1,119 @@
+internal import Actors
+internal import Dataflow
+
+/// Stores the rows of a batch in one transaction, together with a marker that says which batch Redis has.
+///
+/// The marker is watched. So a node that was replaced cannot write older rows over newer ones, and a Redis that has
+/// lost what it had confirmed is noticed.
+actor RedisSink: SinkTarget {
+    /// What the log notes of a batch, and what the marker says.
+    private struct Mark {
+        /// The same for all batches since the sink first wrote all rows.
+        var series: Substring
+        var number: Int
+        var slices: Int
+        /// How many of them Redis has.
+        var arrived: Int = 0
+
+        var text: String { "\(series),\(number),\(slices),\(arrived)" }
+    }
+
+    /// Its key is what makes a row's key in Redis.
+    private let sink: SinkDefinition
+    private let commands: RedisCommands
+    private let access: BrokerAccess
+    private let marker: String
+    private let rowsMax: Int
+    private var link: RedisLink?
+    /// Of the last batch that has arrived. nil if the log does not say.
+    private var last: Mark?
+
+    private static let bytesMax: Int = 32 << 20
+
+    init(_ sink: SinkDefinition, _ commands: RedisCommands, _ access: BrokerAccess) {
+        var keyed: SinkDefinition = sink
+        keyed.key = commands.key.columns
+        (self.sink, self.commands, self.access) = (keyed, commands, access)
+        marker = sink.options["marker"] ?? "_dataprism:\(sink.plainName)-\(sink.id):\(sink.options["prefix"] ?? "")"
+        rowsMax = access.options.text("batch_rows").flatMap { Int($0) } ?? 1
+    }
+
+    private static func mark(_ text: String?) -> Mark? {
+        let parts: [Substring] = text?.split(separator: ",") ?? []
+        let numbers: [Int] = parts.dropFirst().compactMap { Int($0) }
+        guard parts.count == 4, numbers.count == 3, numbers.allSatisfy((0..<Int.max).contains) else { return nil }
+        return Mark(series: parts[0], number: numbers[0], slices: numbers[1], arrived: numbers[2])
+    }
+
+    private func connected() async throws(ConnectorError) -> RedisLink {
+        if let link, link.isOpen { return link }
+        let new: RedisLink = try await access.connect { (access) async throws(ConnectorError) in try await RedisLink(access) }
+        link = new
+        return new
+    }
+
+    private func watched(_ link: RedisLink) async throws(ConnectorError) -> Mark? {
+        var bytes: [UInt8] = []
+        RedisCommands.append(["WATCH", marker], to: &bytes)
+        RedisCommands.append(["GET", marker], to: &bytes)
+        return Self.mark(try await link.send(bytes, count: 2))
+    }
+
+    /// How many slices of a batch Redis has.
+    private func arrived(of batch: Mark, _ link: RedisLink) async throws(ConnectorError) -> Int {
+        let found: Mark? = try await watched(link).flatMap { $0.series == batch.series ? $0 : nil }
+        if let found, found.number == batch.number { return found.arrived }
+        if let found, found.number > batch.number {
+            throw ConnectorError("Redis \(access.address) has later rows: another node writes this sink")
+        }
+        guard batch.number == 1 || found?.number == batch.number - 1 && found?.arrived == found?.slices else {
+            throw ConnectorError(
+                "Redis \(access.address) has lost rows that it had confirmed: its key \"\(marker)\" is gone or older. Write all rows anew with ALTER SINK … RESYNC"
+            )
+        }
+        return 0
+    }
+
+    func open(_ record: SinkRecord?) async throws(ConnectorError) -> Bool {
+        // An earlier watch must not end the next transaction.
+        (link, last) = (nil, nil)
+        let link: RedisLink = try await connected()
+        guard let batch: Mark = Self.mark(record?.note) else { return record == nil }
+        last = batch
+        return try await arrived(of: batch, link) >= batch.slices
+    }
+
+    func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String? {
+        if let note: String = batch.record.note { return note }
+        var before: Mark? = batch.record.from == nil ? nil : last
+        if before == nil, batch.record.from != nil {
+            before = try await watched(try await connected()).flatMap { $0.arrived == $0.slices ? $0 : nil }
+        }
+        let slices: Int = max(SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax), batch.byteCount / Self.bytesMax)
+        let new: Substring = String(UInt64.random(in: 0...UInt64.max), radix: 36)[...]
+        return Mark(series: before?.series ?? new, number: (before?.number ?? 0) + 1, slices: slices).text
+    }
+
+    func publish(_ batch: SinkBatch) async throws(ConnectorError) {
+        guard var mark: Mark = Self.mark(batch.record.note) else { throw ConnectorError("a batch was not prepared") }
+        let link: RedisLink = try await connected()
+        let text: SinkText = SinkText(batch, of: sink, commands, slices: mark.slices, isMessages: true)
+        while mark.arrived < mark.slices {
+            mark.arrived = try await arrived(of: mark, link)
+            guard mark.arrived < mark.slices else { break }
+            var (bytes, count): ([UInt8], Int) = ([], 3)
+            RedisCommands.append(["MULTI"], to: &bytes)
+            text.rows(ofSlice: mark.arrived).forEach { _, line, _ in
+                count += Int(line[0])
+                bytes.append(contentsOf: UnsafeRawBufferPointer(rebasing: line.dropFirst()))
+            }
+            mark.arrived += 1
+            RedisCommands.append(["SET", marker, mark.text], to: &bytes)
+            RedisCommands.append(["EXEC"], to: &bytes)
+            guard try await link.send(bytes, count: count) != nil else {
+                throw ConnectorError("Redis \(access.address): somebody else has changed the key \"\(marker)\"")
+            }
+        }
+        last = mark
+    }
+}
