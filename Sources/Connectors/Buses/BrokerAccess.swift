@@ -60,7 +60,8 @@ struct BrokerAccess: Sendable {
     static let unreachable: String = "cannot connect"
 
     /// Tries the addresses that the node may reach. With TLS, libraries get the name, which the certificate must have.
-    func connect<Link>(_ open: (BrokerAccess) async throws(ConnectorError) -> Link) async throws(ConnectorError) -> Link {
+    func connect<Link>(_ open: (BrokerAccess) async throws(ConnectorError) -> Link) async throws(ConnectorError) -> Link
+    {
         let addresses: [String] = try await reach.addresses(of: host, port: port)
         var access: BrokerAccess = self
         if usesTLS { return try await open(access) }

@@ -52,7 +52,8 @@ protocol BusPublisher: AnyObject {
     func refusal(route: UnsafeRawBufferPointer, bodyBytes: Int) -> BusRefusal?
 
     /// - Parameter route: a zero byte follows it, and also the `id`.
-    func send(_ body: UnsafeRawBufferPointer, route: UnsafeRawBufferPointer, id: UnsafeRawBufferPointer, isRemoved: Bool)
+    func send(
+        _ body: UnsafeRawBufferPointer, route: UnsafeRawBufferPointer, id: UnsafeRawBufferPointer, isRemoved: Bool)
         throws(ConnectorError)
 
     /// Waits until the broker has all that was sent.

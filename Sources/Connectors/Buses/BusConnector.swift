@@ -16,7 +16,8 @@ extension BusConnector {
     static func sink(_ help: String, options: [ConnectorOption], notice: String) -> ConnectorDescription.Sink {
         let name: String = routeOption
         return ConnectorDescription.Sink(
-            help: help, options: options + [.interval("100 milliseconds"), .onError], check: BrokerAccess.check,
+            help: help, options: options + [.interval("100 milliseconds"), .onError, .sinkTasks],
+            check: BrokerAccess.check,
             checkColumns: { (options, columns, _) throws(OptionProblem) in
                 _ = try RowTemplate(options[name] ?? "", option: name, columns: columns)
             }, notice: { _ in notice })
@@ -29,11 +30,13 @@ extension BusConnector {
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
         let route: RowTemplate
         do throws(OptionProblem) {
-            route = try RowTemplate(sink.options[Self.routeOption] ?? "", option: Self.routeOption, columns: sink.columns)
+            route = try RowTemplate(
+                sink.options[Self.routeOption] ?? "", option: Self.routeOption, columns: sink.columns)
         } catch {
             throw OptionError(table: sink.name, option: Self.routeOption, "cannot be used: \(error.message)")
         }
-        return BusSink(sink, RoutedFormat(inner: context.format, route: route, sink: sink), try access(context.options), self)
+        return BusSink(
+            sink, RoutedFormat(inner: context.format, route: route, sink: sink), try access(context.options), self)
     }
 
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {

@@ -193,7 +193,9 @@ final class BusMessages {
             column.value.append(contentsOf: headers)
             column.value.append(UInt8(ascii: "}"))
         case .time, .sequence:
-            guard let number: Int64 = part == .time ? message.time : message.sequence else { return column.isNull = true }
+            guard let number: Int64 = part == .time ? message.time : message.sequence else {
+                return column.isNull = true
+            }
             withUnsafeBytes(of: number) {
                 TextFormat.append(part == .time ? .timestamptz : .bigint, $0, to: &column.value)
             }

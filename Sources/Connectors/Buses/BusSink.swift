@@ -1,6 +1,7 @@
 internal import Actors
 internal import CXXHash
 internal import Dataflow
+internal import Log
 internal import Reading
 
 /// Sends each row of a batch as a message, and waits for the broker's confirms.
@@ -37,7 +38,8 @@ actor BusSink: SinkTarget {
 
     /// The note has the number of slices, and the random text.
     func prepare(_ batch: SinkBatch) -> String? {
-        let count: Int = max(SinkText.sliceCount(batch.rowCount, rowsMax: Self.rowsMax), batch.byteCount / Self.bytesMax)
+        let count: Int = max(
+            SinkText.sliceCount(batch.rowCount, rowsMax: Self.rowsMax), batch.byteCount / Self.bytesMax)
         return batch.record.note ?? "\(count),\(String(UInt128.random(in: 0..<1 << 96), radix: 36))"
     }
 
@@ -178,7 +180,7 @@ struct RoutedFormat: RecordFormat {
 
         func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
             route.append(to: &bytes) { column, bytes in
-                guard !columns[column].isNull(at: row) else { return bytes.append(RoutedFormat.null) }
+                guard !columns[column].isNull(row) else { return bytes.append(RoutedFormat.null) }
                 TextFormat.append(columns[column], row: row, to: &bytes)
             }
             bytes.append(0)

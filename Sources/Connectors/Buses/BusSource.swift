@@ -20,14 +20,17 @@ struct BusSource: SplitSource {
             ConnectorOption(
                 "prefetch", .integer(1...65_535), "How many messages a consumer may have that are not in the log yet.",
                 standard: "4096"),
-            ConnectorOption("id_field", .text, "The field with a message's [id](buses.md#ids). A repeated id is left out."),
+            ConnectorOption(
+                "id_field", .text, "The field with a message's [id](buses.md#ids). A repeated id is left out."),
             ConnectorOption("id_header", .text, "The same for a header, such as `\(idHeader)`."),
             ConnectorOption(
                 "id_memory", .integer(1...10_000_000), "How many of the newest ids are remembered.", standard: "100000"),
         ] + parts.map(\.option)
     }
 
-    static func hasIDs(_ options: [String: String]) -> Bool { options["id_field"] != nil || options["id_header"] != nil }
+    static func hasIDs(_ options: [String: String]) -> Bool {
+        options["id_field"] != nil || options["id_header"] != nil
+    }
 
     static func check(_ options: [String: String]) throws(OptionProblem) {
         try BrokerAccess.check(options)
@@ -49,7 +52,8 @@ struct BusSource: SplitSource {
     static func list(_ text: String?) -> [String] {
         var names: [String] = []
         for part in text?.split(separator: ",") ?? [] {
-            let name: String = String(part.drop(while: \.isWhitespace).reversed().drop(while: \.isWhitespace).reversed())
+            let name: String = String(
+                part.drop(while: \.isWhitespace).reversed().drop(while: \.isWhitespace).reversed())
             if !name.isEmpty, !names.contains(name) { names.append(name) }
         }
         return names
@@ -61,12 +65,14 @@ struct BusSource: SplitSource {
     static func notice(_ table: TableSchema, inputs: Int) -> String? {
         let isShared: Bool = table.options["tasks"].flatMap { Int($0) } ?? 1 > inputs
         guard !hasIDs(table.options) else {
-            return isShared ? "with an id, only \(inputs) of the tasks can read, because a consumer must see all repeats" : nil
+            return isShared
+                ? "with an id, only \(inputs) of the tasks can read, because a consumer must see all repeats" : nil
         }
         let order: String =
-            isShared && !table.primaryKey.isEmpty && table.newestBy == nil
-            ? ". Several tasks do not keep the order of a key's messages: name a column with newest_by" : ""
-        return "after a failure, a message may come twice. If messages have an id, name it with id_field or id_header" + order
+            isShared && !table.primaryKey.isEmpty
+            ? ". Several tasks do not keep the order of a key's messages, unless newest_by names a column" : ""
+        return "after a failure, a message may come twice. If messages have an id, name it with id_field or id_header"
+            + order
     }
 
     private func splits(_ task: SourceTask, _ positions: [String: [UInt8]]) -> [BusSplit] {
@@ -82,7 +88,8 @@ struct BusSource: SplitSource {
         let positions: [String: [UInt8]] = try await task.positions()
         let splits: [BusSplit] = splits(task, positions)
         try await task.announce(
-            splits.map { Origin(name: $0.name) }, in: table, partitions: splits.indices.map { $0 % table.partitionCount })
+            splits.map { Origin(name: $0.name) }, in: table,
+            partitions: splits.indices.map { $0 % table.partitionCount })
         let lags: SplitLags = SplitLags(task)
         try await SplitLags.each(splits.indices.filter(task.owns)) { (number) async throws(ConnectorError) in
             try await OwnThread().run { () async throws(ConnectorError) in

@@ -39,7 +39,8 @@ struct RedisCommands: RecordFormat {
     func reader(_ input: FormatInput) -> any RecordReader { inner.reader(input) }
 
     func writer(_ output: FormatOutput) -> (any RowWriter)? {
-        var own: FormatOutput = FormatOutput(columns: output.columns, key: output.key, hasRemovals: false, isMessages: true)
+        var own: FormatOutput = FormatOutput(
+            columns: output.columns, key: output.key, hasRemovals: false, isMessages: true)
         own.options = output.options
         return inner.writer(own).map { Writer(self, $0, names: output.columns.map { Array($0.name.utf8) }) }
     }
@@ -86,14 +87,14 @@ struct RedisCommands: RecordFormat {
                 name.withUTF8Buffer { bytes.append(contentsOf: $0) }
                 RedisCommands.append(word: key, to: &bytes)
             }
-            if isRemoved || commands.valueColumn.map({ columns[$0].isNull(at: row) }) == true {
+            if isRemoved || commands.valueColumn.map({ columns[$0].isNull(row) }) == true {
                 return begin("DEL\r\n", arguments: 0)
             }
             if commands.isHash {
                 begin("DEL\r\n", arguments: 0)
-                let count: Int = columns.count { !$0.isNull(at: row) }
+                let count: Int = columns.count { !$0.isNull(row) }
                 if count > 0 { begin("HSET\r\n", arguments: 2 * count) }
-                for index in columns.indices where !columns[index].isNull(at: row) {
+                for index in columns.indices where !columns[index].isNull(row) {
                     RedisCommands.append(word: names[index], to: &bytes)
                     setValue(columns[index], row)
                     RedisCommands.append(word: value, to: &bytes)
@@ -123,7 +124,7 @@ struct RedisCommands: RecordFormat {
             var key: [UInt8] = exchange(&self.key, with: [])
             key.removeAll(keepingCapacity: true)
             commands.key.append(to: &key) { column, key in
-                guard !columns[column].isNull(at: row) else { return key.append(contentsOf: "\\N".utf8) }
+                guard !columns[column].isNull(row) else { return key.append(contentsOf: "\\N".utf8) }
                 setValue(columns[column], row)
                 let isText: Bool = columns[column].type == .text
                 guard escapes && isText || value.elementsEqual("\\N".utf8) else { return key.append(contentsOf: value) }

@@ -17,10 +17,13 @@ struct RedisConnector: ConnectorKind {
                     "The rest of a key. `{name}` stands for a column's value. By default, the row's key, with colons between its columns."
                 ),
                 ConnectorOption(
-                    "type", .oneOf(["string", "hash"]), "A string in the format, or a hash with a field for each column.",
+                    "type", .oneOf(["string", "hash"]),
+                    "A string in the format, or a hash with a field for each column.",
                     standard: "string"),
-                ConnectorOption("value_column", .text, "The column whose text is the string, instead of the whole row."),
-                ConnectorOption("expiry", .interval(orNone: false), "How long a key lasts after its row's last change."),
+                ConnectorOption(
+                    "value_column", .text, "The column whose text is the string, instead of the whole row."),
+                ConnectorOption(
+                    "expiry", .interval(orNone: false), "How long a key lasts after its row's last change."),
                 ConnectorOption("marker", .text, "The key in which the sink notes its last batch."),
                 ConnectorOption(
                     "batch_rows", .integer(1...10_000_000), "About how many changes one transaction may have.",
@@ -38,7 +41,8 @@ struct RedisConnector: ConnectorKind {
         let access: BrokerAccess = try BrokerAccess(context.options, reach, port: 6379, tlsPort: 6379)
         do throws(OptionProblem) {
             return RedisSink(
-                sink, try RedisCommands(sink.options, columns: sink.columns, key: sink.key, format: context.format), access)
+                sink, try RedisCommands(sink.options, columns: sink.columns, key: sink.key, format: context.format),
+                access)
         } catch {
             throw OptionError(table: sink.name, option: error.option ?? "key", "cannot be used: \(error.message)")
         }
@@ -51,7 +55,9 @@ struct RedisConnector: ConnectorKind {
         } catch {
             throw ConnectorError("\(error)")
         }
-        let link: RedisLink = try await access.connect { (access) async throws(ConnectorError) in try await RedisLink(access) }
+        let link: RedisLink = try await access.connect { (access) async throws(ConnectorError) in
+            try await RedisLink(access)
+        }
         var findings: Findings = Findings()
         let state: String
         do throws(ConnectorError) {

@@ -20,23 +20,29 @@ final class RedisLink: Sendable {
         )
         do {
             var settings: TLSConfiguration = TLSConfiguration.makeClientConfiguration()
-            if let authorities { settings.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(Array(authorities.utf8))) }
+            if let authorities {
+                settings.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(Array(authorities.utf8)))
+            }
             if let certificate, let key {
-                settings.certificateChain = try NIOSSLCertificate.fromPEMBytes(Array(certificate.utf8)).map { .certificate($0) }
+                settings.certificateChain = try NIOSSLCertificate.fromPEMBytes(Array(certificate.utf8)).map {
+                    .certificate($0)
+                }
                 settings.privateKey = .privateKey(try NIOSSLPrivateKey(bytes: Array(key.utf8), format: .pem))
             }
             let tls: NIOSSLContext? = access.usesTLS ? try NIOSSLContext(configuration: settings) : nil
             let isAddress: Bool = access.host.contains(":") || access.host.allSatisfy { $0.isNumber || $0 == "." }
-            channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).connectTimeout(.seconds(5))
-                .channelInitializer { channel in
-                    channel.eventLoop.makeCompletedFuture {
-                        if let tls {
-                            try channel.pipeline.syncOperations.addHandler(
-                                NIOSSLClientHandler(context: tls, serverHostname: isAddress ? nil : access.host))
-                        }
-                        try channel.pipeline.syncOperations.addHandler(Answers())
+            channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).connectTimeout(
+                .seconds(5)
+            )
+            .channelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    if let tls {
+                        try channel.pipeline.syncOperations.addHandler(
+                            NIOSSLClientHandler(context: tls, serverHostname: isAddress ? nil : access.host))
                     }
-                }.connect(host: access.target, port: access.port).get()
+                    try channel.pipeline.syncOperations.addHandler(Answers())
+                }
+            }.connect(host: access.target, port: access.port).get()
         } catch {
             throw ConnectorError("Redis \(address): \(BrokerAccess.unreachable): \(RequestFailure.reason(error))")
         }
@@ -108,7 +114,8 @@ private final class Answers: ChannelInboundHandler {
             }
             guard let reply: redisReply = next?.load(as: redisReply.self) else { return }
             defer { freeReplyObject(next) }
-            let parts: UnsafeBufferPointer<UnsafeMutablePointer<redisReply>?> = .init(start: reply.element, count: reply.elements)
+            let parts: UnsafeBufferPointer<UnsafeMutablePointer<redisReply>?> = .init(
+                start: reply.element, count: reply.elements)
             let failed: redisReply? = parts.lazy.compactMap { $0?.pointee }.first { $0.type == REDIS_REPLY_ERROR }
             guard failed == nil, reply.type != REDIS_REPLY_ERROR else {
                 return errorCaught(context: context, error: ConnectorError(Self.text(failed ?? reply)))
@@ -119,7 +126,8 @@ private final class Answers: ChannelInboundHandler {
     }
 
     private static func text(_ reply: redisReply) -> String {
-        String(decoding: UnsafeRawBufferPointer(start: reply.str, count: reply.str == nil ? 0 : reply.len), as: UTF8.self)
+        String(
+            decoding: UnsafeRawBufferPointer(start: reply.str, count: reply.str == nil ? 0 : reply.len), as: UTF8.self)
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {

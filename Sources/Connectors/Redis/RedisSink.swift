@@ -47,7 +47,9 @@ actor RedisSink: SinkTarget {
 
     private func connected() async throws(ConnectorError) -> RedisLink {
         if let link, link.isOpen { return link }
-        let new: RedisLink = try await access.connect { (access) async throws(ConnectorError) in try await RedisLink(access) }
+        let new: RedisLink = try await access.connect { (access) async throws(ConnectorError) in
+            try await RedisLink(access)
+        }
         link = new
         return new
     }

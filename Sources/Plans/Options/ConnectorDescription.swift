@@ -105,7 +105,8 @@ package struct ConnectorDescription: Sendable {
         /// Refuses options that cannot be combined.
         package var check: (@Sendable (_ options: [String: String]) throws(OptionProblem) -> Void)?
         /// Refuses options that do not go with the columns and the key of the sink's input.
-        package var checkColumns: (@Sendable ([String: String], [ColumnSchema], _ key: [Int]) throws(OptionProblem) -> Void)?
+        package var checkColumns:
+            (@Sendable ([String: String], [ColumnSchema], _ key: [Int]) throws(OptionProblem) -> Void)?
         /// What `CREATE` tells its client, such as that rows may arrive twice.
         package var notice: (@Sendable (_ options: [String: String]) -> String?)?
 

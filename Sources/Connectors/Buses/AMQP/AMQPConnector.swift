@@ -15,8 +15,10 @@ struct AMQPConnector: BusConnector {
             help: "Takes the messages of [AMQP queues](buses.md#amqp), such as RabbitMQ's.",
             options: [
                 ConnectorOption("queue", .text, "Existing queues, separated by commas."),
-                ConnectorOption("exchange", .text, "Instead: an exchange, to which the source binds a queue of its own."),
-                ConnectorOption("routing_key", .text, "The keys of these bindings, separated by commas.", standard: "#"),
+                ConnectorOption(
+                    "exchange", .text, "Instead: an exchange, to which the source binds a queue of its own."),
+                ConnectorOption(
+                    "routing_key", .text, "The keys of these bindings, separated by commas.", standard: "#"),
                 ConnectorOption(
                     "queue_type", .oneOf(["classic", "quorum"]), "The type of that queue.", standard: "classic"),
             ] + BusSource.options(parts, idHeader: "message_id"),
@@ -90,7 +92,8 @@ private struct AMQPBus: Bus {
                 if split.position != nil { try declare(queue, link, isPassive: true) }
             } catch {
                 guard error.isMissing else { throw error }
-                messages.addGap("the source's queue \"\(queue)\" was deleted, so messages are missing. It was made anew")
+                messages.addGap(
+                    "the source's queue \"\(queue)\" was deleted, so messages are missing. It was made anew")
                 link = try AMQPLink(access)
             }
             try declare(queue, link, isPassive: false)
@@ -117,7 +120,8 @@ private struct AMQPBus: Bus {
         let exchange: amqp_bytes_t = link.bytes(access.options.text("exchange") ?? "")
         for key in BusSource.list(access.options.text("routing_key")) {
             try link.call {
-                amqp_queue_bind(link.state, AMQPLink.channel, link.bytes(queue), exchange, link.bytes(key), amqp_empty_table)
+                amqp_queue_bind(
+                    link.state, AMQPLink.channel, link.bytes(queue), exchange, link.bytes(key), amqp_empty_table)
             }
         }
     }

@@ -140,7 +140,8 @@ final class AMQPLink {
             let close: amqp_connection_close_t = method.decoded.load(as: amqp_connection_close_t.self)
             (closeCode, isOpen) = (close.reply_code, false)
             throw failure(close.reply_text.text)
-        case AMQP_CONNECTION_BLOCKED_METHOD: blocked = method.decoded.load(as: amqp_connection_blocked_t.self).reason.text
+        case AMQP_CONNECTION_BLOCKED_METHOD:
+            blocked = method.decoded.load(as: amqp_connection_blocked_t.self).reason.text
         case AMQP_CONNECTION_UNBLOCKED_METHOD: blocked = nil
         default: break
         }

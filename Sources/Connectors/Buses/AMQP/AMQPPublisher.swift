@@ -35,7 +35,9 @@ final class AMQPPublisher: BusPublisher {
         route.count > 255 ? BusRefusal(reason: "its routing key has \(route.count) bytes; the limit is 255") : nil
     }
 
-    func send(_ body: UnsafeRawBufferPointer, route: UnsafeRawBufferPointer, id: UnsafeRawBufferPointer, isRemoved: Bool)
+    func send(
+        _ body: UnsafeRawBufferPointer, route: UnsafeRawBufferPointer, id: UnsafeRawBufferPointer, isRemoved: Bool
+    )
         throws(ConnectorError)
     {
         properties.message_id = amqp_bytes_t(id)
@@ -71,7 +73,8 @@ final class AMQPPublisher: BusPublisher {
                 if ack.multiple != 0 { first = max(first, place + 1) } else { open[place] = true }
                 while first < open.count, open[first] { first += 1 }
                 deadline.renew()
-            case AMQP_BASIC_NACK_METHOD: throw link.failure("a queue has not taken a message: it is full, or has failed")
+            case AMQP_BASIC_NACK_METHOD:
+                throw link.failure("a queue has not taken a message: it is full, or has failed")
             case AMQP_BASIC_RETURN_METHOD:
                 blamesMessage = true
                 let key: String = method.decoded.load(as: amqp_basic_return_t.self).routing_key.text
@@ -87,7 +90,9 @@ final class AMQPPublisher: BusPublisher {
 
     func look(at route: String?) throws(ConnectorError) {
         guard exchange.len == 0, let route else { return }
-        try link.call { amqp_queue_declare(link.state, AMQPLink.channel, link.bytes(route), 1, 0, 0, 0, amqp_empty_table) }
+        try link.call {
+            amqp_queue_declare(link.state, AMQPLink.channel, link.bytes(route), 1, 0, 0, 0, amqp_empty_table)
+        }
     }
 
     func keepAlive() throws(ConnectorError) {

@@ -15,7 +15,8 @@ struct MQTTConnector: BusConnector {
             help: "Subscribes to [MQTT topics](buses.md#mqtt), in a session that the broker keeps.",
             options: [
                 ConnectorOption(
-                    "topics", .text, "The filters to subscribe to, separated by commas.", example: "topics = 'sensors/#'"),
+                    "topics", .text, "The filters to subscribe to, separated by commas.",
+                    example: "topics = 'sensors/#'"),
                 ConnectorOption(
                     "session_expiry", .interval(orNone: true),
                     "For MQTT 5: how long the broker keeps messages for a source that is away.", standard: "7 days"),
@@ -26,7 +27,8 @@ struct MQTTConnector: BusConnector {
             "Publishes each change as an [MQTT message](buses.md#sinks) with QoS 1, at least once.",
             options: [
                 ConnectorOption(
-                    "topic", .text, "The topic. `{name}` stands for a column's value.", example: "topic = 'rooms/{room}'"),
+                    "topic", .text, "The topic. `{name}` stands for a column's value.",
+                    example: "topic = 'rooms/{room}'"),
                 ConnectorOption(
                     "retain", .boolean,
                     "Whether the broker keeps each topic's last message. A removed row is then an empty message.",
@@ -91,7 +93,8 @@ struct MQTTBus: Bus {
             window: window)
         let group: String = split.name == "0/1" ? "" : "$share/dp\(split.token)/"
         return try MQTTConsumer(
-            link, filters: filters.map { $0.hasPrefix("$share/") ? $0 : group + $0 }, at: split.position, window: window,
+            link, filters: filters.map { $0.hasPrefix("$share/") ? $0 : group + $0 }, at: split.position,
+            window: window,
             into: messages)
     }
 

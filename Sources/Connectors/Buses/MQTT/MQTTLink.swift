@@ -55,7 +55,8 @@ final class MQTTLink {
             mosquitto_property_add_int32(&properties, Int32(MQTT_PROP_SESSION_EXPIRY_INTERVAL.rawValue), expiry)
         }
         let seconds: Int32 = Int32(BrokerAccess.patience.components.seconds)
-        let status: Int32 = mosquitto_connect_bind_v5(handle, access.target, Int32(access.port), seconds, nil, properties)
+        let status: Int32 = mosquitto_connect_bind_v5(
+            handle, access.target, Int32(access.port), seconds, nil, properties)
         guard status != MOSQ_ERR_ERRNO.rawValue else {
             throw failure("\(BrokerAccess.unreachable): \(String(cString: strerror(errno)))")
         }

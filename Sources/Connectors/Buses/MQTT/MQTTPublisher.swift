@@ -36,7 +36,9 @@ final class MQTTPublisher: BusPublisher {
         )
     }
 
-    func send(_ body: UnsafeRawBufferPointer, route: UnsafeRawBufferPointer, id: UnsafeRawBufferPointer, isRemoved: Bool)
+    func send(
+        _ body: UnsafeRawBufferPointer, route: UnsafeRawBufferPointer, id: UnsafeRawBufferPointer, isRemoved: Bool
+    )
         throws(ConnectorError)
     {
         if open >= Self.openMax { try wait(untilOpen: Self.openMax / 2) }
@@ -50,7 +52,8 @@ final class MQTTPublisher: BusPublisher {
         // An empty message removes the retained one.
         let length: Int32 = retains && isRemoved ? 0 : Int32(clamping: body.count)
         let status: Int32 = mosquitto_publish_v5(
-            link.handle, nil, route.assumingMemoryBound(to: CChar.self).baseAddress, length, body.baseAddress, 1, retains,
+            link.handle, nil, route.assumingMemoryBound(to: CChar.self).baseAddress, length, body.baseAddress, 1,
+            retains,
             properties)
         blamesMessage = status == MOSQ_ERR_OVERSIZE_PACKET.rawValue || status == MOSQ_ERR_PAYLOAD_SIZE.rawValue
         guard !blamesMessage else { throw link.failure("a message of \(body.count) bytes is too large") }

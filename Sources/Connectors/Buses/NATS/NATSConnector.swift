@@ -43,7 +43,8 @@ struct NATSConnector: BusConnector {
     @Sendable private static func notice(_ table: TableSchema) -> String? {
         let count: Int = max(1, BusSource.list(table.options["subject"]).count)
         guard table.options["tasks"].flatMap({ Int($0) }) ?? 1 > count else { return nil }
-        return "only \(count) of the tasks can read, because one task reads a subject in order. List more in the option subject"
+        return
+            "only \(count) of the tasks can read, because one task reads a subject in order. List more in the option subject"
     }
 
     @Sendable private static func complete(_ options: inout [String: String], _ table: String) throws(OptionProblem) {
@@ -65,7 +66,8 @@ struct NATSConnector: BusConnector {
             }
             if let other: String = subjects[..<index].first(where: { overlap($0.split(separator: "."), parts) }) {
                 throw OptionProblem(
-                    "the subjects \"\(other)\" and \"\(subject)\" overlap, so messages would come twice", option: "subject")
+                    "the subjects \"\(other)\" and \"\(subject)\" overlap, so messages would come twice",
+                    option: "subject")
             }
         }
     }

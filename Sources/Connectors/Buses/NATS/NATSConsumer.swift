@@ -51,7 +51,7 @@ final class NATSConsumer: BusConsumer {
         // In other streams, that would delete the messages which wait for the consumer.
         if known == nil, info != nil, !acknowledgesEach { info = try remove() }
         let isKept: Bool = info != nil
-        let state: [UInt8] = try info ?? create(after: known)
+        let state: [UInt8] = if let info { info } else { try create(after: known) }
         delivered = JSONPath.integer("delivered.stream_seq", in: state) ?? 0
         delivery = JSONPath.integer("delivered.consumer_seq", in: state) ?? 0
         backlog = JSONPath.integer("num_pending", in: state)
@@ -74,14 +74,16 @@ final class NATSConsumer: BusConsumer {
         } else if known == nil, let time: Int64 = OptionType.time(bus.start) {
             var text: [UInt8] = []
             withUnsafeBytes(of: time) { TextFormat.append(.timestamp, $0, to: &text) }
-            start = "\"by_start_time\",\"opt_start_time\":\"\(String(decoding: text, as: UTF8.self).replacing(" ", with: "T"))Z\""
+            start =
+                "\"by_start_time\",\"opt_start_time\":\"\(String(decoding: text, as: UTF8.self).replacing(" ", with: "T"))Z\""
         }
         let filter: String = isWhole ? "" : ",\"filter_subject\":\(NATSLink.quoted(subject))"
         let settings: String =
             "\"durable_name\":\"\(name)\",\"deliver_policy\":\(start),\"ack_policy\":\"\(acknowledgesEach ? "explicit" : "all")\""
         return try link.ask(
             "CONSUMER.DURABLE.CREATE.\(stream.name).\(name)",
-            "{\"stream_name\":\(NATSLink.quoted(stream.name)),\"config\":{\(settings),\"max_ack_pending\":-1\(filter)}}")
+            "{\"stream_name\":\(NATSLink.quoted(stream.name)),\"config\":{\(settings),\"max_ack_pending\":-1\(filter)}}"
+        )
             ?? []
     }
 
@@ -119,7 +121,8 @@ final class NATSConsumer: BusConsumer {
         var count: Int = 0
         while count < bus.prefetch, !messages.isFull, wanted > 0,
             let message: OpaquePointer = try link.next(
-                within: count + messages.count == 0 ? BrokerDeadline.moment : 0, unheard: "the consumer \"\(name)\" is gone")
+                within: count + messages.count == 0 ? BrokerDeadline.moment : 0,
+                unheard: "the consumer \"\(name)\" is gone")
         {
             defer { natsMsg_Destroy(message) }
             count += 1

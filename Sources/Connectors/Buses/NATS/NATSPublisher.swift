@@ -42,7 +42,9 @@ final class NATSPublisher: BusPublisher {
         )
     }
 
-    func send(_ body: UnsafeRawBufferPointer, route: UnsafeRawBufferPointer, id: UnsafeRawBufferPointer, isRemoved: Bool)
+    func send(
+        _ body: UnsafeRawBufferPointer, route: UnsafeRawBufferPointer, id: UnsafeRawBufferPointer, isRemoved: Bool
+    )
         throws(ConnectorError)
     {
         if open == 0 { subject = String(decoding: route, as: UTF8.self) }

@@ -26,7 +26,8 @@ struct NATSStream {
         last = JSONPath.integer("state.last_seq", in: info) ?? 0
         retention = JSONPath.text("config.retention", in: info) ?? ""
         replacesMessages = JSONPath.integer("config.max_msgs_per_subject", in: info) ?? 0 > 0
-        onlySubject = JSONPath.text("config.subjects.1", in: info) == nil ? JSONPath.text("config.subjects.0", in: info) : nil
+        onlySubject =
+            JSONPath.text("config.subjects.1", in: info) == nil ? JSONPath.text("config.subjects.0", in: info) : nil
     }
 
     /// Adds the first message of a subject in a range of sequences, without a consumer. Returns its sequence, or nil if
@@ -52,7 +53,8 @@ struct NATSStream {
         }
         // Digits beyond microseconds are cut off, as for messages that a consumer gets.
         let stamp: [Substring] = JSONPath.text("message.time", in: answer)?.dropLast().split(separator: ".") ?? []
-        let time: Int64? = OptionType.time((stamp.prefix(1) + stamp.dropFirst().map { $0.prefix(6) }).joined(separator: "."))
+        let time: Int64? = OptionType.time(
+            (stamp.prefix(1) + stamp.dropFirst().map { $0.prefix(6) }).joined(separator: "."))
         Array((JSONPath.text("message.subject", in: answer) ?? "").utf8).withUnsafeBytes { route in
             bytes("message.data").withUnsafeBytes {
                 messages.add(BusMessage(body: $0, route: route, time: time, sequence: sequence))
