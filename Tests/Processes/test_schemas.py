@@ -240,7 +240,7 @@ def test_what_is_not_enforced_is_told(db):
         "but not for pushes; PostgreSQL's storage parameters have no effect: fillfactor; "
         "UNLOGGED has no effect: the records of every table are in the log",
         'FOREIGN KEY "t_a_fkey" is recorded, but not enforced']
-    for text in ["CREATE TEMP TABLE u (a int)", "ALTER TABLE t ADD COLUMN b int", "ALTER TABLE plain DROP CONSTRAINT named"]:
+    for text in ["CREATE TEMP TABLE u (a int)", "ALTER TABLE plain DROP CONSTRAINT named"]:
         assert outcome(db, text) == "0A000", text
 
 

@@ -24,13 +24,18 @@ final class Lowering {
     /// Nodes deployed before: an equal one that keeps state is read instead of made again.
     private var deployed = KnownNodes()
 
-    /// The operators of a view come after those of the catalog.
-    init(mode: QueryBinder.Mode, owner: RelationID, catalog: Catalog) {
+    /// The operators of a view come after those of the catalog. With `unshared`, it may read all others (``Supply``).
+    init(mode: QueryBinder.Mode, owner: RelationID, catalog: Catalog, unshared: Set<OperatorID>? = nil) {
         self.mode = mode
         self.owner = owner
         self.catalog = catalog
         nextID = mode == .maintained ? catalog.nextOperator : 1
-        if mode == .maintained { deployed = catalog.known }
+        guard mode == .maintained else { return }
+        switch catalog.sharing {
+        case .ordinary, .withState:
+            deployed = unshared.map { KnownNodes(withState: catalog.nodes, without: $0) } ?? catalog.known
+        case .nothing: break
+        }
     }
 
     /// Adds an operator, or finds an equal one.

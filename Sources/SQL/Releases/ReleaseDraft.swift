@@ -16,6 +16,19 @@ package struct ReleaseDraft: StatementAction {
         package init(_ text: String, replaces: RelationID? = nil) { (self.text, self.replaces) = (text, replaces) }
     }
 
+    /// A query that must give no row, and the error if it does.
+    package struct Check: Sendable {
+        package let query: String
+        package let code: SQLState
+        package let message: String
+
+        init(_ query: String, _ code: SQLState, _ message: String) {
+            (self.query, self.code, self.message) = (query, code, message)
+        }
+    }
+
+    /// They run before anything changes.
+    package var checks: [Check] = []
     /// What `SHOW RELEASES` says that it is, and what the audit log has. Put no values of rows into it.
     package var source: String
     /// The answer of its statement, such as `ALTER TABLE`.

@@ -52,7 +52,7 @@ struct Definition {
         return all
     }
 
-    private static func with(_ options: [(String, String)]) -> String {
+    static func with(_ options: [(String, String)]) -> String {
         let list: String = options.map { "\($0.0) = \(SQLText.literal($0.1))" }.joined(separator: ", ")
         return list.isEmpty ? "" : " WITH (\(list))"
     }
@@ -104,7 +104,7 @@ struct Definition {
         }
     }
 
-    private func options(_ written: [OptionSyntax], topic other: String?) -> [(String, String)] {
+    func options(_ written: [OptionSyntax], topic other: String?) -> [(String, String)] {
         var options: [(String, String)] = written.filter {
             $0.name != "topic" && $0.name != "dead_letters" && !StorageParameters.has($0)
         }.map { ($0.name, $0.value) }
@@ -214,7 +214,7 @@ extension SQLText {
     }
 
     /// A view cannot be bound again without the system's relations that it reads. Its text is then as it was written.
-    private static func orWritten(_ relation: Relation, _ write: () throws(Failure) -> String) -> String {
+    static func orWritten(_ relation: Relation, _ write: () throws(Failure) -> String) -> String {
         do throws(Failure) { return try DeepStack.run(write) } catch { return relation.statement }
     }
 

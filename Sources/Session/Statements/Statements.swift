@@ -5,7 +5,7 @@ extension SQLSession {
     package static let ownStatements: [any OwnStatement.Type] =
         SQLCompiler.definitions + [
             Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,
-            ResumeView.self, Rename.self, SetDeadLetters.self, OrderSink.self, Subscribe.self,
+            ResumeView.self, Rename.self, ColumnAlteration.self, SetDeadLetters.self, OrderSink.self, Subscribe.self,
             Vacuum.self, Analyze.self, Analyse.self, Checkpoint.self, RefreshView.self, LockTables.self,
             CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self, GrantStatement.self,
             RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,

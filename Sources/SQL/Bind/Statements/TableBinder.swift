@@ -19,7 +19,8 @@ enum TableBinder {
         // Records without an event time are refused, so only tombstones lack it.
         if let time, primaryKey.isEmpty { columns[time.column].isNullable = false }
         let newRules: Int = catalog.numbersIDs ? ReadingRules.newest : options.rules
-        let topic: String = options.topic ?? TopicName.of(create.name, options, catalog)
+        let old: Relation? = catalog.replaced.flatMap { catalog[$0] }
+        let topic: String = TopicName.of(create.name, options, columns, after: old?.schema, catalog)
         var schema = TableSchema(
             name: name, topic: topic, columns: columns, primaryKey: primaryKey, eventTime: time,
             format: options.logForm, connector: options.connector,
@@ -38,10 +39,23 @@ enum TableBinder {
         if !primaryKey.isEmpty, options.source.isPushed, options.options["partitions"] != "1" {
             schema.hasPlaces = true
         }
+        var version: TableVersion?
+        if let old, let was: TableSchema = old.schema, was.topic == topic {
+            guard was.format == schema.format else {
+                throw .unsupported(
+                    "changing how the log holds the records of \"\(name)\"", at: create.name.location,
+                    hint: "Give the new version another topic.")
+            }
+            version = try TableVersion(schema, after: old, was, catalog.columnChanges)
+            schema.lineage = try version?.lineage()
+        }
         var (deployment, lowering): (Deployment, Lowering) = lower(
             schema, newestBy: try newestBy(schema, create), statement, catalog)
         deployment.relation.dropsDeadLetters = try dropsDeadLetters(schema, create, catalog) ? true : nil
-        if catalog.emptiesNewTables, options.source.isPushed, options.topic == nil { deployment.beginsEmpty = true }
+        version?.inherit(&deployment.relation)
+        if catalog.emptiesNewTables, options.source.isPushed, options.topic == nil, version == nil {
+            deployment.beginsEmpty = true
+        }
         try ConstraintBinder.add(create, to: &deployment, statement, catalog)
         if let notice { deployment.notice = deployment.notice.map { "\($0); \(notice)" } ?? notice }
         return (deployment, lowering)
@@ -260,6 +274,9 @@ enum TableBinder {
         for relation in catalog.ordered {
             guard case .table(let other) = relation.kind, other.topic == schema.topic else { continue }
             try catalog.check(.read, relation.id, at: location)
+            if relation.id == catalog.replaced || relation.standby != nil, other.connector == schema.connector {
+                continue
+            }
             if let owner: String = relation.owner, !create.options.contains(where: { $0.name == "topic" }) {
                 throw Failure(
                     .invalidTableDefinition,

@@ -4,6 +4,22 @@ internal import Dataflow
 enum TopicName {
     private static let bytesMax: Int = 200
 
+    /// A new version keeps the topic. But virtual topics are read for their table's columns, so other ones need their own.
+    static func of(
+        _ table: NameSyntax, _ options: TableOptions, _ columns: [ColumnSchema], after old: TableSchema?,
+        _ catalog: Catalog
+    ) -> String {
+        guard let old, options.topic ?? old.topic == old.topic else {
+            return options.topic ?? of(table, options, catalog)
+        }
+        let isVirtual: Bool = old.options["storage"] == "virtual" || options.options["storage"] == "virtual"
+        let isSame: Bool =
+            old.connector == options.connector
+            && (!isVirtual || old.connector == "kafka" || old.columns == columns && old.options == options.options)
+        if isSame || options.connector == "kafka" { return isSame ? old.topic : options.topic ?? table.name }
+        return "\(valid(table.text))-\(catalog.nextOperator)"
+    }
+
     /// It is the table's full name, if a topic can be called so and no other table has it.
     static func of(_ table: NameSyntax, _ options: TableOptions, _ catalog: Catalog) -> String {
         // That topic is in another system, which knows no schemas.

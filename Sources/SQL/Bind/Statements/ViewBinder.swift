@@ -4,9 +4,11 @@ internal import Dataflow
 enum ViewBinder {
     // MARK: views
 
-    static func bind(_ create: CreateViewSyntax, _ statement: String, catalog: Catalog) throws(Failure) -> (
-        Deployment, Lowering
-    ) {
+    static func bind(_ create: CreateViewSyntax, _ statement: String, catalog: Catalog, unshared: Set<OperatorID> = [])
+        throws(Failure) -> (
+            Deployment, Lowering
+        )
+    {
         let name = create.name.text
         let id: RelationID = catalog.newID(for: name)
         let binder = QueryBinder(catalog: catalog, mode: .maintained)
@@ -21,7 +23,8 @@ enum ViewBinder {
         try PlanCheck.check(query.visiblePlan, nil)
         let plan = try Optimiser.optimise(
             ArrivalOrder(mode: .maintained).apply(query.visiblePlan), for: .maintained)
-        let lowering = Lowering(mode: .maintained, owner: id, catalog: catalog)
+        let lowering = Lowering(
+            mode: .maintained, owner: id, catalog: catalog, unshared: catalog.sharing == .withState ? unshared : nil)
         let options: ViewOptions = try ViewOptions(create)
         lowering.closesWindows = options.closesWindows
         var result = try lowering.lower(plan)
@@ -57,6 +60,16 @@ enum ViewBinder {
         var deployment: Deployment = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
         deployment.notice = deployment.watermarkNotice(catalog)
         if options.isBackground { deployment.isBackground = true }
+        guard catalog.sharing == .withState else { return (deployment, lowering) }
+        // State that neither the operator nor the log can give again is of no use to new readers.
+        let lost: Set<OperatorID> = Supply(for: lowering.nodes, catalog).lost
+        if !lost.isEmpty { return try bind(create, statement, catalog: catalog, unshared: unshared.union(lost)) }
+        deployment.relation.sharesState = true
+        if let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
+            catalog.outlook(of: deployment).tablesRead.contains(where: { catalog[$0]?.lostRows != nil })
+        {
+            deployment.relation.inheritance = ViewTwins.inheritance(of: deployment, from: old, catalog)
+        }
         return (deployment, lowering)
     }
 

@@ -1,0 +1,193 @@
+internal import Dataflow
+
+/// Makes a table the next version of another one: it reads the same topic, and knows how the old records are read.
+struct TableVersion {
+    private let old: Relation
+    private let was: TableSchema
+    private let new: TableSchema
+    private let origins: [Int?]
+    /// For `ALTER TABLE`, the rows that are there keep their values. A file says how all records are read.
+    private let isAltered: Bool
+    /// Each column's value over the old columns.
+    private var values: [Expression] = []
+    /// The columns that read the fields of old records as they read new ones.
+    private var rereads: Set<Int> = []
+    /// Whether values can be made of the old ones.
+    private var converts: Bool = true
+
+    init(_ new: TableSchema, after old: Relation, _ was: TableSchema, _ changes: ColumnChanges?) throws(Failure) {
+        (self.old, self.was, self.new, isAltered) = (old, was, new, changes != nil)
+        origins = changes?.origins ?? Self.match(new.columns, was.columns)
+        for (place, column) in new.columns.enumerated() {
+            guard let origin: Int = origins[place] else {
+                values.append(column.defaultValue ?? .literal(.null, type: column.type))
+                continue
+            }
+            let former: ColumnSchema = was.columns[origin]
+            let cast: Expression? = try Self.assign(.column(origin, type: former.type), to: column, from: former)
+            let widens: Bool =
+                [.smallint, .integer, .bigint].contains(former.type) && [.bigint, .numeric].contains(column.type)
+                && column.modifier == nil || former.type == .text && column.type == .text && column.modifier == nil
+            let isSame: Bool = former.type == column.type && former.modifier == column.modifier
+            if changes?.values[place] == nil, !isAltered || widens || isSame { rereads.insert(place) }
+            converts = converts && (changes?.values[place] ?? cast) != nil
+            values.append(changes?.values[place] ?? cast ?? .literal(.null, type: column.type))
+        }
+    }
+
+    /// A column has its old name, or else the place and the type of one whose name is gone.
+    private static func match(_ new: [ColumnSchema], _ old: [ColumnSchema]) -> [Int?] {
+        new.enumerated().map { place, column in
+            if let same: Int = old.firstIndex(where: { $0.name == column.name }) { return same }
+            let isRenamed: Bool =
+                place < old.count && old[place].type == column.type && !new.contains { $0.name == old[place].name }
+            return isRenamed ? place : nil
+        }
+    }
+
+    private static func assign(_ value: Expression, to column: ColumnSchema, from: ColumnSchema) throws(Failure)
+        -> Expression?
+    {
+        if from.type == column.type, from.modifier == column.modifier { return value }
+        return try Coercion.coerce(
+            Bound(expression: value, location: 0), to: column.type, .explicit, modifier: column.modifier
+        ).map {
+            Coercion.applying(column.modifier, to: $0, isExplicit: false)
+        }
+    }
+
+    func lineage() throws(Failure) -> Lineage {
+        let before: Lineage = was.lineage ?? Lineage(predecessor: old.id)
+        var lineage: Lineage = Lineage(predecessor: old.id)
+        var names: [String: String] = [:]
+        for case (let column, let origin?) in zip(new.columns, origins) {
+            names[was.columns[origin].name] = column.name
+        }
+        (lineage.origins, lineage.renamed) = (origins, names.filter { $0.key != $0.value })
+        lineage.converted = new.columns.indices.filter { place in
+            origins[place].map { values[place] != .column($0, type: was.columns[$0].type) } == true
+        }
+        lineage.fields.aliases = before.fields.aliases.compactMapValues { names[$0] }.merging(lineage.renamed) { $1 }
+            .filter { alias in !new.columns.contains { $0.name == alias.key } }
+        let gone: [String] = isAltered ? was.columns.map(\.name).filter { names[$0] == nil } : []
+        lineage.retired = Set(before.retired + gone + lineage.renamed.keys).sorted()
+        if was.format == .csv, before.fields.ofLines != nil || origins != Array(was.columns.indices) {
+            guard was.rules >= ReadingRules.lenient else {
+                throw .unsupported(
+                    "other columns for a CSV table of release 0.1", at: nil, hint: "Create another table.")
+            }
+            lineage.fields.ofLines = (before.fields.ofLines ?? was.columns.map(\.name)).map { names[$0] ?? "" }
+        }
+        let keyTypes: [DataType] = before.keyTypes ?? was.primaryKey.map { was.columns[$0].type }
+        if keepsKey, keyTypes != new.primaryKey.map({ new.columns[$0].type }) { lineage.keyTypes = keyTypes }
+        if keepsTimes, let time: Int = was.eventTime?.column {
+            lineage.timeName = before.timeName ?? was.columns[time].name
+        }
+        guard new.options["storage"] != "virtual" else { return lineage }
+        let last: Lineage.Era = Lineage.Era(
+            columns: was.columns, fields: before.fields,
+            values: was.columns.enumerated().map { .column($0, type: $1.type) })
+        let eras: [Lineage.Era] = (before.eras + [last]).map { follow($0, retired: lineage.retired) }
+        lineage.eras = isNeeded(eras[eras.count - 1], lineage) ? eras : eras.dropLast()
+        return lineage
+    }
+
+    private var keepsKey: Bool { new.primaryKey.map { origins[$0] } == was.primaryKey }
+    private var keepsTimes: Bool { new.eventTime.map { origins[$0.column] ?? -1 } == was.eventTime?.column }
+
+    /// The same records with the values of the new columns.
+    private func follow(_ former: Lineage.Era, retired: [String]) -> Lineage.Era {
+        var era: Lineage.Era = former
+        let hasOnlyLines: Bool = was.format == .csv && former.fields.ofLines == nil
+        let uses: [Set<Int>] = values.map { $0.substituting(former.values).columns }
+        era.values = new.columns.enumerated().map { place, column in
+            let isFree: Bool = !retired.contains(column.name) && !era.columns.contains { $0.name == column.name }
+            guard let origin: Int = origins[place] else {
+                guard isFree, !hasOnlyLines else { return values[place] }
+                era.columns.append(column)
+                // In a table with a key, the rows that lack it may be gone.
+                if isAltered, !new.primaryKey.isEmpty { era.columns[era.columns.count - 1].isNullable = true }
+                return .column(era.columns.count - 1, type: column.type)
+            }
+            guard rereads.contains(place), case .column(let own, _) = former.values[origin],
+                uses.count(where: { $0.contains(own) }) == 1
+            else { return values[place].substituting(former.values) }
+            let read: ColumnSchema = era.columns[own]
+            (era.columns[own].type, era.columns[own].modifier) = (column.type, column.modifier)
+            era.columns[own].isNullable = column.isNullable || isAltered && read.isNullable && !new.primaryKey.isEmpty
+            let keepsDefault: Bool = isAltered || column.defaultValue == was.columns[origin].defaultValue
+            let converted: Expression? = read.defaultValue.map { value in
+                values[place].substituting(was.columns.map { _ in value })
+            }
+            era.columns[own].defaultValue = keepsDefault && converts ? converted : column.defaultValue
+            if isFree { era.fields.aliases[column.name] = read.name }
+            return .column(own, type: column.type)
+        }
+        let used: Set<Int> = Set(era.values.flatMap(\.columns))
+        for place in era.columns.indices where !used.contains(place) {
+            era.columns[place] = ColumnSchema(name: "\u{1}\(place)", type: .text)
+        }
+        return era
+    }
+
+    /// Whether the table's own columns would read the records of the last version in another way.
+    private func isNeeded(_ era: Lineage.Era, _ lineage: Lineage) -> Bool {
+        if lineage.fields.ofLines != nil, era.fields.ofLines == nil { return true }
+        return !zip(new.columns, era.values).allSatisfy { column, value in
+            guard case .column(let place, _) = value else { return false }
+            let read: ColumnSchema = era.columns[place]
+            let hasName: Bool =
+                read.name == column.name
+                || lineage.fields.aliases[read.name] == column.name && era.fields.aliases[column.name] == read.name
+            return hasName && read.type == column.type && read.modifier == column.modifier
+                && read.isNullable == column.isNullable && read.defaultValue == column.defaultValue
+        }
+    }
+
+    /// Says what the new version keeps of deleted records.
+    func inherit(_ table: inout Relation) {
+        var heir: Inheritance = Inheritance(from: old)
+        heir.keepsTimes = keepsTimes
+        if keepsKey, converts, !new.primaryKey.isEmpty, let own: OperatorID = table.node,
+            let former: OperatorID = old.node
+        {
+            let clock: Datum = .timestamptz(old.cut?.time ?? 0)
+            let others: [Expression] = new.sourceColumns.dropFirst(new.columns.count).map { column in
+                was.sourceColumns.lastIndex { $0.name == column.name }.map { .column($0, type: column.type) }
+                    ?? .literal(.integer(0), type: column.type)
+            }
+            heir.operators = [own.rawValue: former.rawValue]
+            heir.rows = Inheritance.Rows(
+                types: was.sourceColumns.map(\.type), key: was.primaryKey,
+                values: values.map { $0.at(clock: clock) } + others)
+            for (place, column) in new.columns.enumerated() where !isAltered && !column.isNullable {
+                heir.rows?.required[place] = column.name
+            }
+        }
+        // A version of the same transaction never runs.
+        if old.sequence == 0, let first: Inheritance = old.inheritance {
+            let rows: Inheritance.Rows? = heir.rows.flatMap { rows in
+                first.rows.map { earlier in
+                    Inheritance.Rows(
+                        types: earlier.types, key: earlier.key,
+                        values: rows.values.map { $0.substituting(earlier.values) })
+                }
+            }
+            heir = heir.following(first)
+            heir.rows = rows
+        }
+        (table.inheritance, table.cut) = (heir, old.cut)
+        let losesRows: Bool = heir.rows == nil && !(was.primaryKey.isEmpty && new.primaryKey.isEmpty)
+        table.since = losesRows ? old.cut?.time ?? old.since : old.since
+    }
+}
+
+extension Inheritance {
+    /// The same from the version that the former one inherits from.
+    func following(_ first: Inheritance) -> Inheritance {
+        var heir: Inheritance = first
+        heir.operators = operators.mapValues { first.operators[$0] ?? $0 }
+        heir.keepsTimes = keepsTimes && first.keepsTimes
+        return heir
+    }
+}

@@ -1,0 +1,86 @@
+internal import Dataflow
+
+/// Finds out whether a view's new version does the same as the old one, over new versions of its tables. Then it can
+/// take the old one's state where the log no longer has the records.
+struct ViewTwins {
+    private let catalog: Catalog
+    private let nodes: [OperatorID: GraphNode]
+    private var operators: [Int: Int] = [:]
+    /// For each column of a new node, the one of its twin that has the same values.
+    private var known: [OperatorID: [Int?]] = [:]
+
+    /// nil if the versions differ.
+    static func inheritance(of new: Deployment, from old: Relation, _ catalog: Catalog) -> Inheritance? {
+        let all: [GraphNode] = catalog.nodes + new.graph.nodes
+        var twins: ViewTwins = ViewTwins(catalog: catalog, nodes: Dictionary(all.map { ($0.id, $0) }) { $1 })
+        guard old.kind == .materializedView, let own: OperatorID = new.relation.node, let former: OperatorID = old.node,
+            twins.match(own, former) != nil
+        else { return nil }
+        var heir: Inheritance = Inheritance(from: old)
+        heir.operators = twins.operators
+        return old.sequence == 0 ? old.inheritance.map(heir.following) : heir
+    }
+
+    private mutating func match(_ id: OperatorID, _ formerID: OperatorID) -> [Int?]? {
+        guard let new: GraphNode = nodes[id], let old: GraphNode = nodes[formerID] else { return nil }
+        if id == formerID { return Array(new.types.indices) }
+        if let table: TableSchema = catalog[new.owner]?.schema { return columns(of: table, after: old.owner) }
+        if let found: [Int?] = known[id] { return operators[id.rawValue] == formerID.rawValue ? found : nil }
+        guard new.inputs.count == old.inputs.count else { return nil }
+        var inputs: [[Int?]] = []
+        for (own, former) in zip(new.inputs, old.inputs) {
+            guard let columns: [Int?] = match(own, former) else { return nil }
+            inputs.append(columns)
+        }
+        var result: [Int?] = Array(new.types.indices)
+        switch new.kind {
+        case .filter, .project:
+            let moved: OperatorKind = new.kind.mapping { $0.mappingColumns { inputs[0][$0] ?? -1 } }
+            guard moved == old.kind else { return nil }
+            if case .filter = new.kind { result = inputs[0] }
+        default:
+            guard inputs.allSatisfy({ $0 == Array($0.indices) }), new.types == old.types,
+                Self.anonymous(new.kind) == Self.anonymous(old.kind)
+            else { return nil }
+        }
+        (known[id], operators[id.rawValue]) = (result, formerID.rawValue)
+        return result
+    }
+
+    private func columns(of table: TableSchema, after former: RelationID) -> [Int?]? {
+        guard let lineage: Lineage = table.lineage, lineage.predecessor == former,
+            let was: TableSchema = catalog[former]?.schema, table.amendments == was.amendments,
+            table.primaryKey.map({ lineage.origins[$0] }) == was.primaryKey,
+            catalog[table.id]?.inheritance?.keepsTimes == true
+        else { return nil }
+        return lineage.origins.enumerated().map { lineage.converted.contains($0) ? nil : $1 }
+            + table.sourceColumns.dropFirst(table.columns.count).map { own in
+                was.sourceColumns.lastIndex { $0.name == own.name }
+            }
+    }
+
+    /// Without the ids of relations.
+    private static func anonymous(_ kind: OperatorKind) -> OperatorKind {
+        switch kind {
+        case .view(let view): return .view(OperatorKind.View(id: "", key: view.key))
+        case .aggregate(var own):
+            own.expiry?.sources = []
+            own.resultExpiry?.sources = []
+            return .aggregate(own)
+        case .join(var own):
+            own.leftExpiry?.sources = []
+            own.rightExpiry?.sources = []
+            return .join(own)
+        case .topN(var own):
+            own.expiry?.sources = []
+            return .topN(own)
+        case .session(var own):
+            own.expiry?.sources = []
+            return .session(own)
+        case .over(var own):
+            own.expiry?.sources = []
+            return .over(own)
+        default: return kind
+        }
+    }
+}

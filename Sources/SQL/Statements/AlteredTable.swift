@@ -1,0 +1,284 @@
+internal import Dataflow
+
+/// The definition of a table while ALTER TABLE changes it.
+struct AlteredTable {
+    private struct Column {
+        var name: String
+        var type: String
+        /// Such as `NOT NULL`, each with its first word.
+        var clauses: [(word: String, text: String)] = []
+        var origin: Int?
+        var using: String?
+
+        init(_ name: String, definition: String, origin: Int?) {
+            let text: [UInt8] = Array(definition.utf8)
+            let tokens: [Token] = Lexer.tokens(text)
+            var (starts, depth): ([Int], Int) = ([], 0)
+            for (place, token) in tokens.enumerated() {
+                depth += token.isSymbol("(") ? 1 : token.isSymbol(")") ? -1 : 0
+                guard depth == 0, Self.openers.contains(where: { token.isWord($0, in: text) }), place > 0,
+                    !Self.joiners.contains(where: { tokens[place - 1].isWord($0, in: text) })
+                else { continue }
+                starts.append(place)
+            }
+            (self.name, self.origin) = (name, origin)
+            type = SQLText.text(of: tokens[..<(starts.first ?? tokens.count)], in: text)
+            for (start, end) in zip(starts, starts.dropFirst() + [tokens.count]) {
+                let word: String = String(decoding: text[tokens[start].range], as: UTF8.self).lowercased()
+                clauses.append((word == "null" ? "not" : word, SQLText.text(of: tokens[start..<end], in: text)))
+            }
+        }
+
+        private static let openers: [String] = [
+            "not", "null", "default", "generated", "constraint", "primary", "unique", "check", "references", "collate",
+        ]
+        private static let joiners: [String] = ["not", "default", "by", "set", "is", "then", "else"]
+
+        var text: String { ([SQLText.typed(name), type] + clauses.map(\.text)).joined(separator: " ") }
+    }
+
+    private let table: Relation
+    private let binder: StatementBinder
+    private var columns: [Column] = []
+    private var options: [(String, String)]
+    private var constraints: [String] = []
+    private var dropped: Set<RelationID> = []
+    private var changesRows: Bool = false
+    private var skipped: [String] = []
+    /// Options whose values name columns.
+    private static let columnOptions: [String] = ["event_time", "newest_by"]
+
+    init(_ table: Relation, _ binder: StatementBinder) throws(Failure) {
+        let definition: Definition = Definition(table, binder.catalog)
+        let syntax: CreateTableSyntax = try definition.tableSyntax()
+        (self.table, self.binder, options) = (table, binder, definition.options(syntax.options, topic: nil))
+        for (place, (column, written)) in zip(table.columns, definition.columns(syntax)).enumerated() {
+            let text: [UInt8] = Array(written.utf8)
+            let rest: String = SQLText.text(of: Lexer.tokens(text).dropFirst(), in: text)
+            columns.append(Column(column.name, definition: rest, origin: place))
+        }
+    }
+
+    private func place(of name: String) throws(Failure) -> Int {
+        if let place: Int = columns.firstIndex(where: { $0.name == name }) { return place }
+        throw Failure(.undefinedColumn, "\(subject(name)) does not exist")
+    }
+
+    private func subject(_ name: String) -> String { "column \"\(name)\" of relation \"\(table.localName)\"" }
+
+    private func namesColumn(_ option: String) -> Bool {
+        Self.columnOptions.contains(option) || option.hasSuffix("_column")
+    }
+
+    mutating func apply(_ step: ColumnAlteration.Step) throws(Failure) {
+        switch step {
+        case .add(let name, let definition, let ifNotExists):
+            guard !columns.contains(where: { $0.name == name }) else {
+                guard ifNotExists else { throw Failure(.duplicateColumn, "\(subject(name)) already exists") }
+                return skipped.append("\(subject(name)) already exists, skipping")
+            }
+            columns.append(Column(name, definition: definition, origin: nil))
+            if columns[columns.count - 1].clauses.contains(where: { $0.word == "primary" }) {
+                throw .unsupported(
+                    "adding a column as a primary key", at: nil, hint: "Add the column, and then the key.")
+            }
+        case .drop(let name, let ifExists, let cascades):
+            if ifExists, !columns.contains(where: { $0.name == name }) {
+                return skipped.append("\(subject(name)) does not exist, skipping")
+            }
+            if let origin: Int = columns.remove(at: try place(of: name)).origin { try drop(origin, cascades) }
+        case .rename(let old, let new):
+            let place: Int = try place(of: old)
+            guard !columns.contains(where: { $0.name == new }) else {
+                throw Failure(.duplicateColumn, "\(subject(new)) already exists")
+            }
+            columns[place].name = new
+            options = options.map { ($0.0, $0.1 == old && namesColumn($0.0) ? new : $0.1) }
+        case .type(let name, let type, let using):
+            let place: Int = try place(of: name)
+            let isSerial: Bool = columns[place].origin.map { table.columns[$0].identity?.kind == .serial } == true
+            let serials: [String: String] = [
+                "bigint": "bigserial", "int8": "bigserial", "integer": "serial", "int": "serial",
+            ]
+            (columns[place].type, columns[place].using) = (isSerial ? serials[type.lowercased()] ?? type : type, using)
+        case .clause(let name, let word, let text):
+            let place: Int = try place(of: name)
+            if word == "not", text == nil, columns[place].origin.map(table.key.contains) == true {
+                throw Failure(.invalidTableDefinition, "column \"\(name)\" is in a primary key")
+            }
+            columns[place].clauses.removeAll { $0.word == word }
+            if let text { columns[place].clauses.append((word, text)) }
+        case .constraint(let text): constraints.append(text)
+        case .set(let given):
+            try reset(given.map(\.name))
+            return options += given.filter { !StorageParameters.has($0) }.map { ($0.name, $0.value) }
+        case .reset(let names): return try reset(names)
+        }
+        changesRows = true
+    }
+
+    private mutating func reset(_ names: [String]) throws(Failure) {
+        if let fixed: String = names.first(where: ["topic", "connector", "storage", "partitions"].contains) {
+            throw Failure(
+                .invalidParameterValue, "option \"\(fixed)\" cannot be changed", hint: "Create another table.")
+        }
+        options.removeAll { names.contains($0.0) }
+        if names.contains(where: { $0 != "retention" && $0 != "idle_timeout" }) { changesRows = true }
+    }
+
+    private mutating func drop(_ origin: Int, _ cascades: Bool) throws(Failure) {
+        let name: String = table.columns[origin].name
+        guard !table.key.contains(origin) else {
+            throw .unsupported("dropping a column of the primary key", at: nil, hint: "Create another table.")
+        }
+        let users: [RelationID] = readers.filter { $0.uses(name) }.map(\.view.id)
+        guard users.isEmpty || cascades else {
+            throw Failure(
+                .dependentObjectsStillExist,
+                "cannot drop column \(name) of table \(table.localName) because other objects depend on it",
+                hint: "Use DROP ... CASCADE to drop the dependent objects too.",
+                detail: "These depend on it: \(binder.catalog.names(of: users).joined(separator: ", ")).")
+        }
+        dropped.formUnion(DropBinder.withDependents(users, binder.catalog))
+    }
+
+    private var readers: [ReadingView] {
+        binder.catalog.ordered.filter { $0.standby == nil && $0.kind != .sink && $0.dependencies.contains(table.id) }
+            .map { ReadingView($0, of: table, binder.catalog) }
+    }
+
+    /// The present names of the old columns that are left.
+    private var names: [String: String] {
+        Dictionary(columns.compactMap { column in column.origin.map { (table.columns[$0].name, column.name) } }) { $1 }
+    }
+
+    private var create: String {
+        var renamed: Relation = table
+        let names: [String: String] = names
+        for (place, column) in table.columns.enumerated() { renamed.columns[place].name = names[column.name] ?? "" }
+        var lines: [String] = columns.map(\.text)
+        for var constraint in table.allConstraints {
+            let named: [String] = constraint.check.map(ReadingView.identifiers) ?? []
+            let read: [String] =
+                table.columns.map(\.name).filter(named.contains) + constraint.columns.map { table.columns[$0].name }
+            guard read.allSatisfy({ names[$0] != nil }) else { continue }
+            constraint.check = constraint.check.map { ReadingView.renaming($0, names) }
+            lines.append(
+                "CONSTRAINT \(SQLText.typed(constraint.name)) " + constraint.definition(of: renamed, in: binder.catalog)
+            )
+        }
+        return "CREATE TABLE \(SQLText.typed(table)) (\n    \((lines + constraints).joined(separator: ",\n    "))\n)"
+            + Definition.with(options)
+    }
+
+    func statement() throws(Failure) -> BoundStatement {
+        let text: String = create
+        if !changesRows, !skipped.isEmpty { return .nothing(notice: skipped.joined(separator: "; ")) }
+        let new: TableSchema = try compile(text)
+        guard changesRows else {
+            let keeps: [CatalogOperation] =
+                (new.retention == nil) == (table.schema?.retention == nil)
+                ? [] : [.setDeadLetters(table.id, areDropped: new.retention != nil)]
+            return .change([.setOptions(table.id, new.options, statement: text)] + keeps, tag: "ALTER TABLE")
+        }
+        var draft: ReleaseDraft = ReleaseDraft(source: "ALTER TABLE \(table.name)", tag: "ALTER TABLE")
+        var changes: ColumnChanges = ColumnChanges(origins: columns.map(\.origin))
+        for (place, column) in new.columns.enumerated() {
+            changes.values[place] = try convert(place, to: column, checks: &draft.checks)
+        }
+        let (id, fixed, names): (RelationID, ColumnChanges, [String: String]) = (table.id, changes, names)
+        draft.prepare = { old, catalog in if old?.id == id { catalog.columnChanges = fixed } }
+        draft.statements = [ReleaseDraft.Statement(text, replaces: id)]
+        for reader in readers where !dropped.contains(reader.view.id) {
+            guard let own: String = reader.statement(names, adding: columns.filter { $0.origin == nil }.map(\.name))
+            else { continue }
+            draft.statements.append(ReleaseDraft.Statement(own, replaces: reader.view.id))
+        }
+        if columns.contains(where: { $0.using != nil }) { draft.rebuilt = [id] }
+        draft.dropped = dropped
+        // A table of the same transaction has no rows that a query could check.
+        if table.sequence == 0 { draft.checks = [] }
+        return .action(draft)
+    }
+
+    private func compile(_ text: String) throws(Failure) -> TableSchema {
+        var catalog: Catalog = binder.catalog
+        catalog.replaced = table.id
+        do throws(Failure) {
+            guard case .createTable(var syntax) = try StatementParser.stored(text) else {
+                throw Failure(.syntaxError, "that is no definition of a column")
+            }
+            syntax.name = try catalog.placed(syntax.name)
+            let made: Relation = try TableBinder.bind(syntax, text, catalog: catalog, binder.connectors).0.relation
+            guard let schema: TableSchema = made.schema, schema.columns.count == columns.count else {
+                throw Failure(.syntaxError, "that is no definition of a column")
+            }
+            return schema
+        } catch {
+            // Nobody has typed this text.
+            var failure: Failure = error
+            failure.location = nil
+            throw failure
+        }
+    }
+
+    /// The value of `USING`. Adds the queries that find rows which do not fit.
+    private func convert(_ place: Int, to new: ColumnSchema, checks: inout [ReleaseDraft.Check]) throws(Failure)
+        -> Expression?
+    {
+        let (from, nulls): (String, String) = (
+            "FROM \(SQLText.typed(table))", "\(subject(new.name)) contains null values"
+        )
+        guard let origin: Int = columns[place].origin else {
+            if new.identity != nil || new.drawnDefault != nil {
+                let reason: String =
+                    "the rows that are there cannot get a number or a random value for \(subject(new.name))"
+                checks.append(.init("SELECT 1 \(from) LIMIT 1", .featureNotSupported, reason))
+            } else if !new.isNullable, new.defaultValue == nil {
+                checks.append(.init("SELECT 1 \(from) LIMIT 1", .notNullViolation, nulls))
+            }
+            return nil
+        }
+        let old: ColumnSchema = table.columns[origin]
+        let source: String = columns[place].using.map { "(\($0)\n)" } ?? SQLText.typed(old.name)
+        if old.isNullable || columns[place].using != nil, !new.isNullable {
+            checks.append(.init("SELECT 1 \(from) WHERE \(source) IS NULL LIMIT 1", .notNullViolation, nulls))
+        }
+        guard columns[place].using != nil || old.type != new.type || old.modifier != new.modifier else { return nil }
+        guard case .query(let query) = try StatementParser.stored("SELECT \(source)"),
+            case .select(let select) = query.body,
+            let item = select.items.first
+        else { throw Failure(.syntaxError, "USING needs an expression") }
+        let scope: Scope = Scope(columns: table.scopeColumns(as: table.localName))
+        let bound = try ExpressionBinder(scope: scope, clause: "transform expressions").bind(
+            item.expression, for: new.type)
+        guard let assigned: Expression = try Coercion.coerce(bound, to: new.type, .assignment, modifier: new.modifier)
+        else {
+            throw Failure(
+                .datatypeMismatch, "column \"\(new.name)\" cannot be cast automatically to type \(new.typeName)",
+                hint: "You might need to specify \"USING \(SQLText.typed(old.name))::\(new.typeName)\".")
+        }
+        let value: Expression = Coercion.applying(new.modifier, to: assigned, isExplicit: false)
+        let integers: [DataType] = [.smallint, .integer, .bigint]
+        let plain: Expression? = try Coercion.coerce(
+            Bound(expression: .column(origin, type: old.type), location: 0), to: new.type, .explicit, modifier: nil)
+        let keepsKey: Bool =
+            old.type == new.type && columns[place].using == nil
+            || value == plain && integers.contains(old.type) && (integers + [.text]).contains(new.type)
+        guard keepsKey || !table.key.contains(origin), !value.isVolatile else {
+            throw .unsupported(
+                "this conversion of column \"\(new.name)\"", at: nil, hint: "Copy the rows to another table.")
+        }
+        // The query fails as the conversion would.
+        let cast: String = "CAST(\(source) AS \(new.typeName))"
+        checks.append(.init("SELECT 1 \(from) HAVING count(\(cast)) < 0", .internalError, ""))
+        if case .length(let most)? = new.modifier, new.type.element == nil {
+            let test: String = "length(rtrim(CAST(\(source) AS text))) > \(most)"
+            checks.append(
+                .init(
+                    "SELECT 1 \(from) WHERE \(test) LIMIT 1", .stringDataRightTruncation,
+                    "value too long for type \(new.typeName)"))
+        }
+        return columns[place].using == nil ? nil : value
+    }
+}
