@@ -1,0 +1,74 @@
+internal import Dataflow
+
+/// The CREATE statement of a table, a view or a sink, as far as it can be read without a catalog.
+struct CreateText {
+    /// As in ``Release/Version/kind``.
+    let kind: String
+    let name: NameSyntax
+    /// The tokens behind the name. Blanks, comments and the case of words make no difference to them.
+    let body: [String]
+    /// Without `OR REPLACE`.
+    let plain: String
+
+    /// nil for any other statement.
+    init?(_ statement: String) {
+        let text: [UInt8] = Array(statement.utf8)
+        do throws(Failure) {
+            var parser: StatementParser = try StatementParser(text, Lexer.tokens(text).filter { !$0.isSymbol(";") })
+            guard parser.take("CREATE") else { return nil }
+            plain = parser.take("OR REPLACE") ? "CREATE " + SQLText.text(of: parser.rest, in: text) : statement
+            _ = parser.take("UNLOGGED")
+            guard let word: String = parser.relationKind() else { return nil }
+            _ = parser.take("IF NOT EXISTS")
+            (kind, name) = (word.uppercased(), try parser.name(allowsKeywords: true))
+            body = Self.words(parser.rest, in: text)
+        } catch {
+            return nil
+        }
+    }
+
+    static func words(_ tokens: ArraySlice<Token>, in text: [UInt8]) -> [String] {
+        tokens.map { token in
+            token.identifier(in: text).map { token.isQuoted ? SQLText.typed($0) : $0 }
+                ?? String(decoding: text[token.range], as: UTF8.self)
+        }
+    }
+
+    /// The value of an option in its `WITH (…)`, without the quotes.
+    func option(_ name: String) -> String? {
+        body.indices.dropLast(2).last { body[$0] == name && body[$0 + 1] == "=" }.map {
+            body[$0 + 2].filter { $0 != "'" }
+        }
+    }
+
+    /// Whether it says what the relation is, apart from the name.
+    func describes(_ relation: Relation, in catalog: Catalog) -> Bool {
+        guard kind == DropBinder.word(relation).uppercased() else { return false }
+        if body == CreateText(relation.statement)?.body, relation.namesItsInputs(in: catalog) { return true }
+        return body == CreateText(relation.presentStatement(in: catalog))?.body
+    }
+}
+
+extension Token {
+    fileprivate var isQuoted: Bool { if case .quotedIdentifier = kind { true } else { false } }
+}
+
+extension Relation {
+    /// Whether its statement has the present names of its inputs.
+    fileprivate func namesItsInputs(in catalog: Catalog) -> Bool {
+        dependencies.allSatisfy { id in
+            guard let input: Relation = catalog[id] else { return true }
+            return bindings?.first { $0.value == id }?.key ?? id.label == input.name
+        }
+    }
+
+    fileprivate func presentStatement(in catalog: Catalog) -> String {
+        SQLText.orWritten(self) { () throws(Failure) in try Definition(self, catalog).create() }
+    }
+
+    /// The statement that makes it again with the search path `public`. It is the user's own text where that will do.
+    func statementForRelease(in catalog: Catalog) -> String {
+        guard constraints == nil, namesItsInputs(in: catalog) else { return presentStatement(in: catalog) }
+        return SQLText.definition(statement, named: localName, in: schemaName)
+    }
+}

@@ -1,0 +1,210 @@
+internal import Dataflow
+
+/// Compares a draft with the catalog: what is added, changed, renamed and dropped, and what follows.
+struct ReleaseChanges {
+    /// A relation that the release adds or touches.
+    struct Item {
+        var change: Release.Member.Change
+        var old: Relation?
+        /// nil for what is dropped.
+        var statement: ReleaseDraft.Statement?
+        var name: NameSyntax
+    }
+
+    /// Those of the draft in its order, and then the others in the order of their creation.
+    private(set) var items: [Item] = []
+    private(set) var file: Release.File?
+    private(set) var formerFile: Release.File?
+    private(set) var notes: [String] = []
+    private var written: [(statement: ReleaseDraft.Statement, text: CreateText, name: NameSyntax, old: Relation?)] = []
+    private let catalog: Catalog
+
+    init(_ draft: ReleaseDraft, _ catalog: Catalog) throws(SQLError) {
+        self.catalog = catalog
+        try read(draft)
+        var dropped: Set<RelationID> = draft.dropped
+        if let name: String = draft.file {
+            file = Release.File(name: name, relations: written.map(\.name.text))
+            formerFile = findFormerFile(named: name)
+            let had: [Relation] = missing(from: formerFile)
+            for (place, old) in renames(among: had) { written[place].old = old }
+            dropped.formUnion(Set(had.map(\.id)).subtracting(written.compactMap(\.old?.id)))
+        }
+        try compare(draft, dropped)
+        noteLookAlikes()
+    }
+
+    private mutating func read(_ draft: ReleaseDraft) throws(SQLError) {
+        var seen: Set<String> = []
+        for statement in draft.statements {
+            guard let text: CreateText = CreateText(statement.text) else {
+                throw statement.error(.featureNotSupported, "this is no CREATE statement of a table, a view or a sink")
+            }
+            var own: Catalog = catalog
+            own.searchPath = statement.searchPath ?? [Namespace.standard]
+            let name: NameSyntax
+            do { name = try own.placed(text.name) } catch { throw statement.error(error.code, error.message) }
+            guard seen.insert(name.text).inserted else {
+                throw statement.error(.duplicateTable, "relation \"\(name.name)\" already exists")
+            }
+            let old: Relation? = statement.replaces.flatMap { catalog[$0] } ?? catalog[named: name.text]
+            guard old?.standby == nil else { throw statement.error(.wrongObjectType, Standby.refusal(of: name.text)) }
+            guard old == nil || (old?.kind == .sink) == (text.kind == "SINK") else {
+                throw statement.error(.duplicateTable, "relation \"\(name.name)\" already exists, and is of another kind")
+            }
+            written.append((statement, text, name, old))
+        }
+    }
+
+    // MARK: Files and renames
+
+    /// A file goes on from the one with its name. Else it goes on from one of whose relations it has more than half.
+    private func findFormerFile(named name: String) -> Release.File? {
+        let files: [Release.File] = catalog.releases.files
+        if let same: Release.File = files.first(where: { $0.name == name }) { return same }
+        let shares: [(file: Release.File, share: Double)] = files.map { file in
+            let (there, lacking): (Int, [Relation]) = (
+                file.relations.count { catalog[named: $0] != nil }, missing(from: file)
+            )
+            return (file, Double(there - lacking.count + renames(among: lacking).count) / Double(max(there, 1)))
+        }
+        return shares.filter { $0.share > 0.5 }.max { $0.share < $1.share }?.file
+    }
+
+    /// The relations of a file that neither the draft nor another file has.
+    private func missing(from file: Release.File?) -> [Relation] {
+        let others: [String] = catalog.releases.files.filter { $0.name != file?.name }.flatMap(\.relations)
+        let kept: Set<String> = Set(written.map(\.name.text) + others)
+        return (file?.relations ?? []).filter { !kept.contains($0) }.compactMap { catalog[named: $0] }
+    }
+
+    /// The new statements that are one of these relations under another name, by their places.
+    private func renames(among gone: [Relation]) -> [Int: Relation] {
+        var (found, names): ([Int: Relation], [String: String]) = ([:], [:])
+        for (place, new) in written.enumerated() where new.old == nil {
+            let fitting: [Relation] = gone.filter { old in
+                guard !found.values.contains(where: { $0.id == old.id }), let was: CreateText = CreateText(old.statement),
+                    was.kind == new.text.kind
+                else { return false }
+                if let topic: String = old.schema?.topic, new.text.option("topic") == topic { return true }
+                // The name of such a table says what it reads.
+                if old.schema?.connector == "kafka", new.text.option("topic") == nil { return false }
+                return was.body == new.text.body || was.body.map { names[$0] ?? $0 } == new.text.body
+            }
+            guard fitting.count == 1 else { continue }
+            (found[place], names[SQLText.typed(fitting[0].localName)]) = (fitting[0], SQLText.typed(new.name.name))
+        }
+        return found
+    }
+
+    /// A table that is renamed and changed at once looks like two.
+    private mutating func noteLookAlikes() {
+        for gone in items where gone.change == .dropped {
+            guard let old: Relation = gone.old, let topic: String = old.schema?.topic else { continue }
+            for new in written where new.old == nil && new.text.kind == "TABLE" {
+                let shared: Int = old.columns.count { new.text.body.contains(SQLText.typed($0.name)) }
+                guard shared * 2 > old.columns.count else { continue }
+                notes.append(
+                    "\"\(old.name)\" is dropped, and \"\(new.name.text)\" does not get its records. If that is a rename, add WITH (topic = '\(topic)')"
+                )
+            }
+        }
+    }
+
+    // MARK: Changes
+
+    private mutating func compare(_ draft: ReleaseDraft, _ dropped: Set<RelationID>) throws(SQLError) {
+        // The relations with the names that they will have.
+        var named: Catalog = catalog
+        var places: [RelationID: Int] = [:]
+        for (place, new) in written.enumerated() {
+            guard let old: Relation = new.old else { continue }
+            places[old.id] = place
+            guard old.name != new.name.text else { continue }
+            named.apply(
+                .move(old.id, schema: new.name.qualifier ?? "", name: new.name.name, statement: old.statement))
+        }
+        var (changes, others): ([Int: Release.Member.Change], [Item]) = ([:], [])
+        var renewed: Set<RelationID> = []
+        for old in catalog.ordered where old.standby == nil {
+            let input: RelationID? = old.dependencies.first(where: renewed.contains)
+            var change: Release.Member.Change? = draft.rebuilt.contains(old.id) ? .rebuilt : input.map { _ in .follows }
+            if let place: Int = places[old.id] {
+                let (text, isRenamed): (CreateText, Bool) = (written[place].text, old.name != written[place].name.text)
+                let isSame: Bool =
+                    text.describes(old, in: named) && written[place].statement.style.map { $0 == old.style } != false
+                if !isSame, old.schema != nil || !renamesOnly(text, old, named) {
+                    change = .changed
+                } else if isRenamed {
+                    change = change == nil ? .renamed : .changed
+                }
+                changes[place] = change
+            } else if dropped.contains(old.id) {
+                change = .dropped
+                others.append(Item(change: .dropped, old: old, name: NameSyntax(old)))
+            } else if let change {
+                if let gone: RelationID = old.dependencies.first(where: dropped.contains) {
+                    throw SQLError(
+                        code: .dependentObjectsStillExist,
+                        message:
+                            "cannot drop \"\(catalog.name(of: gone))\" because \"\(catalog.name(of: old.id))\" reads it, which the file never had",
+                        hint: "Drop that first, or put it into the file.")
+                }
+                let statement: ReleaseDraft.Statement = ReleaseDraft.Statement(old.statementForRelease(in: named))
+                others.append(Item(change: change, old: old, statement: statement, name: NameSyntax(old)))
+            }
+            if change != nil, change != .renamed { renewed.insert(old.id) }
+        }
+        for (place, new) in written.enumerated() {
+            guard let change: Release.Member.Change = new.old == nil ? .added : changes[place] else { continue }
+            items.append(Item(change: change, old: new.old, statement: new.statement, name: new.name))
+        }
+        items += others
+    }
+
+    /// Whether the statement differs from the relation's own only by the new names of its inputs.
+    private func renamesOnly(_ text: CreateText, _ old: Relation, _ named: Catalog) -> Bool {
+        guard let was: CreateText = CreateText(old.statement), was.kind == text.kind, was.body.count == text.body.count
+        else { return false }
+        let inputs: [Relation] = old.dependencies.compactMap { named[$0] }
+        let columns: Set<String> = Set((inputs.flatMap(\.columns) + old.columns).map { SQLText.typed($0.name) })
+        var names: [String: String] = [:]
+        for input in inputs where input.id.label != input.name && input.schemaName == Namespace.standard {
+            names[SQLText.typed(input.id.label)] = SQLText.typed(input.name)
+        }
+        return !names.isEmpty && columns.isDisjoint(with: Array(names.keys) + names.values)
+            && was.body.map { names[$0] ?? $0 } == text.body
+    }
+}
+
+extension ReleaseDraft.Statement {
+    func error(_ code: SQLState, _ message: String) -> SQLError {
+        SQLError(code: code, message: message, position: position)
+    }
+
+    /// Errors point into the user's text. If that does not have the statement, they name its `subject`.
+    func bind(
+        _ catalog: Catalog, _ connectors: [ConnectorDescription], style old: TextStyle? = nil, subject: String? = nil
+    ) throws(SQLError) -> BoundStatement {
+        let plain: String = CreateText(text)?.plain ?? text
+        var catalog: Catalog = catalog
+        catalog.searchPath = searchPath ?? [Namespace.standard]
+        do {
+            guard var parsed: ParsedStatement = try SQLCompiler.parse(plain).first else { return .nothing(notice: "") }
+            parsed.style = style ?? old ?? .standard
+            return try SQLCompiler.bind(parsed, catalog: catalog, connectors: connectors)
+        } catch {
+            var failure: SQLError = error
+            let shift: Int = text.unicodeScalars.count - plain.unicodeScalars.count
+            failure.position = position.map { start in start + (error.position.map { $0 - 1 + shift } ?? 0) }
+            if position == nil, let subject { failure.message = "\(subject): \(error.message)" }
+            throw failure
+        }
+    }
+}
+
+extension Standby {
+    static func refusal(of name: String) -> String {
+        "\"\(name)\" is a version of a release that does not serve: it can only be queried"
+    }
+}

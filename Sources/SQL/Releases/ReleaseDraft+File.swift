@@ -1,0 +1,125 @@
+package import Dataflow
+
+extension ReleaseDraft {
+    /// Reads a pipeline file. `name` is nil for a text that only adds and changes relations.
+    package init(text: String, file name: String?) throws(SQLError) {
+        self.init(source: name ?? "a statement", tag: "APPLY RELEASE")
+        file = name
+        for parsed in try SQLCompiler.parse(text) {
+            var statement: Statement = Statement(parsed.text)
+            statement.position = parsed.position
+            let words: [String] = parsed.words(2)
+            if case .own(let gate as GateRule) = parsed.syntax {
+                rules.append(gate.rule(parsed.text))
+            } else if CreateText(parsed.text) != nil, !parsed.isWrite {
+                statements.append(statement)
+            } else if words == ["create", "schema"] || words == ["create", "connection"] {
+                schemas.append(statement)
+            } else if words.first == "comment" || words == ["create", "index"] || words == ["create", "unique"] {
+                additions.append(statement)
+            } else {
+                throw SQLError(
+                    code: .featureNotSupported,
+                    message:
+                        "a pipeline file may hold only CREATE statements of tables, views, sinks, indexes, schemas and connections, comments, and GATE rules",
+                    position: parsed.position, hint: "Run other statements with: dataprism sql")
+            }
+        }
+        guard statements.isEmpty else { return }
+        throw SQLError(code: .syntaxError, message: "the file has no statements that create a table, a view or a sink")
+    }
+
+    /// Two drafts that say the same have the same one.
+    package var digest: String {
+        let texts: [String] = (schemas + statements + additions).map(\.text) + rules.map(\.text)
+        let bytes: [UInt8] = Array(texts.joined(separator: ";").utf8)
+        let hash: UInt64 = CreateText.words(Lexer.tokens(bytes)[...], in: bytes).joined(separator: " ").utf8
+            .reduce(14_695_981_039_346_656_037) { ($0 ^ UInt64($1)) &* 1_099_511_628_211 }
+        return String(hash, radix: 16)
+    }
+}
+
+/// A rule that a release must keep. It stands in the pipeline file.
+struct GateRule: OwnStatement {
+    static let form: String = "GATE {view | ALL} {UNCHANGED | CHANGES AT MOST n {ROWS | PERCENT}} [WHERE condition]"
+    private var relation: String?
+    private var condition: String?
+    private var limit: Double = 0
+    private var isPercent: Bool = false
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        if !parser.take("ALL") { relation = try parser.name().text }
+        if !parser.take("UNCHANGED") {
+            try parser.expect("CHANGES AT MOST")
+            guard let token: Token = parser.rest.first, case .number = token.kind,
+                let number: Double = Double(String(decoding: parser.text[token.range], as: UTF8.self)), number.isFinite
+            else { throw parser.unexpected() }
+            parser.rest.removeFirst()
+            (limit, isPercent) = (number, parser.take("PERCENT") || parser.take("%"))
+            if !isPercent, !parser.take("ROW") { try parser.expect("ROWS") }
+        }
+        let location: Int = parser.location
+        guard parser.take("WHERE") else { return }
+        guard relation != nil else { throw .unsupported("GATE ALL with a condition", at: location, hint: "Name a view.") }
+        condition = SQLText.text(of: parser.rest, in: parser.text)
+        _ = try parser.expression()
+    }
+
+    fileprivate func rule(_ text: String) -> Release.Rule {
+        Release.Rule(relation: relation, condition: condition, limit: limit, isPercent: isPercent, text: text)
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        .nothing(notice: "a GATE rule counts only when its file is released, skipping")
+    }
+}
+
+/// A release of one materialized view.
+struct ReplaceView: OwnStatement {
+    static let form: String = "CREATE OR REPLACE MATERIALIZED VIEW name AS query"
+    private let name: NameSyntax
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        name = try parser.name(allowsKeywords: true)
+        // The rest is read when it is compiled.
+        parser.rest = []
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let placed: NameSyntax = try binder.catalog.placed(name)
+        guard let old: Relation = binder.catalog[named: placed.text], !binder.isExplained else {
+            return try create(binder)
+        }
+        guard old.kind == .materializedView else {
+            throw Failure(.wrongObjectType, "\"\(name.name)\" is not a materialized view", at: name.location)
+        }
+        return binder.release(of: old, tag: "CREATE MATERIALIZED VIEW")
+    }
+
+    private func create(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let plain: String = CreateText(binder.text)?.plain ?? binder.text
+        var inner: StatementBinder = StatementBinder(
+            catalog: binder.catalog, connectors: binder.connectors, text: plain)
+        inner.isExplained = binder.isExplained
+        do {
+            guard !binder.isExplained else { throw Failure.unsupported("EXPLAIN with OR REPLACE", at: nil) }
+            return try inner.bind(try StatementParser.stored(plain))
+        } catch {
+            var failure: Failure = error
+            failure.location = error.location.map { $0 < 0 ? $0 : $0 + binder.text.utf8.count - plain.utf8.count }
+            throw failure
+        }
+    }
+}
+
+extension StatementBinder {
+    /// This CREATE OR REPLACE statement as a release.
+    func release(of old: Relation, tag: String) -> BoundStatement {
+        var draft: ReleaseDraft = ReleaseDraft(
+            source: "CREATE OR REPLACE \(DropBinder.word(old).uppercased()) \(old.name)", tag: tag)
+        var statement: ReleaseDraft.Statement = ReleaseDraft.Statement(text, replaces: old.id)
+        (statement.position, statement.searchPath, statement.style) = (1, catalog.searchPath, TextStyle.current ?? .standard)
+        draft.statements = [statement]
+        return .action(draft)
+    }
+}

@@ -1,0 +1,218 @@
+package import Dataflow
+
+/// The change that lets one version of a release serve in the place of the other: a switch, or a rollback.
+package struct ReleaseExchange {
+    package private(set) var operations: [CatalogOperation] = []
+    private var release: Release
+    /// With the operations so far.
+    private var catalog: Catalog
+    private let before: Catalog
+    private let connectors: [ConnectorDescription]
+
+    private typealias Pair = (from: Release.Version?, to: Release.Version?, isRename: Bool)
+
+    package init(_ release: Release, _ catalog: Catalog, _ connectors: [ConnectorDescription]) {
+        (self.release, self.catalog, before, self.connectors) = (release, catalog, catalog, connectors)
+    }
+
+    private mutating func add(_ more: [CatalogOperation]) {
+        for operation in more { catalog.apply(operation) }
+        operations += more
+    }
+
+    /// - Parameter creating: the new versions, if they were not staged.
+    package mutating func run(toNew: Bool, by act: Release.Act, creating: [Deployment]? = nil) throws(SQLError) {
+        let pairs: [Pair] = release.members.map {
+            (toNew ? $0.old : $0.new, toNew ? $0.new : $0.old, $0.change == .renamed)
+        }
+        try check(pairs, toNew: toNew, created: Set(creating?.map(\.relation.id) ?? []))
+        for other in catalog.releases.all where other.isKept && other.number != release.number {
+            add(catalog.ending(other))
+        }
+        // New versions have their numbers already, so the schema must take a later one.
+        let role: Standby.Role = toNew ? .previous : .staged
+        let schema: String = catalog.schema(for: role)
+        let last: Int = (creating ?? []).reduce(catalog.nextOperator) {
+            max($0 + ($1.graph.nodes.isEmpty ? 1 : 0), ($1.graph.nodes.last?.id.rawValue ?? 0) + 1)
+        }
+        if creating == nil { add(catalog.openingSchema(for: role)) }
+        var leaving: [(Relation, RelationID?)] = []
+        for (from, to, isRename) in pairs {
+            guard let from, let old: Relation = catalog[named: from.name] else { continue }
+            if let to, isRename || old.kind == .sink && to.name != from.name {
+                add([.move(old.id, schema: to.schema, name: to.localName, statement: to.statement)])
+            } else if old.kind != .sink {
+                let aside: String = "\(role.rawValue).\(old.id.rawValue)"
+                if creating != nil { add([.bind(old.id, name: aside, statement: old.statement)]) }
+                leaving.append((old, to?.id))
+            } else if to == nil {
+                add([.drop([old.id])])
+            }
+        }
+        if let creating {
+            add(leaving.map { .standBy($0.id, Standby(role, serving: $1)) } + creating.map(CatalogOperation.create))
+            add(catalog.openingSchema(for: role, number: last))
+        }
+        for (old, heir) in leaving {
+            add([.move(old.id, schema: schema, name: old.name, statement: old.statement)])
+            if creating == nil { add([.standBy(old.id, Standby(role, serving: heir))]) }
+        }
+        for (from, to, isRename) in pairs where !isRename {
+            guard let to, let new: Relation = to.id.flatMap({ catalog[$0] }) else { continue }
+            if creating == nil {
+                add([.move(new.id, schema: to.schema, name: to.localName, statement: new.statement), .standBy(new.id, nil)])
+            }
+            if let old: Relation = from?.id.flatMap({ catalog[$0] }) { handOver(from: old, to: new) }
+        }
+        for (from, to, isRename) in pairs where !isRename {
+            if let to, to.id == nil { try create(sink: to, follows: from != nil) }
+        }
+        for text in toNew ? release.additions : [] {
+            add(try catalog.additions(of: ReleaseDraft.Statement(text), connectors))
+        }
+        add(catalog.closingSchemas)
+        release.state = toNew ? .switched : .rolledBack
+        if toNew { (release.switched, release.note) = (act, nil) } else { release.rolledBack = act }
+        add([.release(release)])
+    }
+
+    /// Others may have changed the catalog since the release was planned.
+    private func check(_ pairs: [Pair], toNew: Bool, created: Set<RelationID>) throws(SQLError) {
+        func refusal(_ reason: String, hint: String? = nil) -> SQLError {
+            SQLError(
+                code: .objectNotInPrerequisiteState,
+                message: "release \(release.number) cannot be \(toNew ? "switched" : "rolled back"): \(reason)",
+                hint: toNew ? "Discard it, and stage it again." : hint ?? "Release the earlier file instead.")
+        }
+        var (own, leaving): (Set<RelationID>, Set<RelationID>) = ([], [])
+        let freed: Set<String> = Set(pairs.compactMap(\.from?.name))
+        for (from, to, isRename) in pairs {
+            if let from {
+                guard let old: Relation = catalog[named: from.name], from.id == (old.kind == .sink ? nil : old.id) else {
+                    throw refusal("\"\(from.name)\" was dropped or renamed meanwhile")
+                }
+                own.insert(old.id)
+                if !isRename { leaving.insert(old.id) }
+            }
+            guard let to else { continue }
+            if let id: RelationID = to.id, catalog[id] == nil, !created.contains(id) {
+                throw refusal("its version of \"\(to.name)\" was dropped meanwhile")
+            }
+            guard catalog[named: to.name] != nil, !freed.contains(to.name) else { continue }
+            throw refusal("another \"\(to.name)\" was created meanwhile", hint: "Drop or rename that first.")
+        }
+        for reader in catalog.ordered where reader.standby == nil && !leaving.contains(reader.id) {
+            guard let input: RelationID = reader.dependencies.first(where: leaving.contains) else { continue }
+            throw refusal(
+                "\"\(reader.name)\" has begun to read \"\(catalog.name(of: input))\" meanwhile, and has no other version",
+                hint: "Drop \"\(reader.name)\" first, or release the earlier file instead.")
+        }
+    }
+
+    /// What was done to a relation while its other version stood by. Its grants are the fold's work.
+    private mutating func handOver(from old: Relation, to new: Relation) {
+        if old.owner != new.owner { add([.own(new.id, owner: old.owner)]) }
+        if old.comment != new.comment { add([.comment(new.id, .whole, text: old.comment)]) }
+        for column in old.columns where old.columnComments?[column.name] != new.columnComments?[column.name] {
+            guard new.columns.contains(where: { $0.name == column.name }) else { continue }
+            add([.comment(new.id, .column(column.name), text: old.columnComments?[column.name])])
+        }
+        for index in old.indexes ?? [] where new.indexes?.contains(where: { $0.name == index.name }) != true {
+            if let moved: RelationIndex = index.moved(from: old, to: new) { add([.index(new.id, name: index.name, moved)]) }
+        }
+        for table in catalog.ordered where table.standby == nil && old.schema != nil {
+            for var key in table.constraints ?? [] where key.target == old.id {
+                let places: [Int] = key.targetColumns.compactMap { place in
+                    new.columns.firstIndex { $0.name == old.columns[place].name }
+                        ?? (new.columns.count == old.columns.count ? place : nil)
+                }
+                guard places.count == key.targetColumns.count else { continue }
+                (key.target, key.targetColumns) = (new.id, places)
+                add([.dropConstraint(table.id, name: key.name), .addConstraint(table.id, key)])
+            }
+        }
+    }
+
+    private mutating func create(sink: Release.Version, follows: Bool) throws(SQLError) {
+        let (old, former): (Relation?, Catalog) = (follows ? catalog[named: sink.name] : nil, catalog)
+        if let old { add([.drop([old.id])]) }
+        let statement: ReleaseDraft.Statement = ReleaseDraft.Statement(sink.statement)
+        guard case .create(var new, _) = try statement.bind(catalog, connectors, subject: "sink \"\(sink.name)\"") else {
+            return
+        }
+        new.relation.owner = old == nil ? sink.owner : old?.owner
+        do throws(Failure) {
+            if let old { try new.succeed(sink: old, in: former) }
+        } catch { throw SQLError(code: error.code, message: error.message, hint: error.hint) }
+        add([.create(new)])
+    }
+}
+
+extension Catalog {
+    /// It marks the schemas that releases make and drop.
+    private static let standbyComment: String = "The versions of a release that do not serve."
+
+    /// Where versions of this role stand by. Users may have a schema with the role's name.
+    package func schema(for role: Standby.Role) -> String {
+        var (name, number): (String, Int) = (role.rawValue, 1)
+        while namespaces[name] != nil, !isForStandby(schema: name) {
+            number += 1
+            name = "\(role.rawValue)_\(number)"
+        }
+        return name
+    }
+
+    func isForStandby(schema name: String) -> Bool { namespaces[name]?.comment == Self.standbyComment }
+
+    func openingSchema(for role: Standby.Role, number: Int = 0) -> [CatalogOperation] {
+        var namespace: Namespace = Namespace(name: schema(for: role), number: max(number, nextOperator))
+        namespace.comment = Self.standbyComment
+        return namespaces[namespace.name] == nil ? [.setSchema(namespace)] : []
+    }
+
+    fileprivate var closingSchemas: [CatalogOperation] {
+        namespaces.keys.sorted().filter { isForStandby(schema: $0) && relations(in: $0).isEmpty }.map { .dropSchema($0) }
+    }
+
+    /// The change that drops the version of a release that does not serve.
+    package func ending(_ release: Release, note: String? = nil) -> [CatalogOperation] {
+        let own: [RelationID] = release.members.flatMap { [$0.old?.id, $0.new?.id] }.compactMap { $0 }
+        let role: Standby.Role = release.state == .switched ? .previous : .staged
+        let ids: [RelationID] = DropBinder.withDependents(own.filter { self[$0]?.standby?.role == role }, self)
+        var record: Release = release
+        (record.isKept, record.additions, record.rules, record.note) = (false, [], [], note ?? release.note)
+        if record.isOpen { record.state = .discarded }
+        (record.file, record.formerFile, record.members) = (nil, nil, Array(record.members.prefix(Release.keptMax)))
+        for place in record.members.indices {
+            record.members[place].old?.statement = ""
+            record.members[place].new?.statement = ""
+        }
+        var rest: Catalog = self
+        rest.remove(Set(ids))
+        return (ids.isEmpty ? [] : [.drop(ids)]) + rest.closingSchemas + [.release(record)]
+    }
+
+    /// What a comment or an index of a pipeline file changes. Nothing, if it is there already.
+    func additions(of statement: ReleaseDraft.Statement, _ connectors: [ConnectorDescription]) throws(SQLError)
+        -> [CatalogOperation]
+    {
+        var bare: Catalog = self
+        let isIndex: Bool = Lexer.tokens(Array(statement.text.utf8)).first?.isWord("create", in: Array(statement.text.utf8)) == true
+        for relation in ordered where isIndex {
+            for index in relation.indexes ?? [] { bare.apply(.index(relation.id, name: index.name, nil)) }
+        }
+        guard case .change(let found, _) = try statement.bind(bare, connectors) else { return [] }
+        return found.filter { operation in
+            switch operation {
+            case .index(let id, _, let index?) where isIndex:
+                return self[id]?.indexes?.contains { $0.definition == index.definition && $0.isUnique == index.isUnique } != true
+            case .index(let id, _, _), .comment(let id, _, _):
+                var next: Catalog = self
+                next.apply(operation)
+                return next[id] != self[id]
+            case .setSchema(let namespace): return namespaces[namespace.name] != namespace
+            default: return true
+            }
+        }
+    }
+}

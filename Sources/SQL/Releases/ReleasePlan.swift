@@ -1,0 +1,248 @@
+package import Dataflow
+
+/// A draft, compiled for one catalog.
+///
+/// Each new version is compiled under its own name, while the old one is still there under another. So it can share
+/// the old one's operators.
+package struct ReleasePlan: Sendable {
+    /// Its record, before it is staged.
+    package private(set) var release: Release
+    /// They come first: new schemas and connections.
+    package private(set) var prelude: [CatalogOperation] = []
+    /// The new versions under their own names, each with the old one. Sinks come last.
+    package private(set) var versions: [(new: Deployment, old: Relation?, change: Release.Member.Change)] = []
+    /// What the file's comments and indexes change.
+    package private(set) var additions: [CatalogOperation] = []
+    /// The catalog with the new versions. The old ones are still in it, under other names.
+    package private(set) var after: Catalog
+    package private(set) var notes: [String] = []
+    private var before: Catalog
+    private let draft: ReleaseDraft
+    private let connectors: [ConnectorDescription]
+
+    /// - Parameters:
+    ///   - owner: of what is added.
+    ///   - limit: hides and refuses what the client may not use. It holds for the statements that the client has given.
+    package init(
+        _ draft: ReleaseDraft, _ catalog: Catalog, _ connectors: [ConnectorDescription], by act: Release.Act,
+        owner: String? = nil, limit: (Catalog) -> Catalog = { $0 }
+    ) throws(SQLError) {
+        (self.draft, self.connectors, before, after) = (draft, connectors, catalog, catalog)
+        release = Release(number: (catalog.releases.all.last?.number ?? 0) + 1, source: draft.source, staged: act)
+        (release.digest, release.keep, release.rules) = (draft.digest, draft.keep, draft.rules)
+        for statement in draft.schemas { try addPrelude(statement) }
+        for operation in draft.operations { after.apply(operation) }
+        before = after
+        let changes: ReleaseChanges = try ReleaseChanges(draft, after)
+        (release.file, release.formerFile, notes) = (changes.file, changes.formerFile, changes.notes)
+        // The numbers of the schemas in which versions stand by.
+        if changes.items.contains(where: { $0.change != .added }) || !draft.addsAtOnce {
+            for operation in after.openingSchema(for: .staged) { after.apply(operation) }
+        }
+        for item in changes.items { setAside(item) }
+        var waiting: [ReleaseChanges.Item] = changes.items.filter { $0.change != .dropped && $0.change != .renamed }
+        while !waiting.isEmpty {
+            // What the draft has comes in its order. What follows comes as soon as it can.
+            let open: Set<RelationID> = Set(waiting.compactMap(\.old?.id))
+            let next: Int =
+                waiting.firstIndex { item in
+                    item.statement?.position == nil && item.old?.kind != .sink
+                        && item.old?.dependencies.contains(where: open.contains) == false
+                } ?? waiting.firstIndex { CreateText($0.statement?.text ?? "")?.kind != "SINK" } ?? 0
+            try compile(waiting.remove(at: next), owner: owner, limit)
+        }
+        for item in changes.items where item.change == .dropped {
+            release.members.append(Release.Member(.dropped, old: item.old.map(version), new: nil))
+        }
+        for statement in draft.additions {
+            let found: [CatalogOperation] = try limit(after).additions(of: statement, connectors)
+            if !found.isEmpty { release.additions.append(statement.text) }
+            for operation in found { after.apply(operation) }
+            additions += found
+        }
+        for rule in draft.rules { try check(rule, limit) }
+    }
+
+    /// Whether it changes no relation, and adds nothing.
+    package var isEmpty: Bool { release.members.isEmpty && additions.isEmpty && prelude.isEmpty && draft.operations.isEmpty }
+
+    /// Whether its file has other relations than the one that it goes on from.
+    package var changesFile: Bool { release.file.map { Set($0.relations) != Set(release.formerFile?.relations ?? []) } == true }
+
+    private mutating func addPrelude(_ statement: ReleaseDraft.Statement) throws(SQLError) {
+        let operations: [CatalogOperation]
+        do {
+            guard case .change(let found, _) = try statement.bind(after, connectors) else { return }
+            operations = found
+        } catch {
+            if error.code == .duplicateSchema { return }
+            guard error.code == .duplicateObject else { throw error }
+            return try compareConnection(statement)
+        }
+        for operation in operations { after.apply(operation) }
+        prelude += operations
+    }
+
+    /// Both versions would use a connection, so a release cannot change one.
+    private mutating func compareConnection(_ statement: ReleaseDraft.Statement) throws(SQLError) {
+        guard case .change(let found, _) = try statement.bind(Catalog(), connectors),
+            case .connection(let name, let new?)? = found.first, let old: Connection = after.connections[name],
+            old.options != new.options || old.connector != new.connector
+        else { return }
+        var error: SQLError = statement.error(.duplicateObject, "connection \"\(name)\" exists with other options")
+        error.hint = "A release does not change a connection. Use ALTER CONNECTION first."
+        throw error
+    }
+
+    private func version(_ relation: Relation) -> Release.Version {
+        let text: String = relation.kind == .sink ? relation.statementForRelease(in: before) : relation.statement
+        return Release.Version(relation, kind: DropBinder.word(relation).uppercased(), statement: text)
+    }
+
+    /// Frees the name of an old version.
+    private mutating func setAside(_ item: ReleaseChanges.Item) {
+        guard let old: Relation = item.old else { return }
+        guard item.change == .renamed, let text: String = item.statement?.text else {
+            after.apply(.move(old.id, schema: "previous", name: old.id.rawValue, statement: old.statement))
+            return after.apply(.standBy(old.id, Standby(.previous, serving: nil)))
+        }
+        // Its own statement still has the names that its inputs are bound by.
+        let schema: String = item.name.qualifier ?? Namespace.standard
+        let statement: String =
+            old.kind == .sink ? text : SQLText.definition(old.statement, named: item.name.name, in: schema)
+        after.apply(.move(old.id, schema: schema, name: item.name.name, statement: statement))
+        var (was, new): (Release.Version, Release.Version) = (version(old), version(after[old.id] ?? old))
+        (was.statement, new.statement) = (old.statement, statement)
+        release.members.append(Release.Member(.renamed, old: was, new: new))
+    }
+
+    private mutating func compile(
+        _ item: ReleaseChanges.Item, owner: String?, _ limit: (Catalog) -> Catalog
+    ) throws(SQLError) {
+        guard let statement: ReleaseDraft.Statement = item.statement else { return }
+        let (old, isSame): (Relation?, Bool) = (item.old, item.change == .follows || item.change == .rebuilt)
+        var own: Catalog = after
+        if let old, old.kind == .sink { own.apply(.drop([old.id])) }
+        if !isSame { own = limit(own) }
+        (own.replaced, own.sharing) = (old?.id, .withState)
+        draft.prepare?(old, &own)
+        let subject: String = "\"\(item.name.text)\" \(isSame ? "cannot follow" : "cannot be changed so")"
+        guard case .create(var new, _) = try statement.bind(own, connectors, style: old?.style, subject: subject) else {
+            throw statement.error(.duplicateTable, "relation \"\(item.name.text)\" already exists")
+        }
+        new.relation.owner = old == nil ? owner : old?.owner
+        if let old, old.kind == .sink {
+            do throws(Failure) { try new.succeed(sink: old, in: before) } catch {
+                throw SQLError(code: error.code, message: error.message, position: statement.position, hint: error.hint)
+            }
+        } else if let old {
+            new.succeeds = old.id
+            notes += new.relation.inherit(from: old, isSame: isSame)
+        }
+        if new.relation.kind != .sink { try draft.adjust?(&new, old, after) }
+        if let notice: String = new.notice, old != nil, new.relation.kind == .sink { notes.append(notice) }
+        if let old, old.kind == .sink { after.apply(.drop([old.id])) }
+        after.apply(new)
+        versions.append((new, old, item.change))
+        var made: Release.Version = version(new.relation)
+        if new.relation.kind == .sink { made.statement = new.relation.statementForRelease(in: after) }
+        release.members.append(Release.Member(item.change, old: old.map(version), new: made))
+    }
+
+    private func check(_ rule: Release.Rule, _ limit: (Catalog) -> Catalog) throws(SQLError) {
+        guard let name: String = rule.relation else { return }
+        let old: Relation? = release.members.first { $0.name == name }?.old?.id.flatMap { after[$0] }
+        guard let relation: Relation = after[named: name] ?? old, relation.kind != .sink else {
+            throw SQLError(
+                code: .undefinedTable, message: "\(rule.text): there is no table or view \"\(name)\"",
+                hint: Suggestion.hint(for: name, among: limit(after).names))
+        }
+        guard let condition: String = rule.condition else { return }
+        for (side, subject) in [(relation, rule.text), (old, "\(rule.text): in the old version")] {
+            guard let side else { continue }
+            let text: String =
+                "SELECT 1 FROM \(SQLText.typed(side)) AS \(SQLText.typed(relation.localName)) WHERE (\(condition)\n)"
+            let bound: BoundStatement = try ReleaseDraft.Statement(text).bind(limit(after), [], subject: subject)
+            // Whoever switches runs it.
+            guard case .query(let plan, _) = bound, plan.readsSystem == true else { continue }
+            throw SQLError(code: .featureNotSupported, message: "\(rule.text): a rule cannot read the node's own state")
+        }
+    }
+
+    // MARK: Changes of the catalog
+
+    /// The change that builds the new versions beside the old ones. It does not wait for their rows.
+    package func staging(isAutomatic: Bool) -> [CatalogOperation] {
+        var record: Release = release.stored
+        record.isAutomatic = isAutomatic
+        let schema: String = before.schema(for: .staged)
+        let creates: [CatalogOperation] = versions.filter { $0.new.relation.kind != .sink }.map { new, old, _ in
+            var new: Deployment = new
+            new.relation.standBy(Standby(.staged, serving: old?.id), in: schema)
+            new.isBackground = true
+            return .create(new)
+        }
+        return prelude + draft.operations + before.openingSchema(for: .staged) + creates + [.release(record)]
+    }
+
+    /// Staging and switch as one change. Queries get the old versions until the new ones have their rows.
+    package func atOnce() throws(SQLError) -> [CatalogOperation] {
+        let opening: [CatalogOperation] = before.openingSchema(for: .staged)
+        var catalog: Catalog = before
+        for operation in opening { catalog.apply(operation) }
+        var exchange: ReleaseExchange = ReleaseExchange(release.stored, catalog, connectors)
+        try exchange.run(toNew: true, by: release.staged, creating: versions.map(\.new).filter { $0.relation.kind != .sink })
+        return prelude + draft.operations + opening + exchange.operations
+    }
+}
+
+extension Release {
+    /// Without the statements that no switch needs.
+    fileprivate var stored: Release {
+        var record: Release = self
+        for (place, member) in members.enumerated() where member.change != .renamed && (member.new ?? member.old)?.id != nil {
+            record.members[place].old?.statement = ""
+            record.members[place].new?.statement = ""
+        }
+        return record
+    }
+}
+
+extension Relation {
+    /// Takes over what was added to the old version after its CREATE statement. Returns what it cannot take.
+    fileprivate mutating func inherit(from old: Relation, isSame: Bool) -> [String] {
+        comment = old.comment
+        let kept: [String: String]? = old.columnComments?.filter { name, _ in columns.contains { $0.name == name } }
+        columnComments = kept?.isEmpty == false ? kept : nil
+        if kind == .materializedView, isSame || CreateText(old.statement)?.option("memory") == nil {
+            memory = isSame ? old.memory : memory ?? old.memory
+        }
+        if isSame, schema != nil { (dropsDeadLetters, statement) = (old.dropsDeadLetters, old.statement) }
+        var lost: [String] = []
+        for index in old.indexes ?? [] {
+            guard let moved: RelationIndex = index.moved(from: old, to: self) else {
+                lost.append("index \"\(index.name)\" is dropped, because \"\(name)\" no longer has its columns")
+                continue
+            }
+            indexes = (indexes ?? []) + [moved]
+        }
+        return lost
+    }
+}
+
+extension RelationIndex {
+    /// The same index of another version. nil if that lacks a column.
+    func moved(from old: Relation, to new: Relation) -> RelationIndex? {
+        guard new.kind != .view else { return nil }
+        var index: RelationIndex = self
+        for (place, key) in keys.enumerated() {
+            guard let column: Int = new.columns.firstIndex(where: { $0.name == old.columns[key.column].name }),
+                (new.columns[column].type.element ?? new.columns[column].type) != .json
+            else { return nil }
+            index.keys[place].column = column
+        }
+        index.isKept = new.hasShards && !keys.isEmpty
+        index.coversKey = !new.key.isEmpty && Set(index.keys.map(\.column)).isSuperset(of: new.key)
+        return index
+    }
+}
