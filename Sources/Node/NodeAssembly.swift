@@ -106,6 +106,10 @@ struct NodeAssembly {
         if let certificates: NodeCertificates = NodeCertificates(settings) {
             services.append(BodyService { [logger] in await certificates.watch(logger) })
         }
+        services.append(
+            BodyService { [logger] in
+                await assembly.sessions.tendReleases { logger.warning("a release is held up", metadata: ["reason": "\($0)"]) }
+            })
         if isHeld { services.append(BodyService { await assembly.followHolds() }) }
         services.append(
             BodyService {

@@ -41,10 +41,12 @@ extension SQLSession {
         let statement: ParsedStatement = connection == nil ? styled : styled.withCosts
         let connectors = platform.coordinator.connectors.descriptions
         let catalog: Catalog = settings.applied(to: catalog).with(SystemTable.objects)
-        return try await compile(bytes: statement.isPlain ? nil : statement.text.utf8.count) { () throws(SQLError) in
-            try SQLCompiler.bind(
-                statement, catalog: catalog, connectors: connectors)
+        let bytes: Int? = statement.isPlain ? nil : statement.text.utf8.count
+        let bound: BoundStatement = try await compile(bytes: bytes) { () throws(SQLError) in
+            try SQLCompiler.bind(statement, catalog: catalog, connectors: connectors)
         }
+        guard case .action(let draft as ReleaseDraft) = bound else { return bound }
+        return try await release(draft, of: statement, catalog)
     }
 
     /// Compiles a text of this size on one of the compiler's threads, until the statement's time is over. Without a

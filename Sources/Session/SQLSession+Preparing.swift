@@ -172,6 +172,7 @@ extension SQLSession {
         case "show": return try await execute([statement]).first?.rows?.columns
         case "explain": return Self.explanation([]).rows?.columns
         case "subscribe": return try await bind(statement, await catalogForDescribing()).columns
+        case _ where words.last == "release": return try await bind(statement, await catalogForDescribing()).columns
         default:
             return words == ["create", "token"]
                 ? CreateToken.columns.map { ColumnSchema(name: $0.name, type: $0.type) } : nil

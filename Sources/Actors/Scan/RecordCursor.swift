@@ -77,6 +77,9 @@ final class RecordCursor {
     /// The append time of the first record, once that was read.
     private(set) var firstTime: Int64?
 
+    /// Is told what came of each batch of records.
+    var judged: ((SourceBatch) -> Void)?
+
     /// Columns that are not `needed` may lack values.
     init(_ part: TableLog.Part, of table: TableLog, needed: Set<Int>?, readBytesMax: Int = 1 << 20) {
         (self.table, self.part, self.readBytesMax, position) = (table, part, readBytesMax, part.offsets.lowerBound)
@@ -142,11 +145,12 @@ final class RecordCursor {
             batch.records.bytes.withUnsafeBytes { bytes in
                 guard let base: UnsafeRawPointer = bytes.baseAddress, let first: UnsafeRawPointer = lengths.baseAddress
                 else { return nil }
-                return decoder.decode(
+                let made: SourceBatch = decoder.decode(
                     RawRecords(
                         bytes: base + done.bytes, lengths: first + 8 * done.records, count: count,
-                        firstOffset: position, appendTime: batch.appendTime)
-                ).rows
+                        firstOffset: position, appendTime: batch.appendTime))
+                judged?(made)
+                return made.rows
             }
         }
     }

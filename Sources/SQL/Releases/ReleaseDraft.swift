@@ -47,7 +47,11 @@ package struct ReleaseDraft: StatementAction {
     /// They go into the change that stages the release, before the new versions.
     package var operations: [CatalogOperation] = []
     /// Microseconds for which the old versions run on after the switch.
-    package var keep: Int64 = 0
+    package var keep: Int64 = 60_000_000
+    /// Whether new versions may lack rows of deleted records that the old ones have.
+    package var acceptsLoss: Bool = false
+    /// Whether it needs no staging if it only adds relations.
+    package var addsAtOnce: Bool = true
 
     /// For a pipeline file: its name. Relations that it had and no longer has are dropped.
     package var file: String?

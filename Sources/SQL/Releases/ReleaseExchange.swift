@@ -29,13 +29,8 @@ package struct ReleaseExchange {
         for other in catalog.releases.all where other.isKept && other.number != release.number {
             add(catalog.ending(other))
         }
-        // New versions have their numbers already, so the schema must take a later one.
         let role: Standby.Role = toNew ? .previous : .staged
         let schema: String = catalog.schema(for: role)
-        let last: Int = (creating ?? []).reduce(catalog.nextOperator) {
-            max($0 + ($1.graph.nodes.isEmpty ? 1 : 0), ($1.graph.nodes.last?.id.rawValue ?? 0) + 1)
-        }
-        if creating == nil { add(catalog.openingSchema(for: role)) }
         var leaving: [(Relation, RelationID?)] = []
         for (from, to, isRename) in pairs {
             guard let from, let old: Relation = catalog[named: from.name] else { continue }
@@ -51,8 +46,9 @@ package struct ReleaseExchange {
         }
         if let creating {
             add(leaving.map { .standBy($0.id, Standby(role, serving: $1)) } + creating.map(CatalogOperation.create))
-            add(catalog.openingSchema(for: role, number: last))
         }
+        // New versions have their numbers already, so the schema must take a later one.
+        if !leaving.isEmpty { add(catalog.openingSchema(for: role)) }
         for (old, heir) in leaving {
             add([.move(old.id, schema: schema, name: old.name, statement: old.statement)])
             if creating == nil { add([.standBy(old.id, Standby(role, serving: heir))]) }
@@ -162,10 +158,25 @@ extension Catalog {
         return name
     }
 
+    /// Whether it stands by, and no release waits to switch to it.
+    func isFormerVersion(_ id: RelationID) -> Bool {
+        guard let role: Standby.Role = self[id]?.standby?.role else { return false }
+        return role == .previous || releases.open == nil
+    }
+
+    /// Versions that stand by come and go with their release, so nothing else may be built on them.
+    func checkApart(_ relation: Relation, at location: Int) throws(Failure) {
+        if let id: RelationID = relation.dependencies.first(where: { self[$0]?.standby != nil }) {
+            throw Failure(.wrongObjectType, Standby.refusal(of: name(of: id)), at: location)
+        }
+        guard isForStandby(schema: relation.schemaName) else { return }
+        throw Failure(.reservedName, "schema \"\(relation.schemaName)\" belongs to a release", at: location)
+    }
+
     func isForStandby(schema name: String) -> Bool { namespaces[name]?.comment == Self.standbyComment }
 
-    func openingSchema(for role: Standby.Role, number: Int = 0) -> [CatalogOperation] {
-        var namespace: Namespace = Namespace(name: schema(for: role), number: max(number, nextOperator))
+    func openingSchema(for role: Standby.Role) -> [CatalogOperation] {
+        var namespace: Namespace = Namespace(name: schema(for: role), number: nextOperator)
         namespace.comment = Self.standbyComment
         return namespaces[namespace.name] == nil ? [.setSchema(namespace)] : []
     }

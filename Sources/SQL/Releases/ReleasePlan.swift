@@ -5,17 +5,27 @@ package import Dataflow
 /// Each new version is compiled under its own name, while the old one is still there under another. So it can share
 /// the old one's operators.
 package struct ReleasePlan: Sendable {
+    /// A new version under its own name.
+    package struct Version: Sendable {
+        package let new: Deployment
+        package let old: Relation?
+        package let change: Release.Member.Change
+        package let outlook: BuildOutlook
+    }
+
     /// Its record, before it is staged.
     package private(set) var release: Release
     /// They come first: new schemas and connections.
     package private(set) var prelude: [CatalogOperation] = []
-    /// The new versions under their own names, each with the old one. Sinks come last.
-    package private(set) var versions: [(new: Deployment, old: Relation?, change: Release.Member.Change)] = []
+    /// Sinks come last.
+    package private(set) var versions: [Version] = []
     /// What the file's comments and indexes change.
     package private(set) var additions: [CatalogOperation] = []
     /// The catalog with the new versions. The old ones are still in it, under other names.
     package private(set) var after: Catalog
     package private(set) var notes: [String] = []
+    /// Whether it only adds relations, which can serve as soon as they are built.
+    package private(set) var isDirect: Bool = false
     private var before: Catalog
     private let draft: ReleaseDraft
     private let connectors: [ConnectorDescription]
@@ -35,10 +45,9 @@ package struct ReleasePlan: Sendable {
         before = after
         let changes: ReleaseChanges = try ReleaseChanges(draft, after)
         (release.file, release.formerFile, notes) = (changes.file, changes.formerFile, changes.notes)
-        // The numbers of the schemas in which versions stand by.
-        if changes.items.contains(where: { $0.change != .added }) || !draft.addsAtOnce {
-            for operation in after.openingSchema(for: .staged) { after.apply(operation) }
-        }
+        isDirect = draft.addsAtOnce && draft.operations.isEmpty && changes.items.allSatisfy { $0.change == .added }
+        // The schema uses up a number.
+        for operation in isDirect ? [] : after.openingSchema(for: .staged) { after.apply(operation) }
         for item in changes.items { setAside(item) }
         var waiting: [ReleaseChanges.Item] = changes.items.filter { $0.change != .dropped && $0.change != .renamed }
         while !waiting.isEmpty {
@@ -142,8 +151,9 @@ package struct ReleasePlan: Sendable {
         if new.relation.kind != .sink { try draft.adjust?(&new, old, after) }
         if let notice: String = new.notice, old != nil, new.relation.kind == .sink { notes.append(notice) }
         if let old, old.kind == .sink { after.apply(.drop([old.id])) }
+        versions.append(Version(new: new, old: old, change: item.change, outlook: after.outlook(of: new)))
+        new.relation.since = after.since(new)
         after.apply(new)
-        versions.append((new, old, item.change))
         var made: Release.Version = version(new.relation)
         if new.relation.kind == .sink { made.statement = new.relation.statementForRelease(in: after) }
         release.members.append(Release.Member(item.change, old: old.map(version), new: made))
@@ -176,9 +186,9 @@ package struct ReleasePlan: Sendable {
         var record: Release = release.stored
         record.isAutomatic = isAutomatic
         let schema: String = before.schema(for: .staged)
-        let creates: [CatalogOperation] = versions.filter { $0.new.relation.kind != .sink }.map { new, old, _ in
-            var new: Deployment = new
-            new.relation.standBy(Standby(.staged, serving: old?.id), in: schema)
+        let creates: [CatalogOperation] = versions.filter { $0.new.relation.kind != .sink }.map { version in
+            var new: Deployment = version.new
+            new.relation.standBy(Standby(.staged, serving: version.old?.id), in: schema)
             new.isBackground = true
             return .create(new)
         }
@@ -187,7 +197,7 @@ package struct ReleasePlan: Sendable {
 
     /// Staging and switch as one change. Queries get the old versions until the new ones have their rows.
     package func atOnce() throws(SQLError) -> [CatalogOperation] {
-        let opening: [CatalogOperation] = before.openingSchema(for: .staged)
+        let opening: [CatalogOperation] = isDirect ? [] : before.openingSchema(for: .staged)
         var catalog: Catalog = before
         for operation in opening { catalog.apply(operation) }
         var exchange: ReleaseExchange = ReleaseExchange(release.stored, catalog, connectors)
@@ -197,8 +207,18 @@ package struct ReleasePlan: Sendable {
 }
 
 extension Release {
+    /// The old versions that have rows of deleted records which the new ones lack. `catalog` must have both.
+    package func losses(in catalog: Catalog) -> [String] {
+        members.filter { member in
+            guard let old: Relation = member.old?.id.flatMap({ catalog[$0] }), old.hasShards else { return false }
+            let new: Relation? = member.new?.id.flatMap { catalog[$0] }
+            let since: Int64? = if let new { new.since } else { old.cut?.time ?? catalog.since(old) }
+            return since ?? .min > old.since ?? .min
+        }.map(\.name)
+    }
+
     /// Without the statements that no switch needs.
-    fileprivate var stored: Release {
+    package var stored: Release {
         var record: Release = self
         for (place, member) in members.enumerated() where member.change != .renamed && (member.new ?? member.old)?.id != nil {
             record.members[place].old?.statement = ""

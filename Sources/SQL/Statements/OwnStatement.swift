@@ -23,6 +23,6 @@ extension SQLCompiler {
         CreateSource.self, CreateTableWithoutColumns.self, CreateSink.self, DropSource.self, DropSink.self,
         AlterSink.self, LimitView.self, CreateIndex.self, CreateUniqueIndex.self, DropIndex.self, RenameIndex.self,
         CreateConnection.self, ReplaceConnection.self, AlterConnection.self, DropConnection.self,
-        CreateSchema.self, DropSchema.self, AlterSchema.self, CommentOn.self,
+        CreateSchema.self, DropSchema.self, AlterSchema.self, CommentOn.self, GateRule.self, ReplaceView.self,
     ]
 }

@@ -1,12 +1,41 @@
 internal import Coordination
 internal import Dataflow
+internal import Log
 internal import SQL
 
 extension Action.Context {
+    var releaser: Releaser { Releaser(Platform(sessions, for: caller.client, on: connection)) }
+
     /// Stages a release without a gate, tells the client how far it is, and switches. Once it is staged, it goes on
     /// even if this node ends. Returns nil if it changes nothing.
     @discardableResult
-    func release(_ draft: ReleaseDraft) async throws(SessionError) -> Release? {
-        throw SessionError(.statement, .featureNotSupported, "releases are not supported")
+    func release(_ draft: ReleaseDraft) async throws(SessionError) -> Release? { try await releaser.run(draft) }
+}
+
+extension SQLSession {
+    /// What a statement means that is a release. In a transaction, it is part of that one's change.
+    func release(
+        _ given: ReleaseDraft, of statement: ParsedStatement, _ catalog: Catalog
+    ) async throws(SessionError) -> BoundStatement {
+        var moved: ReleaseDraft = given
+        for (place, own) in given.statements.enumerated() {
+            moved.statements[place].position = own.position.map { $0 + statement.position - 1 }
+        }
+        let draft: ReleaseDraft = moved
+        if let transaction, !transaction.isImplicit || !transaction.work.isEmpty {
+            let releaser: Releaser = Releaser(platform)
+            let plan: ReleasePlan = try await releaser.compile(draft, catalog)
+            guard !plan.isEmpty else { return .nothing(notice: "nothing changes, skipping") }
+            if let open: Release = catalog.releases.open { throw Releaser.busy(with: open) }
+            try Releaser.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
+            do throws(SQLError) { return .change(try plan.atOnce(), tag: draft.tag) } catch { throw SessionError(error) }
+        }
+        var action: Action = Action(name: draft.tag, needs: [.logIn], isReadOnly: false) { context in
+            let (release, notes): (Release?, [String]) = try await context.releaser.runWithNotes(draft)
+            let notice: String = release == nil ? "nothing changes" : notes.joined(separator: "; ")
+            return StatementResult(.session(draft.tag), notice: notice.isEmpty ? nil : notice)
+        }
+        action.auditsItself = true
+        return .action(action)
     }
 }

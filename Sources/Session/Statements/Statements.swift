@@ -4,6 +4,8 @@ extension SQLSession {
     /// The statements that Dataprism has besides PostgreSQL's.
     package static let ownStatements: [any OwnStatement.Type] =
         SQLCompiler.definitions + [
+            PlanRelease.self, StageRelease.self, ApplyRelease.self, DiffRelease.self, SwitchRelease.self,
+            RollbackRelease.self, DiscardRelease.self, FinishRelease.self, ShowReleases.self,
             Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,
             ResumeView.self, Rename.self, ColumnAlteration.self, SetDeadLetters.self, OrderSink.self, Subscribe.self,
             Vacuum.self, Analyze.self, Analyse.self, Checkpoint.self, RefreshView.self, LockTables.self,

@@ -17,7 +17,8 @@ enum DropBinder {
         }
         let order: [RelationID] = withDependents(named.map(\.id), catalog)
         let ids = Set(named.map(\.id))
-        if !drop.cascade, let extra = order.last(where: { !ids.contains($0) }), let dependent = catalog[extra] {
+        // The old versions of a release go with what they read.
+        if !drop.cascade, let extra = order.last(where: { !ids.contains($0) && !catalog.isFormerVersion($0) }), let dependent = catalog[extra] {
             let target = named.first { dependent.dependencies.contains($0.id) } ?? named[0]
             throw Failure(
                 .dependentObjectsStillExist,
@@ -43,7 +44,7 @@ enum DropBinder {
 
     /// With CASCADE, the foreign keys go, and their tables stay.
     private static func checkForeignKeys(to ids: Set<RelationID>, _ catalog: Catalog) throws(Failure) {
-        for other in catalog.ordered where !ids.contains(other.id) {
+        for other in catalog.ordered where !ids.contains(other.id) && other.standby == nil {
             for key in other.constraints ?? [] {
                 guard let id: RelationID = key.target, ids.contains(id) else { continue }
                 let (target, table): (String, String) = (catalog.name(of: id), catalog.name(of: other.id))

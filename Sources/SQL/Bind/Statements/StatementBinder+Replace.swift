@@ -1,6 +1,7 @@
 internal import Dataflow
 
 /// CREATE OR REPLACE VIEW. One change drops the view and the plain views that read it, and creates their successors.
+/// If materialized views or sinks read it, it is a release.
 extension StatementBinder {
     func createOrReplace(_ view: CreateViewSyntax) throws(Failure) -> BoundStatement {
         // The view is kept as a plain CREATE VIEW.
@@ -16,7 +17,6 @@ extension StatementBinder {
         }
         try catalog.check(.see, old.id, at: name.location)
         let all: [Relation] = withReaders(old)
-        try refuse(old, "a materialized view or a sink reads it", all.filter { $0.kind != .view })
         guard catalog.numbersIDs else {
             throw .unsupported("replacing a view", at: name.location, hint: "Upgrade all nodes first.")
         }
@@ -26,6 +26,7 @@ extension StatementBinder {
             .create(view)
         guard case .create(var new, _) = created else { return created }
         try Self.check(new.relation.columns, follow: old.columns)
+        if all.contains(where: { $0.kind != .view || $0.standby != nil }) { return release(of: old, tag: "CREATE VIEW") }
         // Readers are bound anew at each use, so more columns could change what `*` and their names mean.
         if new.relation.columns.count > old.columns.count {
             try refuse(old, "it would get more columns while other views read it", Array(all.dropFirst()))

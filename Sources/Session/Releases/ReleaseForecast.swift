@@ -1,0 +1,175 @@
+internal import Actors
+internal import Coordination
+package import Dataflow
+internal import Log
+package import SQL
+
+/// What a release would do, and what that would take.
+package struct ReleaseForecast: Sendable, Codable {
+    package struct Line: Sendable, Codable {
+        package var name: String
+        package var kind: String
+        /// A ``Release/Member/Change``.
+        package var change: String
+        package var formerName: String?
+        /// The other relations of the release that it reads.
+        package var reads: [String] = []
+        package var oldStatement: String?
+        package var newStatement: String?
+        /// Operators with state that it shares with the running version, and those that are built.
+        package var operatorsKept: Int = 0
+        package var operatorsBuilt: Int = 0
+        package var bytesKept: Int = 0
+        /// The records of the log that its build reads.
+        package var records: Int64 = 0
+        /// nil if nothing was measured that tells.
+        package var seconds: Double?
+        package var bytes: Int?
+        /// It would lack what came of the records up to this time, which the old version has.
+        package var missingBefore: String?
+        package var trial: Trial?
+    }
+
+    /// What a new table makes of the newest records of its topic.
+    package struct Trial: Sendable, Codable {
+        package var read: Int64
+        package var refused: Int64
+        /// By the old version. nil if there is none.
+        package var refusedBefore: Int64?
+        package var reasons: [String]
+    }
+
+    package var relations: [Line] = []
+    /// Comments, indexes, schemas and connections.
+    package var others: [String] = []
+    /// Relations that serve, and that the file does not have.
+    package var leftAlone: [String] = []
+    package var rules: [String] = []
+    package var notes: [String] = []
+    /// The sums of what is known. Relations that read one table are built together.
+    package var seconds: Double = 0
+    package var bytes: Int = 0
+}
+
+extension Releaser {
+    /// How many records a new table is tried on, and how many are read to measure the rate of another.
+    private static let trialRecords: (new: Int64, other: Int64) = (1_000_000, 20_000)
+
+    /// Changes nothing. Without `measuring`, it has no numbers, and reads no records.
+    package func plan(_ draft: ReleaseDraft, measuring: Bool = true) async throws(SessionError) -> ReleaseForecast {
+        let catalog: Catalog = await platform.catalog().0
+        let (plan, rights): (ReleasePlan, Rights?) = (try await permitted(draft, catalog).plan, try await platform.caller.rights())
+        var forecast: ReleaseForecast = ReleaseForecast(rules: draft.rules.map(\.text), notes: plan.notes)
+        forecast.others = (plan.prelude + plan.additions).map { $0.text(plan.after) }
+        if let file: Release.File = plan.release.file {
+            let touched: Set<String> = Set(file.relations + plan.release.members.compactMap(\.old?.name))
+            forecast.leftAlone = catalog.limited(to: rights).shown.filter { $0.standby == nil && !touched.contains($0.name) }.map(\.name)
+        }
+        if let open: Release = catalog.releases.open, open.state != .blocked {
+            forecast.notes.append(Self.busy(with: open).message + ", and must end first")
+        }
+        var meter: BuildMeter? = measuring ? await BuildMeter(plan, catalog, coordinator) : nil
+        let lost: [String] = plan.release.losses(in: plan.after)
+        let versions: [String: ReleasePlan.Version] = Dictionary(plan.versions.map { ($0.new.relation.name, $0) }) { $1 }
+        for member in plan.release.members {
+            var line: ReleaseForecast.Line = ReleaseForecast.Line(
+                name: member.name, kind: (member.new ?? member.old)?.kind.lowercased() ?? "", change: member.change.rawValue)
+            let old: Relation? = member.old.flatMap { catalog[named: $0.name] }
+            if member.change == .follows, let old, rights?.allows(.see(old.id), in: catalog) == false { line.name = "(hidden)" }
+            if member.old?.name != member.name { line.formerName = member.old?.name }
+            if member.change != .follows { (line.oldStatement, line.newStatement) = (old?.statement, member.new?.statement) }
+            if lost.contains(member.name) {
+                let since: Int64? = member.new?.id.flatMap { plan.after[$0]?.since } ?? old.flatMap { $0.cut?.time ?? catalog.since($0) }
+                line.missingBefore = since.map { TextFormat.string(.timestamptz($0)) }
+            }
+            if let version: ReleasePlan.Version = versions[member.name], member.new != nil {
+                line.reads = plan.after.names(of: version.new.relation.dependencies).filter { versions[$0] != nil }
+                if version.old == nil, let since: Int64 = plan.after[version.new.relation.id]?.since {
+                    forecast.notes.append(
+                        "\"\(member.name)\" begins with the records after \(TextFormat.string(.timestamptz(since))); older ones were deleted")
+                }
+                try await meter?.fill(&line, version, Self.trialRecords)
+            }
+            forecast.relations.append(line)
+        }
+        (forecast.seconds, forecast.bytes) = (meter?.seconds ?? 0, forecast.relations.reduce(0) { $0 + ($1.bytes ?? 0) })
+        if let memory: PipelineStatus.Memory = meter?.status.memory, forecast.bytes / max(meter?.facts.nodes ?? 1, 1) > memory.viewsMax - memory.views {
+            forecast.notes.append(
+                "both versions may not fit: views have \((memory.viewsMax - memory.views) >> 20) MiB left on the coordinator")
+        }
+        return forecast
+    }
+}
+
+/// Estimates builds from what the running versions have measured, and from reading some records.
+private struct BuildMeter {
+    private let plan: ReleasePlan
+    private let catalog: Catalog
+    private let coordinator: Coordinator
+    let status: PipelineStatus
+    let facts: OperatorFacts
+    /// For each topic: its records, and the seconds in which one thread reads them.
+    private var topics: [String: (records: Int64, seconds: Double)] = [:]
+    /// What all operators take together, for one thread.
+    private var work: Double = 0
+
+    init(_ plan: ReleasePlan, _ catalog: Catalog, _ coordinator: Coordinator) async {
+        (self.plan, self.catalog, self.coordinator) = (plan, catalog, coordinator)
+        status = await coordinator.status()
+        facts = await coordinator.operators(of: plan.versions.compactMap(\.old?.id))
+    }
+
+    private var workers: Double { Double(max(status.workers.count, 1) * max(facts.nodes, 1)) }
+    var seconds: Double { (work + topics.values.reduce(0) { $0 + $1.seconds }) / workers }
+
+    mutating func fill(
+        _ line: inout ReleaseForecast.Line, _ version: ReleasePlan.Version, _ most: (new: Int64, other: Int64)
+    ) async throws(SessionError) {
+        let new: Relation = version.new.relation
+        guard new.kind != .view, new.kind != .sink else { return (line.seconds, line.bytes) = (0, 0) }
+        let kept: Set<OperatorID> = Set(version.outlook.kept.map(\.id).filter { $0.rawValue < catalog.nextOperator })
+        (line.operatorsKept, line.operatorsBuilt) = (kept.count, version.outlook.built.count)
+        if let schema: TableSchema = new.schema {
+            let old: TableSchema? = version.old?.schema.flatMap { $0.topic == schema.topic ? $0 : nil }
+            let trials: [TableTrial] = try await read([schema] + (old.map { [$0] } ?? []), most.new)
+            line.trial = trials.first.map {
+                ReleaseForecast.Trial(read: $0.read, refused: $0.refused, refusedBefore: trials.dropFirst().first?.refused, reasons: $0.reasons)
+            }
+        }
+        var reading: Double = 0
+        for schema in version.outlook.tablesRead.compactMap({ (plan.after[$0] ?? new).schema }) {
+            if topics[schema.topic] == nil { _ = try await read([schema], most.other) }
+            line.records += topics[schema.topic]?.records ?? 0
+            reading += topics[schema.topic]?.seconds ?? 0
+        }
+        guard let old: Relation = version.old, old.kind != .view else {
+            if !new.hasShards { (line.seconds, line.bytes) = (reading / workers, 0) }
+            return
+        }
+        // The new operators are taken to cost what those cost that they replace.
+        let all: [OperatorStatistics] = facts.views[old.id] ?? []
+        let shared: Set<OperatorID> = Set(plan.after.feeders(of: Set(version.new.graph.nodes.map(\.id))).map(\.id))
+        let replaced: [OperatorStatistics] = all.filter { !shared.contains($0.id) }
+        let size: (rows: Int, bytes: Int) =
+            status.views[old.name].map { ($0.rows, $0.bytes) } ?? status.tables?[old.name].map { ($0.rows, $0.bytes) } ?? (0, 0)
+        line.bytesKept = all.filter { kept.contains($0.id) }.reduce(0) { $0 + $1.stateBytes }
+        line.bytes = size.bytes + replaced.reduce(0) { $0 + $1.stateBytes }
+        let rows: Int64 = line.records > 0 ? line.records : Int64(max(size.rows, all.map(\.stateEntries).max() ?? 0))
+        let measured: Int64 = replaced.map(\.rowsIn).max() ?? 0
+        guard measured > 0 || rows == 0 || new.schema != nil else { return }
+        let own: Double = Double(replaced.reduce(0) { $0 + $1.nanoseconds }) / 1e9 / Double(max(measured, 1)) * Double(rows)
+        work += own
+        line.seconds = (own + reading) / workers
+    }
+
+    /// Empty if no table reads their topic yet.
+    private mutating func read(_ schemas: [TableSchema], _ most: Int64) async throws(SessionError) -> [TableTrial] {
+        let topic: String = schemas[0].topic
+        guard let table: Relation = catalog.ordered.first(where: { $0.schema?.topic == topic }) else { return [] }
+        do throws(CoordinationError) {
+            let (trials, records) = try await coordinator.tryReading(table.id, as: schemas, atMost: most)
+            topics[topic] = (records, trials[0].time / .seconds(1) / Double(max(trials[0].read, 1)) * Double(records))
+            return trials
+        } catch { throw SessionError(error) }
+    }
+}

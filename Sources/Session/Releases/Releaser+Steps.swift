@@ -1,0 +1,198 @@
+package import Coordination
+package import Dataflow
+internal import Log
+package import SQL
+
+/// A release as lists show it. Times are microseconds since 1970.
+package struct ReleaseLine: Sendable, Codable {
+    package var number: Int
+    /// `building`, or a ``Release/State``.
+    package var state: String
+    package var source: String
+    /// Such as `changed revenue`.
+    package var changes: [String]
+    package var stagedBy: String
+    package var stagedAt: Int64
+    package var switchedBy: String?
+    package var switchedAt: Int64?
+    package var rolledBackBy: String?
+    package var rolledBackAt: Int64?
+    /// Until then, the other version runs.
+    package var keptUntil: Int64?
+    /// In records, while it is building.
+    package var progress: Progress?
+    package var note: String?
+
+    init(_ release: Release, progress: Progress? = nil) {
+        (number, source, note, self.progress) = (release.number, release.source, release.note, progress)
+        state = progress == nil ? release.state.rawValue : "building"
+        changes = release.members.map { member in
+            let former: String? = member.old.flatMap { $0.name == member.name ? nil : " (was \($0.name))" }
+            return "\(member.change.rawValue) \(member.name)\(former ?? "")"
+        }
+        (stagedBy, stagedAt, keptUntil) = (release.staged.user, release.staged.time, release.keptUntil)
+        (switchedBy, switchedAt) = (release.switched?.user, release.switched?.time)
+        (rolledBackBy, rolledBackAt) = (release.rolledBack?.user, release.rolledBack?.time)
+    }
+}
+
+/// What came of a step.
+package struct ReleaseOutcome: Sendable, Codable {
+    /// The release's state, or `unchanged` or `finished`.
+    package var result: String
+    package var message: String
+    package var release: ReleaseLine?
+    package var notes: [String] = []
+    /// What the gate has found, if it was asked.
+    package var diff: ReleaseDiff?
+
+    package var isBlocked: Bool { result == Release.State.blocked.rawValue }
+}
+
+/// The steps as users take them. `number` names the release that they mean; without it, it is the newest that fits.
+extension Releaser {
+    private static let nothingChanges: ReleaseOutcome = ReleaseOutcome(result: "unchanged", message: "nothing changes")
+
+    private func outcome(_ number: Int, notes: [String] = []) async throws(SessionError) -> ReleaseOutcome {
+        guard let line: ReleaseLine = try await list().last(where: { $0.number == number }) else {
+            return ReleaseOutcome(result: "switched", message: "the release is switched", notes: notes)
+        }
+        let reason: String = line.note.map { ": \($0)" } ?? ""
+        return ReleaseOutcome(
+            result: line.state, message: "release \(number) is \(line.state)\(reason)", release: line, notes: notes)
+    }
+
+    /// The releases that the client may see, the newest last.
+    package func list() async throws(SessionError) -> [ReleaseLine] {
+        let (rights, catalog): (Rights?, Catalog) = (try await platform.caller.rights(), await platform.catalog().0)
+        var lines: [ReleaseLine] = []
+        for release in catalog.releases.all {
+            let names: [String] = release.members.map(\.name)
+            guard let rights, rights.user != release.staged.user, !rights.allows(.right(.monitor)),
+                names.isEmpty || !names.allSatisfy({ catalog[named: $0].map { rights.allows(.own($0.id)) } == true })
+            else {
+                var line: ReleaseLine = ReleaseLine(release)
+                do throws(SessionError) {
+                    if release.isOpen { line = ReleaseLine(release, progress: try await progress(of: release)) }
+                } catch { line.note = error.message }
+                lines.append(line)
+                continue
+            }
+        }
+        return lines
+    }
+
+    /// The release with a version that stands by, if the client may take its steps.
+    private func kept(
+        _ number: Int?, lack: String, where fits: (Release) -> Bool
+    ) async throws(SessionError) -> (Release, Catalog) {
+        let catalog: Catalog = await platform.catalog().0
+        let all: [Release] = catalog.releases.all.filter { number == nil || $0.number == number }
+        guard let release: Release = all.last(where: { $0.isKept && fits($0) }) else {
+            guard let last: Release = all.last, try await list().contains(where: { $0.number == last.number }) else {
+                throw Self.refusal(lack)
+            }
+            let gone: Bool = !last.isKept && last.state != .discarded
+            throw Self.refusal(
+                "\(lack): release \(last.number) is \(last.state.rawValue)\(gone ? ", and its other version is no longer kept" : "")",
+                hint: gone ? "Release the file that you want to serve." : nil)
+        }
+        try await require(release, catalog)
+        return (release, catalog)
+    }
+
+    package func stage(_ draft: ReleaseDraft, replacing: Bool, waits: Bool) async throws(SessionError) -> ReleaseOutcome {
+        let (release, notes): (Release?, [String]) = try await begin(draft, isAutomatic: false, replacing: replacing)
+        guard let release else { return Self.nothingChanges }
+        if waits { try await wait(for: release.number) }
+        return try await outcome(release.number, notes: notes)
+    }
+
+    /// Without `asksGate`, it goes on by itself once it is staged.
+    package func apply(_ draft: ReleaseDraft, replacing: Bool, asksGate: Bool) async throws(SessionError) -> ReleaseOutcome {
+        let (release, notes): (Release?, [String]) =
+            asksGate ? try await begin(draft, isAutomatic: false, replacing: replacing) : try await runWithNotes(draft)
+        guard let release else { return Self.nothingChanges }
+        guard asksGate else { return try await outcome(release.number, notes: notes) }
+        var outcome: ReleaseOutcome = try await switchOver(release.number, force: draft.acceptsLoss)
+        outcome.notes = notes
+        return outcome
+    }
+
+    /// Compares the two versions. The gate's verdict is stored, so that a mended file can take a blocked one's place.
+    package func diff(_ number: Int?, samples: Int, onlyRuled: Bool = false) async throws(SessionError) -> ReleaseDiff {
+        let release: Release = try await kept(number, lack: "there are no two versions to compare") { _ in true }.0
+        try await wait(for: release.number)
+        let comparison: ReleaseComparison = ReleaseComparison(release, await platform.catalog().0, platform)
+        let diff: ReleaseDiff = try await comparison.run(samples: samples, onlyRuled: onlyRuled)
+        try await mark(release.number, blocked: diff.rules.first { !$0.holds }.map { "\($0.rule): \($0.finding)" })
+        return diff
+    }
+
+    /// With `force`, neither the gate nor missing history stops it.
+    package func switchOver(_ number: Int?, force: Bool) async throws(SessionError) -> ReleaseOutcome {
+        let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
+        try await wait(for: release.number)
+        let diff: ReleaseDiff? =
+            force || release.rules.isEmpty
+            ? nil : try await diff(release.number, samples: ReleaseDiff.standardSamples, onlyRuled: true)
+        if let broken: ReleaseDiff.Verdict = diff?.rules.first(where: { !$0.holds }) {
+            var outcome: ReleaseOutcome = try await outcome(release.number)
+            (outcome.result, outcome.diff) = (Release.State.blocked.rawValue, diff)
+            outcome.message = "release \(release.number) is blocked: \(broken.rule): \(broken.finding)"
+            return outcome
+        }
+        try Self.checkLosses(of: release, await platform.catalog().0, accepted: force)
+        _ = try await exchange(release.number, toNew: true)
+        var outcome: ReleaseOutcome = try await outcome(release.number)
+        outcome.diff = diff
+        return outcome
+    }
+
+    package func rollBack(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
+        let (release, catalog): (Release, Catalog) = try await kept(number, lack: "there is nothing to roll back") {
+            $0.state == .switched
+        }
+        for id in release.members.compactMap(\.old?.id) where catalog[id]?.standby != nil && catalog[id]?.kind != .view {
+            do throws(CoordinationError) {
+                guard try await coordinator.isBeingBuilt(id) else { continue }
+            } catch { throw SessionError(error) }
+            throw SessionError(CoordinationError(.notReady, "\"\(catalog.name(of: id))\" is being built again"))
+        }
+        _ = try await exchange(release.number, toNew: false)
+        return try await outcome(release.number)
+    }
+
+    /// Drops the new version, which does not serve.
+    package func discard(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
+        let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
+        try await end(release.number)
+        return try await outcome(release.number)
+    }
+
+    /// Drops the other version before its time is over.
+    package func finish(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
+        let release: Release = try await kept(number, lack: "no earlier version is kept") { !$0.isOpen }.0
+        try await end(release.number)
+        var outcome: ReleaseOutcome = try await outcome(release.number)
+        (outcome.result, outcome.message) = ("finished", "release \(release.number) is finished: its other version is dropped")
+        return outcome
+    }
+}
+
+extension OwnState {
+    static let releases: SystemTable = SystemTable(
+        relation: SystemRelation(schema: "dataprism", name: "releases", columns: releaseFields.map(\.column))
+    ) { (context, _) async throws(SessionError) -> [[Datum]] in
+        try await Releaser(context.session.platform).list().map { line in releaseFields.map { $0.value(line) ?? .null } }
+    }
+
+    static let releaseFields: [Field<ReleaseLine>] = [
+        .count("number") { $0.number }, .text("state") { $0.state }, .text("source") { $0.source },
+        .texts("changes") { $0.changes }, .text("staged_by") { $0.stagedBy }, .time("staged_at") { $0.stagedAt },
+        .text("switched_by") { $0.switchedBy }, .time("switched_at") { $0.switchedAt },
+        .text("rolled_back_by") { $0.rolledBackBy }, .time("rolled_back_at") { $0.rolledBackAt },
+        .time("kept_until") { $0.keptUntil }, .number("records_built") { $0.progress?.done },
+        .number("records_to_build") { $0.progress?.total }, .text("note") { $0.note },
+    ]
+}
