@@ -48,7 +48,4 @@ struct DeployedRelation: Sendable, Equatable, Codable {
                 references: targets.isEmpty ? nil : catalog.names(of: Set(targets)))
         }
     }
-
-    /// The statement that drops it.
-    var dropText: String { "DROP \(kind) \(SQLText.identifier(name))" }
 }

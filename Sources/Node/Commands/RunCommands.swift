@@ -14,16 +14,20 @@ struct DevCommand: AsyncParsableCommand {
         discussion: """
             The file holds CREATE statements. If you run it again on the same data directory, it continues: unchanged
             statements stay, new ones are added. If statements were changed or removed, the command shows the difference
-            and stops, unless you give --replace.
+            and stops, unless you give --replace. Relations that the file never had are left alone.
 
             Examples:
               dataprism dev examples/auctions.sql
               dataprism dev orders.sql --data ./data --http 127.0.0.1:7070
               dataprism dev orders.sql --replace
+              dataprism dev orders.sql --watch
             """)
 
     @Argument(help: "The pipeline: a file of CREATE statements.")
     var file: String
+
+    @Flag(help: "Release the file whenever it is saved. It implies --replace.")
+    var watch: Bool = false
 
     @OptionGroup var change: ReplaceFlags
     @OptionGroup var node: NodeFlags
@@ -35,13 +39,17 @@ struct DevCommand: AsyncParsableCommand {
         let pipeline = try Pipeline(path: file)
         if node.check { return node.report(settings, pipeline) }
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))
-        let (json, replace, force) = (node.json, change.replace, change.force)
+        let (json, replace, force) = (node.json, change.replace || watch, change.force)
         await assembly.coordinator.awaitPipeline(true)
         try await assembly.run(serving: true) { assembly in
             var display = Display(json: json, settings: assembly.settings)
             try await display.waitUntilReady(assembly.coordinator)
             try await pipeline.deploy(to: assembly, replacing: replace, force: force)
             await assembly.coordinator.awaitPipeline(false)
+            let news: Mutexed<[String]> = display.news
+            let watcher: Task<Void, Never>? =
+                watch ? Task { await pipeline.watch(assembly, force: force, json: json, news: news) } : nil
+            defer { watcher?.cancel() }
             try await display.run(assembly)
         }
     }

@@ -10,6 +10,8 @@ internal import Session
 struct Display: Sendable {
     let json: Bool
     let settings: NodeSettings
+    /// What came of the last change of a watched file.
+    let news: Mutexed<[String]> = Mutexed([])
     private let isTerminal: Bool
     /// The port, once it is known.
     private var port: Int
@@ -180,6 +182,7 @@ struct Display: Sendable {
         func add(_ text: String, _ style: (String) -> String = { $0 }) {
             head += FittedTable.pieces(TableText.printable(text), columns).map(style)
         }
+        for line in news.with({ $0 }) { add(line, bold) }
         for warning in status.warnings ?? [] { add(warning, bold) }
         for (_, trouble) in Self.troubles(status) { add(trouble, bold) }
         for refusal in await Refusal.all(status, assembly.sessions, known: &firstRefusals) {

@@ -1,17 +1,18 @@
-package import Dataflow
+internal import Dataflow
 
 extension ReleaseDraft {
     /// Reads a pipeline file. `name` is nil for a text that only adds and changes relations.
-    package init(text: String, file name: String?) throws(SQLError) {
+    package init(text: String, file name: String?, own: [any OwnStatement.Type]) throws(SQLError) {
         self.init(source: name ?? "a statement", tag: "APPLY RELEASE")
         file = name
-        for parsed in try SQLCompiler.parse(text) {
+        for parsed in try SQLCompiler.parse(text, own: own) {
             var statement: Statement = Statement(parsed.text)
             statement.position = parsed.position
             let words: [String] = parsed.words(2)
             if case .own(let gate as GateRule) = parsed.syntax {
                 rules.append(gate.rule(parsed.text))
             } else if CreateText(parsed.text) != nil, !parsed.isWrite {
+                if parsed.lacksColumns { lackingColumns[statements.count] = parsed }
                 statements.append(statement)
             } else if words == ["create", "schema"] || words == ["create", "connection"] {
                 schemas.append(statement)
@@ -27,6 +28,17 @@ extension ReleaseDraft {
         }
         guard statements.isEmpty else { return }
         throw SQLError(code: .syntaxError, message: "the file has no statements that create a table, a view or a sink")
+    }
+
+    /// The catalog with those of its schemas and connections that can be created.
+    package func withPrelude(_ given: Catalog, _ connectors: [ConnectorDescription]) -> Catalog {
+        var catalog: Catalog = given
+        for statement in schemas {
+            guard case .success(.change(let operations, _)) = Result(catching: { try statement.bind(catalog, connectors) })
+            else { continue }
+            for operation in operations { catalog.apply(operation) }
+        }
+        return catalog
     }
 
     /// Two drafts that say the same have the same one.
@@ -101,7 +113,7 @@ struct ReplaceView: OwnStatement {
         var inner: StatementBinder = StatementBinder(
             catalog: binder.catalog, connectors: binder.connectors, text: plain)
         inner.isExplained = binder.isExplained
-        do {
+        do throws(Failure) {
             guard !binder.isExplained else { throw Failure.unsupported("EXPLAIN with OR REPLACE", at: nil) }
             return try inner.bind(try StatementParser.stored(plain))
         } catch {

@@ -55,6 +55,8 @@ package struct ReleaseDraft: StatementAction {
 
     /// For a pipeline file: its name. Relations that it had and no longer has are dropped.
     package var file: String?
+    /// The statements whose columns come from their sources, by their places.
+    package var lackingColumns: [Int: ParsedStatement] = [:]
     package var rules: [Release.Rule] = []
     /// A file's statements for schemas, and those for comments and indexes.
     package var schemas: [Statement] = []

@@ -1,5 +1,6 @@
 internal import Coordination
 internal import Dataflow
+internal import Log
 internal import SQL
 
 /// Compares the two versions of a release with queries of the client's own. One transaction pins their epoch.
@@ -142,7 +143,7 @@ struct ReleaseComparison {
         }
         var parts: Int = 1
         while true {
-            do {
+            do throws(SessionError) {
                 var found: ReleaseDiff.Relation = try await compare(pair, where: condition.map { [$0] } ?? [], in: parts, samples, &epoch)
                 if found.differing > 0 { found.notCompared = head.notCompared }
                 return found

@@ -1,4 +1,5 @@
-package import Dataflow
+internal import Dataflow
+package import Log
 
 /// How the two versions of a release differ at one epoch. Values are given as their texts.
 package struct ReleaseDiff: Sendable, Codable {

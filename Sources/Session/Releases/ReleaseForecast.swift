@@ -1,6 +1,6 @@
 internal import Actors
 internal import Coordination
-package import Dataflow
+internal import Dataflow
 internal import Log
 package import SQL
 

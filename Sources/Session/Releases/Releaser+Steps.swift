@@ -1,5 +1,5 @@
 package import Coordination
-package import Dataflow
+internal import Dataflow
 internal import Log
 package import SQL
 
@@ -41,6 +41,8 @@ package struct ReleaseOutcome: Sendable, Codable {
     /// The release's state, or `unchanged` or `finished`.
     package var result: String
     package var message: String
+    /// Only if it is blocked, as in other errors.
+    package var code: String?
     package var release: ReleaseLine?
     package var notes: [String] = []
     /// What the gate has found, if it was asked.
@@ -139,6 +141,7 @@ extension Releaser {
         if let broken: ReleaseDiff.Verdict = diff?.rules.first(where: { !$0.holds }) {
             var outcome: ReleaseOutcome = try await outcome(release.number)
             (outcome.result, outcome.diff) = (Release.State.blocked.rawValue, diff)
+            outcome.code = outcome.result
             outcome.message = "release \(release.number) is blocked: \(broken.rule): \(broken.finding)"
             return outcome
         }

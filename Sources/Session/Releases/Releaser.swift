@@ -1,3 +1,4 @@
+internal import Actors
 package import Coordination
 package import Dataflow
 internal import Log
@@ -68,7 +69,19 @@ package struct Releaser: Sendable {
 
     // MARK: Staging
 
-    func compile(_ draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleasePlan {
+    /// Asks the sources of tables that name no columns.
+    private func withColumns(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {
+        var draft: ReleaseDraft = given
+        for (place, statement) in given.lackingColumns {
+            let known: Catalog = given.withPrelude(catalog, coordinator.connectors.descriptions)
+            let session: SQLSession = platform.sessions.open(SessionSettings(), for: platform.caller.client)
+            draft.statements[place].text = try await session.withColumns(statement, known).text
+        }
+        return draft
+    }
+
+    func compile(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleasePlan {
+        let draft: ReleaseDraft = try await withColumns(given, catalog)
         let (rights, act): (Rights?, Release.Act) = (try await platform.caller.rights(), try await act())
         let connectors: [ConnectorDescription] = coordinator.connectors.descriptions
         var whole: Catalog = catalog.with(SystemTable.objects)
@@ -109,8 +122,10 @@ package struct Releaser: Sendable {
             {
                 own.apply(.drop([old.id]))
             }
-            guard version.old == nil || own[named: version.new.relation.name] != nil || version.new.relation.schema?.topic != version.old?.schema?.topic || version.old?.schema == nil
-            else { continue }
+            // A renamed table keeps its topic, and needs no rights for that.
+            if let old: Relation = version.old, own[old.id] != nil, old.name != version.new.relation.name {
+                own.apply(.bind(old.id, name: version.new.relation.name, statement: old.statement))
+            }
             _ = try await permit([.create(version.new)], own)
         }
         _ = try await permit(plan.additions, plan.after)

@@ -1,5 +1,5 @@
 internal import Coordination
-package import Dataflow
+internal import Dataflow
 package import SQL
 
 /// The options of a release's steps, as statements, routes and commands give them.
@@ -46,7 +46,7 @@ package struct ReleaseOptions: Sendable {
 
     package func draft(_ text: String) throws(SessionError) -> ReleaseDraft {
         do throws(SQLError) {
-            var draft: ReleaseDraft = try ReleaseDraft(text: text, file: file)
+            var draft: ReleaseDraft = try ReleaseDraft(text: text, file: file, own: SQLSession.ownStatements)
             (draft.keep, draft.acceptsLoss) = (keep, force)
             return draft
         } catch { throw SessionError(error) }

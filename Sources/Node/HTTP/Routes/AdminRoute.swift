@@ -34,6 +34,8 @@ struct AdminRoute: Sendable {
     /// Whether the body of the request is a file, or that of the answer.
     var takesFile = false
     var givesFile = false
+    /// Whether the body of the request is SQL.
+    var takesText: Bool = false
     var rule: RouteRule = .operate
     /// HTTP statuses of what can go wrong.
     let refusals: [Int]
@@ -88,6 +90,10 @@ struct AdminRoute: Sendable {
             "responses": .object([("200", success)] + refusals.map { ("\($0)", error) }),
         ]
         if takesFile { operation = operation + ["requestBody": ["required": true, "content": file]] }
+        if takesText {
+            let text: JSON = ["text/plain": ["schema": ["type": "string"]]]
+            operation = operation + ["requestBody": ["required": true, "content": text]]
+        }
         return (path, .object([(method.rawValue.lowercased(), operation)]))
     }
 }

@@ -1,0 +1,169 @@
+internal import ArgumentParser
+internal import Session
+
+/// `dataprism release`.
+struct ReleaseCommand: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+        commandName: "release", abstract: "Changes a running pipeline without downtime.",
+        discussion: """
+            The new version is built beside the old one. You can query and compare both. Then one switch moves all
+            views, sinks and subscribers. If a GATE rule of the file blocks the release, the exit code is 3.
+
+            Examples:
+              dataprism release plan shop.sql
+              dataprism release apply shop.sql
+              dataprism release rollback
+            """,
+        subcommands: [
+            Plan.self, Stage.self, Diff.self, Switch.self, Rollback.self, Apply.self, List.self, Discard.self, Finish.self,
+        ])
+
+    /// Of a release that the gate has blocked.
+    private static let blocked: ExitCode = ExitCode(3)
+
+    private static func describe(_ abstract: String, _ examples: String...) -> CommandConfiguration {
+        let lines: [String] = examples.map { "  dataprism release \($0)" }
+        return CommandConfiguration(
+            abstract: abstract, discussion: ([lines.count > 1 ? "Examples:" : "Example:"] + lines).joined(separator: "\n"))
+    }
+
+    struct File: ParsableArguments {
+        @Argument(help: "The pipeline: a file of CREATE statements and GATE rules.")
+        var file: String
+
+        @Option(help: "What releases know the file by (default: its name, without the folder).")
+        var name: String?
+
+        @OptionGroup var flags: ClientFlags
+
+        func post<Value: Decodable>(_ step: String, _ options: [String: String?]) async throws -> (value: Value, json: String) {
+            let (client, text): (ReleaseClient, String) = (ReleaseClient(try flags.client), try Pipeline.read(file))
+            let all: [String: String?] = options.merging(["file": name ?? Pipeline.name(of: file)]) { $1 }
+            return try await client.showingProgress { try await client.post(step, all, text: text) }
+        }
+    }
+
+    struct Staging: ParsableArguments {
+        @Option(help: ArgumentHelp("How long the old version runs on after the switch (default: '1 hour').", valueName: "time"))
+        var keep: String?
+
+        @Flag(help: "Take the place of a release that is staged. A blocked one needs no flag.")
+        var replace: Bool = false
+
+        var options: [String: String?] { ["keep": keep, "replace": "\(replace)"] }
+    }
+
+    struct Target: ParsableArguments {
+        @Argument(help: "The release's number (default: the newest one that can take this step).")
+        var release: Int?
+
+        @OptionGroup var flags: ClientFlags
+
+        func post<Value: Decodable>(_ step: String, _ options: [String: String?] = [:]) async throws -> (value: Value, json: String) {
+            let client: ReleaseClient = ReleaseClient(try flags.client)
+            let all: [String: String?] = options.merging(["release": release.map { String($0) }]) { $1 }
+            return try await client.showingProgress { try await client.post(step, all) }
+        }
+    }
+
+    private static func show(_ lines: [String], or json: String, _ flags: ClientFlags) {
+        if flags.json { return print(json, terminator: "") }
+        for line in lines { print(line) }
+    }
+
+    private static func show(_ answer: (value: ReleaseOutcome, json: String), _ flags: ClientFlags) throws {
+        show(answer.value.lines, or: answer.json, flags)
+        if answer.value.isBlocked, answer.value.diff != nil { throw blocked }
+    }
+
+    struct Plan: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = describe(
+            "Says what a file would change, and what that takes. It changes nothing.", "plan shop.sql")
+        @OptionGroup var file: File
+
+        func run() async throws {
+            let answer: (value: ReleaseForecast, json: String) = try await file.post("plan", [:])
+            show(answer.value.lines, or: answer.json, file.flags)
+        }
+    }
+
+    struct Stage: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = describe(
+            "Builds the changed part beside the old one, in the schema staged.", "stage shop.sql",
+            "stage shop.sql --keep '1 day' --no-wait")
+        @OptionGroup var file: File
+        @OptionGroup var staging: Staging
+        @Flag(help: "Return while it is still being built.") var noWait: Bool = false
+
+        func run() async throws {
+            try show(try await file.post("stage", staging.options.merging(["wait": "\(!noWait)"]) { $1 }), file.flags)
+        }
+    }
+
+    struct Diff: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = describe(
+            "Compares the rows of the two versions at one epoch, and asks the gate.", "diff", "diff --samples 1000 --json")
+        @OptionGroup var target: Target
+        @Option(help: ArgumentHelp("The most rows that are shown of each relation (default: 10).", valueName: "count"))
+        var samples: Int?
+
+        func run() async throws {
+            let answer: (value: ReleaseDiff, json: String) = try await target.post("diff", ["samples": samples.map { String($0) }])
+            show(answer.value.lines, or: answer.json, target.flags)
+            if answer.value.isBlocked { throw blocked }
+        }
+    }
+
+    struct Switch: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = describe(
+            "Asks the gate, and moves all views, sinks and subscribers to the new version.", "switch")
+        @OptionGroup var target: Target
+        @Flag(help: "Switch even if a rule is broken, or if history is missing.") var force: Bool = false
+
+        func run() async throws { try show(try await target.post("switch", ["force": "\(force)"]), target.flags) }
+    }
+
+    struct Rollback: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = describe("Moves them back, while the old version is kept.", "rollback")
+        @OptionGroup var target: Target
+
+        func run() async throws { try show(try await target.post("rollback"), target.flags) }
+    }
+
+    struct Apply: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = describe(
+            "Stages a file, asks the gate, and switches.", "apply shop.sql", "apply shop.sql --json > release.json")
+        @OptionGroup var file: File
+        @OptionGroup var staging: Staging
+        @Flag(help: "Switch even if a rule is broken, or if history is missing.") var force: Bool = false
+
+        func run() async throws {
+            try show(try await file.post("apply", staging.options.merging(["force": "\(force)"]) { $1 }), file.flags)
+        }
+    }
+
+    struct List: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = describe("Shows who released what, and when.", "list")
+        @OptionGroup var flags: ClientFlags
+
+        func run() async throws {
+            let answer: (value: [ReleaseLine], json: String) = try await ReleaseClient(try flags.client).listed()
+            show(answer.value.lines, or: answer.json, flags)
+        }
+    }
+
+    struct Discard: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = describe("Drops the staged version.", "discard")
+        @OptionGroup var target: Target
+
+        func run() async throws { try show(try await target.post("discard"), target.flags) }
+    }
+
+    struct Finish: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = describe(
+            "Drops the version that was kept for a rollback, and frees its memory.", "finish")
+        @OptionGroup var target: Target
+
+        func run() async throws { try show(try await target.post("finish"), target.flags) }
+    }
+}

@@ -1,0 +1,111 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import Session
+
+// The answers of `dataprism release`, for people.
+
+private func size(_ bytes: Int) -> String { bytes < 10 << 20 ? "\(bytes >> 10) kB" : "\(bytes >> 20) MB" }
+private func length(_ seconds: Double) -> String { seconds < 1 ? "< 1 s" : Display.age(Int64(min(seconds, 1e9) * 1e6)) }
+private func moment(_ time: Int64?) -> String { time.map { TextFormat.string(.timestamp($0 - $0 % 1_000_000)) } ?? "" }
+private func percent(_ share: Double) -> String { share > 0 && share < 0.01 ? "< 1 %" : "\(Int((share * 100).rounded())) %" }
+
+extension ReleaseForecast {
+    var lines: [String] {
+        let cells: [[String]] = relations.map { line in
+            let isBuilt: Bool = !["dropped", "renamed"].contains(line.change) && !["sink", "view"].contains(line.kind)
+            let cause: String =
+                line.formerName.map { " (was \($0))" } ?? (line.change == "follows" ? " " + line.reads.joined(separator: ", ") : "")
+            let all: Int = line.operatorsKept + line.operatorsBuilt
+            let kept: String = line.operatorsKept == 0 ? "none" : "\(line.operatorsKept) of \(all) operators, \(size(line.bytesKept))"
+            return [line.name, line.kind, line.change + cause]
+                + (isBuilt
+                    ? [kept, Display.count(line.records), line.seconds.map(length) ?? "unknown", line.bytes.map(size) ?? "unknown"]
+                    : [line.change == "renamed" ? "all" : "", "", "", ""])
+        }
+        var lines: [String] = [others.isEmpty ? "nothing changes" : "no relation changes"]
+        if !cells.isEmpty {
+            lines = TableText.lines(
+                ["relation", "kind", "change", "state kept", "records to read", "time", "memory"], cells,
+                isNumber: [false, false, false, false, true, true, true])
+            lines.append("\nin all, as far as known: \(length(seconds)), and \(size(bytes)) beside the old version")
+        }
+        for line in relations {
+            if let trial: Trial = line.trial {
+                let before: String = trial.refusedBefore.map { "; the old version refuses \(Display.count($0))" } ?? ""
+                lines.append(
+                    "\"\(line.name)\" would refuse \(Display.count(trial.refused)) of the newest \(Display.count(trial.read)) records\(before)")
+                lines += trial.reasons.map { "  " + TableText.printable($0) }
+            }
+            guard let time: String = line.missingBefore else { continue }
+            lines.append("history is missing: \"\(line.name)\" would lose what came of the records up to \(time), which were deleted")
+        }
+        if !leftAlone.isEmpty { lines.append("left alone: \(leftAlone.joined(separator: ", "))") }
+        return lines + others.map { "also: \($0)" } + rules.map { "rule: \($0)" } + notes.map { "note: \($0)" }
+    }
+}
+
+extension ReleaseDiff {
+    var lines: [String] {
+        ["release \(release)" + (epoch.map { ", at epoch \($0)" } ?? "")] + relations.flatMap { [""] + $0.lines }
+            + (rules.isEmpty ? [] : [""]) + rules.map { "\($0.holds ? "holds " : "BROKEN")  \($0.rule): \($0.finding)" }
+    }
+}
+
+extension ReleaseDiff.Relation {
+    fileprivate var lines: [String] {
+        let shape: [String] = [("added", columnsAdded), ("dropped", columnsDropped), ("retyped", columnsRetyped)].compactMap {
+            $1.isEmpty ? nil : "  columns \($0): \($1.joined(separator: ", "))"
+        }
+        if let notCompared { return ["\(name): not compared, because \(notCompared)"] + shape }
+        guard differing > 0 else { return ["\(name): the same \(Display.count(rowsOld)) rows"] + shape }
+        var lines: [String] = [
+            "\(name): \(Display.count(onlyOld)) of \(Display.count(rowsOld)) rows only in the old, \(Display.count(onlyNew)) of \(Display.count(rowsNew)) only in the new"
+        ] + shape
+        if changed > 0 {
+            let list: [String] = columns.compactMap { name in changedColumns[name].map { "\(name) (\(Display.count($0)))" } }
+            lines.append("  \(Display.count(changed)) of them are pairs with one key, and differ in: \(list.joined(separator: ", "))")
+        }
+        lines += slices.map {
+            "  they gather where \(TableText.printable($0.condition)): \(percent($0.shareOfDifferences)) of the differences, \(percent($0.shareOfRows)) of all rows"
+        }
+        var cells: [[String]] = []
+        for sample in samples {
+            for (mark, row) in [("-", sample.old), ("+", sample.new)] {
+                guard let row else { continue }
+                cells.append([mark + (sample.count > 1 ? String(sample.count) : "")] + row.map { $0 ?? TableText.null })
+            }
+        }
+        guard !cells.isEmpty else { return lines }
+        return lines + TableText.lines([""] + columns, cells, isNumber: [false] + columns.map { _ in false }).map { "  " + $0 }
+    }
+}
+
+extension ReleaseOutcome {
+    var lines: [String] {
+        var lines: [String] = (diff.map { $0.lines + [""] } ?? []) + [message]
+        if ["staged", "building", "switched"].contains(result) { lines += release?.changes.map { "  " + $0 } ?? [] }
+        if let time: Int64 = release?.keptUntil { lines.append("the other version is kept until \(moment(time)) UTC") }
+        return lines + notes.map { "note: \($0)" }
+    }
+}
+
+extension [ReleaseLine] {
+    var lines: [String] {
+        guard !isEmpty else { return ["there are no releases"] }
+        let cells: [[String]] = map { line in
+            let isBack: Bool = line.state == "rolled back"
+            let more: String = line.changes.count > 3 ? ", and \(line.changes.count - 3) more" : ""
+            let progress: String? = line.progress.map { " " + percent(Double($0.done) / Double(Swift.max($0.total, 1))) }
+            return [
+                String(line.number), line.state + (progress ?? ""), line.source,
+                (isBack ? line.rolledBackBy : line.switchedBy) ?? line.stagedBy,
+                moment((isBack ? line.rolledBackAt : line.switchedAt) ?? line.stagedAt), moment(line.keptUntil),
+                line.changes.prefix(3).joined(separator: ", ") + more,
+            ]
+        }
+        return TableText.lines(
+            ["release", "state", "source", "by", "at (UTC)", "kept until", "changes"], cells,
+            isNumber: [true, false, false, false, false, false, false])
+    }
+}

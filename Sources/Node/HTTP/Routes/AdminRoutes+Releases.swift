@@ -1,0 +1,102 @@
+internal import Coordination
+internal import Dataflow
+internal import Foundation
+internal import Hummingbird
+internal import Session
+
+/// The steps of releases. Each asks for the rights on the relations that it touches.
+extension AdminRoutes {
+    static let ofReleases: [AdminRoute] = [
+        AdminRoute(
+            method: .get, path: AdminRoute.prefix + "releases", id: "releases",
+            summary: "Who released what, and when. The newest is last.",
+            answer: "A release each; times are in microseconds since 1970.", lines: "releases", rule: .logIn,
+            refusals: [400, 403, 421, 503]
+        ) { routes, request, context in
+            try request.parameters.check(single: [])
+            return try Response(encoding: ["releases": try await Releaser(routes.sessions, for: context.client).list()])
+        },
+        step(
+            "plan", "Says what the pipeline file in the body would change, and what that takes.", ["file", "measure"],
+            answer: "A line for each relation that changes."
+        ) { releaser, call in
+            try Response(encoding: try await releaser.plan(try call.options.draft(call.text), measuring: call.options.measure))
+        },
+        step("stage", "Builds the changes of the file in the body beside what serves.", ["file", "keep", "replace", "wait"]) {
+            releaser, call in
+            let options: ReleaseOptions = call.options
+            return try Response(encoding: try await releaser.stage(try options.draft(call.text), replacing: options.replace, waits: options.wait))
+        },
+        step("apply", "Stages the file in the body, asks the gate, and switches.", ["file", "keep", "replace", "force", "gate"]) {
+            releaser, call in
+            let options: ReleaseOptions = call.options
+            return try verdict(try await releaser.apply(try options.draft(call.text), replacing: options.replace, asksGate: options.gate))
+        },
+        step(
+            "diff", "Compares the two versions at one epoch, and asks the gate.", ["release", "samples"],
+            answer: "How each relation differs, and whether each rule holds."
+        ) { try Response(encoding: try await $0.diff($1.number, samples: $1.options.samples)) },
+        step("switch", "Asks the gate, and lets the new version serve.", ["release", "force"]) {
+            try verdict(try await $0.switchOver($1.number, force: $1.options.force))
+        },
+        step("rollback", "Lets the old version serve again.", ["release"]) { try Response(encoding: try await $0.rollBack($1.number)) },
+        step("discard", "Drops the staged version.", ["release"]) { try Response(encoding: try await $0.discard($1.number)) },
+        step("finish", "Drops the version that was kept for a rollback.", ["release"]) {
+            try Response(encoding: try await $0.finish($1.number))
+        },
+    ]
+
+    private struct Call: Sendable {
+        var text: String = ""
+        var number: Int?
+        var options: ReleaseOptions = ReleaseOptions()
+    }
+
+    private static let parameters: [String: (type: String, help: String)] = [
+        "file": ("string", "The name of the pipeline file. Without it, no relation is dropped."),
+        "release": ("integer", "Its number. By default, it is the newest one that can take this step."),
+        "keep": ("string", "How long the other version runs on after a switch or a rollback; 1 hour by default."),
+        "replace": ("boolean", "Take the place of a release that is staged."),
+        "force": ("boolean", "Switch even if a rule is broken, or if history is missing."),
+        "gate": ("boolean", "With false, the rules do not count, and it switches even if the client goes away."),
+        "wait": ("boolean", "With false, answer while it is still being built."),
+        "measure": ("boolean", "With false, read no records and estimate nothing."),
+        "samples": ("integer", "The most rows that are shown of each relation; 10 by default."),
+    ]
+
+    private static func step(
+        _ name: String, _ summary: String, _ known: [String], answer: String = "result is the release's state.",
+        _ run: @escaping @Sendable (Releaser, Call) async throws -> Response
+    ) -> AdminRoute {
+        let takesText: Bool = known.contains("file")
+        return AdminRoute(
+            method: .post, path: AdminRoute.prefix + "releases/" + name, id: name + "Release", summary: summary,
+            parameters: known.map {
+                AdminRoute.Parameter(name: $0, help: parameters[$0]?.help, schema: ["type": JSON(parameters[$0]?.type)])
+            }, answer: answer, takesText: takesText, rule: .logIn,
+            refusals: [400, 403, 404, 408, 409, 413, 421, 422, 503, 507]
+        ) { routes, request, context in
+            try request.parameters.check(single: Set(known))
+            var call: Call = Call(number: try request.parameters.count("release").map { Int($0) })
+            for (name, value) in request.parameters.all where name != "release" {
+                if let problem: String = call.options.set(name, to: value) { throw Failure(.badRequest(name), problem) }
+            }
+            if takesText {
+                let body: [UInt8] = try await BodyReader().read(request, context, max: SQLSession.textBytesMax)
+                guard let text: String = String(validating: body, as: UTF8.self) else {
+                    throw Failure(.badRequest(SQLState.characterNotInRepertoire.text), "the body is not valid UTF-8")
+                }
+                call.text = text
+            }
+            let releaser: Releaser = Releaser(routes.sessions, for: context.client)
+            return try await context.whileConnected { [call] in try await run(releaser, call) }
+        }
+    }
+
+    /// A blocked release is a conflict, and its answer has the difference.
+    private static func verdict(_ outcome: ReleaseOutcome) throws -> Response {
+        var response: Response = try Response(encoding: outcome)
+        if outcome.isBlocked { response.status = .conflict }
+        return response
+    }
+}
