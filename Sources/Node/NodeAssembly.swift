@@ -108,7 +108,9 @@ struct NodeAssembly {
         }
         services.append(
             BodyService { [logger] in
-                await assembly.sessions.tendReleases { logger.warning("a release is held up", metadata: ["reason": "\($0)"]) }
+                await assembly.sessions.tendReleases {
+                    logger.warning("a release is held up", metadata: ["reason": "\($0)"])
+                }
             })
         if isHeld { services.append(BodyService { await assembly.followHolds() }) }
         services.append(

@@ -20,7 +20,9 @@ struct ReplaceFlags: ParsableArguments {
 struct Pipeline: Sendable {
     let path: String
     let text: String
-    let draft: ReleaseDraft
+    private let draft: ReleaseDraft
+
+    var statementCount: Int { draft.statements.count }
 
     /// Reads a file of CREATE statements, and checks it. Each may use those before it.
     init(path: String) throws {
@@ -31,7 +33,8 @@ struct Pipeline: Sendable {
             guard draft.lackingColumns.isEmpty else { return }
             var catalog: Catalog = Catalog()
             catalog.numbersIDs = true
-            _ = try ReleasePlan(draft, catalog, ConnectorRegistry.shared.descriptions, by: Release.Act(user: "", time: 0))
+            _ = try ReleasePlan(
+                draft, catalog, ConnectorRegistry.shared.descriptions, by: Release.Act(user: "", time: 0))
         } catch {
             throw CommandFailure(Self.describe(error, path, text))
         }
@@ -113,7 +116,8 @@ struct Pipeline: Sendable {
             released = now
             var (event, message): (String, String) = ("released", "\(path): nothing changes")
             do {
-                if let release: Release = try await Pipeline(path: path).deploy(to: node, replacing: true, force: force) {
+                if let release: Release = try await Pipeline(path: path).deploy(to: node, replacing: true, force: force)
+                {
                     let changes: [String] = release.members.map { "\($0.change.rawValue) \($0.name)" }
                     message = "\(path): release \(release.number) is switched: \(changes.joined(separator: ", "))"
                 }
@@ -121,7 +125,7 @@ struct Pipeline: Sendable {
                 guard !Task.isCancelled else { return }
                 (event, message) = ("not released", "\(error)\nthe last version goes on")
             }
-            news.with { $0 = message.split(separator: "\n").map(String.init) }
+            news.with { [message] in $0 = message.split(separator: "\n").map(String.init) }
             if json { print(json: ["event": JSON(event), "message": JSON(message)]) } else { print(message) }
             fflush(nil)
         }

@@ -17,8 +17,10 @@ struct ReleaseClient: Sendable {
         _ step: String, _ options: [String: String?], text: String? = nil
     ) async throws -> (value: Value, json: String) {
         let query: [String] = options.compactMap { name, value in
-            value?.addingPercentEncoding(withAllowedCharacters: CharacterSet(charactersIn: "0"..."z").intersection(.alphanumerics))
-                .map { "\(name)=\($0)" }
+            value?.addingPercentEncoding(
+                withAllowedCharacters: CharacterSet(charactersIn: "0"..."z").intersection(.alphanumerics)
+            )
+            .map { "\(name)=\($0)" }
         }
         let answer: NodeClient.Answer = try await node.exchange(
             "POST", "\(Self.path)/\(step)?\(query.joined(separator: "&"))",
@@ -50,7 +52,8 @@ struct ReleaseClient: Sendable {
         let task: Task<Void, any Error> = Task {
             while true {
                 try await Task.sleep(for: .seconds(2))
-                guard let progress = try await list().last(where: { $0.state == "building" })?.progress, progress.total > 0
+                guard let progress = try await list().last(where: { $0.state == "building" })?.progress,
+                    progress.total > 0
                 else { continue }
                 complain(Display.bar("building", progress.done, progress.total))
             }

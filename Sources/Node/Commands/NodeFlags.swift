@@ -162,7 +162,7 @@ extension NodeFlags {
 
     /// Prints what `--check` has found to be right.
     func report(_ settings: NodeSettings, _ pipeline: Pipeline? = nil) {
-        let count = pipeline?.draft.statements.count
+        let count = pipeline?.statementCount
         if json {
             print(json: [
                 "check": "ok", "data": JSON(settings.data), "log": JSON(settings.log.place),

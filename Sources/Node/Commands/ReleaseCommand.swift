@@ -15,7 +15,8 @@ struct ReleaseCommand: AsyncParsableCommand {
               dataprism release rollback
             """,
         subcommands: [
-            Plan.self, Stage.self, Diff.self, Switch.self, Rollback.self, Apply.self, List.self, Discard.self, Finish.self,
+            Plan.self, Stage.self, Diff.self, Switch.self, Rollback.self, Apply.self, List.self, Discard.self,
+            Finish.self,
         ])
 
     /// Of a release that the gate has blocked.
@@ -24,7 +25,8 @@ struct ReleaseCommand: AsyncParsableCommand {
     private static func describe(_ abstract: String, _ examples: String...) -> CommandConfiguration {
         let lines: [String] = examples.map { "  dataprism release \($0)" }
         return CommandConfiguration(
-            abstract: abstract, discussion: ([lines.count > 1 ? "Examples:" : "Example:"] + lines).joined(separator: "\n"))
+            abstract: abstract,
+            discussion: ([lines.count > 1 ? "Examples:" : "Example:"] + lines).joined(separator: "\n"))
     }
 
     struct File: ParsableArguments {
@@ -36,7 +38,9 @@ struct ReleaseCommand: AsyncParsableCommand {
 
         @OptionGroup var flags: ClientFlags
 
-        func post<Value: Decodable>(_ step: String, _ options: [String: String?]) async throws -> (value: Value, json: String) {
+        func post<Value: Decodable>(_ step: String, _ options: [String: String?]) async throws -> (
+            value: Value, json: String
+        ) {
             let (client, text): (ReleaseClient, String) = (ReleaseClient(try flags.client), try Pipeline.read(file))
             let all: [String: String?] = options.merging(["file": name ?? Pipeline.name(of: file)]) { $1 }
             return try await client.showingProgress { try await client.post(step, all, text: text) }
@@ -44,7 +48,9 @@ struct ReleaseCommand: AsyncParsableCommand {
     }
 
     struct Staging: ParsableArguments {
-        @Option(help: ArgumentHelp("How long the old version runs on after the switch (default: '1 hour').", valueName: "time"))
+        @Option(
+            help: ArgumentHelp(
+                "How long the old version runs on after the switch (default: '1 hour').", valueName: "time"))
         var keep: String?
 
         @Flag(help: "Take the place of a release that is staged. A blocked one needs no flag.")
@@ -59,7 +65,9 @@ struct ReleaseCommand: AsyncParsableCommand {
 
         @OptionGroup var flags: ClientFlags
 
-        func post<Value: Decodable>(_ step: String, _ options: [String: String?] = [:]) async throws -> (value: Value, json: String) {
+        func post<Value: Decodable>(_ step: String, _ options: [String: String?] = [:]) async throws -> (
+            value: Value, json: String
+        ) {
             let client: ReleaseClient = ReleaseClient(try flags.client)
             let all: [String: String?] = options.merging(["release": release.map { String($0) }]) { $1 }
             return try await client.showingProgress { try await client.post(step, all) }
@@ -102,13 +110,15 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     struct Diff: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
-            "Compares the rows of the two versions at one epoch, and asks the gate.", "diff", "diff --samples 1000 --json")
+            "Compares the rows of the two versions at one epoch, and asks the gate.", "diff",
+            "diff --samples 1000 --json")
         @OptionGroup var target: Target
         @Option(help: ArgumentHelp("The most rows that are shown of each relation (default: 10).", valueName: "count"))
         var samples: Int?
 
         func run() async throws {
-            let answer: (value: ReleaseDiff, json: String) = try await target.post("diff", ["samples": samples.map { String($0) }])
+            let answer: (value: ReleaseDiff, json: String) = try await target.post(
+                "diff", ["samples": samples.map { String($0) }])
             show(answer.value.lines, or: answer.json, target.flags)
             if answer.value.isBlocked { throw blocked }
         }
@@ -124,7 +134,8 @@ struct ReleaseCommand: AsyncParsableCommand {
     }
 
     struct Rollback: AsyncParsableCommand {
-        static let configuration: CommandConfiguration = describe("Moves them back, while the old version is kept.", "rollback")
+        static let configuration: CommandConfiguration = describe(
+            "Moves them back, while the old version is kept.", "rollback")
         @OptionGroup var target: Target
 
         func run() async throws { try show(try await target.post("rollback"), target.flags) }

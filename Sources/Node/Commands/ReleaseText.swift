@@ -8,19 +8,26 @@ internal import Session
 private func size(_ bytes: Int) -> String { bytes < 10 << 20 ? "\(bytes >> 10) kB" : "\(bytes >> 20) MB" }
 private func length(_ seconds: Double) -> String { seconds < 1 ? "< 1 s" : Display.age(Int64(min(seconds, 1e9) * 1e6)) }
 private func moment(_ time: Int64?) -> String { time.map { TextFormat.string(.timestamp($0 - $0 % 1_000_000)) } ?? "" }
-private func percent(_ share: Double) -> String { share > 0 && share < 0.01 ? "< 1 %" : "\(Int((share * 100).rounded())) %" }
+private func percent(_ share: Double) -> String {
+    share > 0 && share < 0.01 ? "< 1 %" : "\(Int((share * 100).rounded())) %"
+}
 
 extension ReleaseForecast {
     var lines: [String] {
         let cells: [[String]] = relations.map { line in
             let isBuilt: Bool = !["dropped", "renamed"].contains(line.change) && !["sink", "view"].contains(line.kind)
             let cause: String =
-                line.formerName.map { " (was \($0))" } ?? (line.change == "follows" ? " " + line.reads.joined(separator: ", ") : "")
+                line.formerName.map { " (was \($0))" }
+                ?? (line.change == "follows" ? " " + line.reads.joined(separator: ", ") : "")
             let all: Int = line.operatorsKept + line.operatorsBuilt
-            let kept: String = line.operatorsKept == 0 ? "none" : "\(line.operatorsKept) of \(all) operators, \(size(line.bytesKept))"
+            let kept: String =
+                line.operatorsKept == 0 ? "none" : "\(line.operatorsKept) of \(all) operators, \(size(line.bytesKept))"
             return [line.name, line.kind, line.change + cause]
                 + (isBuilt
-                    ? [kept, Display.count(line.records), line.seconds.map(length) ?? "unknown", line.bytes.map(size) ?? "unknown"]
+                    ? [
+                        kept, Display.count(line.records), line.seconds.map(length) ?? "unknown",
+                        line.bytes.map(size) ?? "unknown",
+                    ]
                     : [line.change == "renamed" ? "all" : "", "", "", ""])
         }
         var lines: [String] = [others.isEmpty ? "nothing changes" : "no relation changes"]
@@ -34,11 +41,14 @@ extension ReleaseForecast {
             if let trial: Trial = line.trial {
                 let before: String = trial.refusedBefore.map { "; the old version refuses \(Display.count($0))" } ?? ""
                 lines.append(
-                    "\"\(line.name)\" would refuse \(Display.count(trial.refused)) of the newest \(Display.count(trial.read)) records\(before)")
+                    "\"\(line.name)\" would refuse \(Display.count(trial.refused)) of the newest \(Display.count(trial.read)) records\(before)"
+                )
                 lines += trial.reasons.map { "  " + TableText.printable($0) }
             }
             guard let time: String = line.missingBefore else { continue }
-            lines.append("history is missing: \"\(line.name)\" would lose what came of the records up to \(time), which were deleted")
+            lines.append(
+                "history is missing: \"\(line.name)\" would lose what came of the records up to \(time), which were deleted"
+            )
         }
         if !leftAlone.isEmpty { lines.append("left alone: \(leftAlone.joined(separator: ", "))") }
         return lines + others.map { "also: \($0)" } + rules.map { "rule: \($0)" } + notes.map { "note: \($0)" }
@@ -47,24 +57,33 @@ extension ReleaseForecast {
 
 extension ReleaseDiff {
     var lines: [String] {
-        ["release \(release)" + (epoch.map { ", at epoch \($0)" } ?? "")] + relations.flatMap { [""] + $0.lines }
-            + (rules.isEmpty ? [] : [""]) + rules.map { "\($0.holds ? "holds " : "BROKEN")  \($0.rule): \($0.finding)" }
+        var lines: [String] = [epoch.map { "release \(release), at epoch \($0)" } ?? "release \(release)"]
+        for relation in relations { lines += [""] + relation.lines }
+        if !rules.isEmpty { lines.append("") }
+        for rule in rules { lines.append("\(rule.holds ? "holds " : "BROKEN")  \(rule.rule): \(rule.finding)") }
+        return lines
     }
 }
 
 extension ReleaseDiff.Relation {
     fileprivate var lines: [String] {
-        let shape: [String] = [("added", columnsAdded), ("dropped", columnsDropped), ("retyped", columnsRetyped)].compactMap {
-            $1.isEmpty ? nil : "  columns \($0): \($1.joined(separator: ", "))"
-        }
+        let shape: [String] = [("added", columnsAdded), ("dropped", columnsDropped), ("retyped", columnsRetyped)]
+            .compactMap {
+                $1.isEmpty ? nil : "  columns \($0): \($1.joined(separator: ", "))"
+            }
         if let notCompared { return ["\(name): not compared, because \(notCompared)"] + shape }
         guard differing > 0 else { return ["\(name): the same \(Display.count(rowsOld)) rows"] + shape }
-        var lines: [String] = [
-            "\(name): \(Display.count(onlyOld)) of \(Display.count(rowsOld)) rows only in the old, \(Display.count(onlyNew)) of \(Display.count(rowsNew)) only in the new"
-        ] + shape
+        var lines: [String] =
+            [
+                "\(name): \(Display.count(onlyOld)) of \(Display.count(rowsOld)) rows only in the old, \(Display.count(onlyNew)) of \(Display.count(rowsNew)) only in the new"
+            ] + shape
         if changed > 0 {
-            let list: [String] = columns.compactMap { name in changedColumns[name].map { "\(name) (\(Display.count($0)))" } }
-            lines.append("  \(Display.count(changed)) of them are pairs with one key, and differ in: \(list.joined(separator: ", "))")
+            let list: [String] = columns.compactMap { name in
+                changedColumns[name].map { "\(name) (\(Display.count($0)))" }
+            }
+            lines.append(
+                "  \(Display.count(changed)) of them are pairs with one key, and differ in: \(list.joined(separator: ", "))"
+            )
         }
         lines += slices.map {
             "  they gather where \(TableText.printable($0.condition)): \(percent($0.shareOfDifferences)) of the differences, \(percent($0.shareOfRows)) of all rows"
@@ -77,7 +96,8 @@ extension ReleaseDiff.Relation {
             }
         }
         guard !cells.isEmpty else { return lines }
-        return lines + TableText.lines([""] + columns, cells, isNumber: [false] + columns.map { _ in false }).map { "  " + $0 }
+        return lines
+            + TableText.lines([""] + columns, cells, isNumber: [false] + columns.map { _ in false }).map { "  " + $0 }
     }
 }
 
@@ -96,7 +116,9 @@ extension [ReleaseLine] {
         let cells: [[String]] = map { line in
             let isBack: Bool = line.state == "rolled back"
             let more: String = line.changes.count > 3 ? ", and \(line.changes.count - 3) more" : ""
-            let progress: String? = line.progress.map { " " + percent(Double($0.done) / Double(Swift.max($0.total, 1))) }
+            let progress: String? = line.progress.map {
+                " " + percent(Double($0.done) / Double(Swift.max($0.total, 1)))
+            }
             return [
                 String(line.number), line.state + (progress ?? ""), line.source,
                 (isBack ? line.rolledBackBy : line.switchedBy) ?? line.stagedBy,

@@ -50,7 +50,8 @@ struct ReleaseChanges {
             let old: Relation? = statement.replaces.flatMap { catalog[$0] } ?? catalog[named: name.text]
             guard old?.standby == nil else { throw statement.error(.wrongObjectType, Standby.refusal(of: name.text)) }
             guard old == nil || (old?.kind == .sink) == (text.kind == "SINK") else {
-                throw statement.error(.duplicateTable, "relation \"\(name.name)\" already exists, and is of another kind")
+                throw statement.error(
+                    .duplicateTable, "relation \"\(name.name)\" already exists, and is of another kind")
             }
             written.append((statement, text, name, old))
         }
@@ -83,7 +84,8 @@ struct ReleaseChanges {
         var (found, names): ([Int: Relation], [String: String]) = ([:], [:])
         for (place, new) in written.enumerated() where new.old == nil {
             let fitting: [Relation] = gone.filter { old in
-                guard !found.values.contains(where: { $0.id == old.id }), let was: CreateText = CreateText(old.statement),
+                guard !found.values.contains(where: { $0.id == old.id }),
+                    let was: CreateText = CreateText(old.statement),
                     was.kind == new.text.kind
                 else { return false }
                 if let topic: String = old.schema?.topic, new.text.option("topic") == topic { return true }

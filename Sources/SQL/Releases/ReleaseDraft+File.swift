@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 extension ReleaseDraft {
     /// Reads a pipeline file. `name` is nil for a text that only adds and changes relations.
@@ -34,7 +34,9 @@ extension ReleaseDraft {
     package func withPrelude(_ given: Catalog, _ connectors: [ConnectorDescription]) -> Catalog {
         var catalog: Catalog = given
         for statement in schemas {
-            guard case .success(.change(let operations, _)) = Result(catching: { try statement.bind(catalog, connectors) })
+            guard
+                case .success(.change(let operations, _)) = Result(catching: { try statement.bind(catalog, connectors) }
+                )
             else { continue }
             for operation in operations { catalog.apply(operation) }
         }
@@ -72,7 +74,9 @@ struct GateRule: OwnStatement {
         }
         let location: Int = parser.location
         guard parser.take("WHERE") else { return }
-        guard relation != nil else { throw .unsupported("GATE ALL with a condition", at: location, hint: "Name a view.") }
+        guard relation != nil else {
+            throw .unsupported("GATE ALL with a condition", at: location, hint: "Name a view.")
+        }
         condition = SQLText.text(of: parser.rest, in: parser.text)
         _ = try parser.expression()
     }
@@ -130,7 +134,9 @@ extension StatementBinder {
         var draft: ReleaseDraft = ReleaseDraft(
             source: "CREATE OR REPLACE \(DropBinder.word(old).uppercased()) \(old.name)", tag: tag)
         var statement: ReleaseDraft.Statement = ReleaseDraft.Statement(text, replaces: old.id)
-        (statement.position, statement.searchPath, statement.style) = (1, catalog.searchPath, TextStyle.current ?? .standard)
+        (statement.position, statement.searchPath, statement.style) = (
+            1, catalog.searchPath, TextStyle.current ?? .standard
+        )
         draft.statements = [statement]
         return .action(draft)
     }

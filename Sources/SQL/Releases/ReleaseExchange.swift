@@ -56,7 +56,10 @@ package struct ReleaseExchange {
         for (from, to, isRename) in pairs where !isRename {
             guard let to, let new: Relation = to.id.flatMap({ catalog[$0] }) else { continue }
             if creating == nil {
-                add([.move(new.id, schema: to.schema, name: to.localName, statement: new.statement), .standBy(new.id, nil)])
+                add([
+                    .move(new.id, schema: to.schema, name: to.localName, statement: new.statement),
+                    .standBy(new.id, nil),
+                ])
             }
             if let old: Relation = from?.id.flatMap({ catalog[$0] }) { handOver(from: old, to: new) }
         }
@@ -84,7 +87,8 @@ package struct ReleaseExchange {
         let freed: Set<String> = Set(pairs.compactMap(\.from?.name))
         for (from, to, isRename) in pairs {
             if let from {
-                guard let old: Relation = catalog[named: from.name], from.id == (old.kind == .sink ? nil : old.id) else {
+                guard let old: Relation = catalog[named: from.name], from.id == (old.kind == .sink ? nil : old.id)
+                else {
                     throw refusal("\"\(from.name)\" was dropped or renamed meanwhile")
                 }
                 own.insert(old.id)
@@ -114,7 +118,9 @@ package struct ReleaseExchange {
             add([.comment(new.id, .column(column.name), text: old.columnComments?[column.name])])
         }
         for index in old.indexes ?? [] where new.indexes?.contains(where: { $0.name == index.name }) != true {
-            if let moved: RelationIndex = index.moved(from: old, to: new) { add([.index(new.id, name: index.name, moved)]) }
+            if let moved: RelationIndex = index.moved(from: old, to: new) {
+                add([.index(new.id, name: index.name, moved)])
+            }
         }
         for table in catalog.ordered where table.standby == nil && old.schema != nil {
             for var key in table.constraints ?? [] where key.target == old.id {
@@ -133,7 +139,8 @@ package struct ReleaseExchange {
         let (old, former): (Relation?, Catalog) = (follows ? catalog[named: sink.name] : nil, catalog)
         if let old { add([.drop([old.id])]) }
         let statement: ReleaseDraft.Statement = ReleaseDraft.Statement(sink.statement)
-        guard case .create(var new, _) = try statement.bind(catalog, connectors, subject: "sink \"\(sink.name)\"") else {
+        guard case .create(var new, _) = try statement.bind(catalog, connectors, subject: "sink \"\(sink.name)\"")
+        else {
             return
         }
         new.relation.owner = old == nil ? sink.owner : old?.owner
@@ -182,7 +189,9 @@ extension Catalog {
     }
 
     fileprivate var closingSchemas: [CatalogOperation] {
-        namespaces.keys.sorted().filter { isForStandby(schema: $0) && relations(in: $0).isEmpty }.map { .dropSchema($0) }
+        namespaces.keys.sorted().filter { isForStandby(schema: $0) && relations(in: $0).isEmpty }.map {
+            .dropSchema($0)
+        }
     }
 
     /// The change that drops the version of a release that does not serve.
@@ -208,7 +217,8 @@ extension Catalog {
         -> [CatalogOperation]
     {
         var bare: Catalog = self
-        let isIndex: Bool = Lexer.tokens(Array(statement.text.utf8)).first?.isWord("create", in: Array(statement.text.utf8)) == true
+        let isIndex: Bool =
+            Lexer.tokens(Array(statement.text.utf8)).first?.isWord("create", in: Array(statement.text.utf8)) == true
         for relation in ordered where isIndex {
             for index in relation.indexes ?? [] { bare.apply(.index(relation.id, name: index.name, nil)) }
         }
@@ -216,7 +226,9 @@ extension Catalog {
         return found.filter { operation in
             switch operation {
             case .index(let id, _, let index?) where isIndex:
-                return self[id]?.indexes?.contains { $0.definition == index.definition && $0.isUnique == index.isUnique } != true
+                return self[id]?.indexes?.contains {
+                    $0.definition == index.definition && $0.isUnique == index.isUnique
+                } != true
             case .index(let id, _, _), .comment(let id, _, _):
                 var next: Catalog = self
                 next.apply(operation)

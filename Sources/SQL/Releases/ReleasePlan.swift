@@ -73,10 +73,14 @@ package struct ReleasePlan: Sendable {
     }
 
     /// Whether it changes no relation, and adds nothing.
-    package var isEmpty: Bool { release.members.isEmpty && additions.isEmpty && prelude.isEmpty && draft.operations.isEmpty }
+    package var isEmpty: Bool {
+        release.members.isEmpty && additions.isEmpty && prelude.isEmpty && draft.operations.isEmpty
+    }
 
     /// Whether its file has other relations than the one that it goes on from.
-    package var changesFile: Bool { release.file.map { Set($0.relations) != Set(release.formerFile?.relations ?? []) } == true }
+    package var changesFile: Bool {
+        release.file.map { Set($0.relations) != Set(release.formerFile?.relations ?? []) } == true
+    }
 
     private mutating func addPrelude(_ statement: ReleaseDraft.Statement) throws(SQLError) {
         let operations: [CatalogOperation]
@@ -201,7 +205,8 @@ package struct ReleasePlan: Sendable {
         var catalog: Catalog = before
         for operation in opening { catalog.apply(operation) }
         var exchange: ReleaseExchange = ReleaseExchange(release.stored, catalog, connectors)
-        try exchange.run(toNew: true, by: release.staged, creating: versions.map(\.new).filter { $0.relation.kind != .sink })
+        try exchange.run(
+            toNew: true, by: release.staged, creating: versions.map(\.new).filter { $0.relation.kind != .sink })
         return prelude + draft.operations + opening + exchange.operations
     }
 }
@@ -220,7 +225,8 @@ extension Release {
     /// Without the statements that no switch needs.
     package var stored: Release {
         var record: Release = self
-        for (place, member) in members.enumerated() where member.change != .renamed && (member.new ?? member.old)?.id != nil {
+        for (place, member) in members.enumerated()
+        where member.change != .renamed && (member.new ?? member.old)?.id != nil {
             record.members[place].old?.statement = ""
             record.members[place].new?.statement = ""
         }

@@ -28,7 +28,9 @@ extension SQLSession {
             guard !plan.isEmpty else { return .nothing(notice: "nothing changes, skipping") }
             if let open: Release = catalog.releases.open { throw Releaser.busy(with: open) }
             try Releaser.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
-            do throws(SQLError) { return .change(try plan.atOnce(), tag: draft.tag) } catch { throw SessionError(error) }
+            do throws(SQLError) { return .change(try plan.atOnce(), tag: draft.tag) } catch {
+                throw SessionError(error)
+            }
         }
         var action: Action = Action(name: draft.tag, needs: [.logIn], isReadOnly: false) { context in
             let (release, notes): (Release?, [String]) = try await context.releaser.runWithNotes(draft)

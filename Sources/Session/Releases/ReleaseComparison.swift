@@ -39,7 +39,9 @@ struct ReleaseComparison {
                     head.columnsAdded.append(column.name)
                     continue
                 }
-                if was.typeName != column.typeName { head.columnsRetyped.append("\(column.name): \(was.typeName) to \(column.typeName)") }
+                if was.typeName != column.typeName {
+                    head.columnsRetyped.append("\(column.name): \(was.typeName) to \(column.typeName)")
+                }
                 var text: String = SQLText.identifier(column.name)
                 if was.type != column.type, was.type.isNumeric, column.type.isNumeric {
                     let isExact: Bool = Set([was.type, column.type]).isDisjoint(with: [.real, .double])
@@ -59,7 +61,8 @@ struct ReleaseComparison {
 
         /// The rows of both versions. The column `w` is -1 for the old ones, and 1 for the new ones.
         func rows(where conditions: [String]) -> String {
-            let filter: String = conditions.isEmpty ? "" : " WHERE " + conditions.map { "(\($0)\n)" }.joined(separator: " AND ")
+            let filter: String =
+                conditions.isEmpty ? "" : " WHERE " + conditions.map { "(\($0)\n)" }.joined(separator: " AND ")
             let list: String = columns.enumerated().map { "\($1.text) AS c\($0), " }.joined()
             let sides: [String] = [(old, -1), (new, 1)].compactMap { side, weight in
                 side.map { "SELECT \(list)\(weight) AS w FROM \(SQLText.typed($0)) AS \(alias)\(filter)" }
@@ -69,13 +72,17 @@ struct ReleaseComparison {
 
         /// A condition for one of so many parts. Equal rows are in the same part, and so are rows with one key.
         func part(_ number: Int, of count: Int) -> String? {
-            let own: [String] = (key.isEmpty ? Array(columns.indices) : key).map { columns[$0] }.compactMap { column, text in
+            let own: [String] = (key.isEmpty ? Array(columns.indices) : key).map { columns[$0] }.compactMap {
+                column, text in
                 column.type == .numeric ? "trim_scale(\(text))" : column.type.hasSeveralEncodings ? nil : text
             }
             guard !own.isEmpty else { return nil }
-            func bound(_ number: Int) -> String { String(0x1000 + number * 0x1000 / count, radix: 16).dropFirst().description }
+            func bound(_ number: Int) -> String {
+                String(0x1000 + number * 0x1000 / count, radix: 16).dropFirst().description
+            }
             let hash: String = "substr(md5(concat(\(own.prefix(8).joined(separator: ", ")))), 1, 3)"
-            return "\(hash) BETWEEN '\(bound(number))' AND '\(String(0xFFF + (number + 1) * 0x1000 / count, radix: 16).dropFirst())'"
+            return
+                "\(hash) BETWEEN '\(bound(number))' AND '\(String(0xFFF + (number + 1) * 0x1000 / count, radix: 16).dropFirst())'"
         }
     }
 
@@ -111,7 +118,8 @@ struct ReleaseComparison {
         diff.rules = zip(release.rules, findings).map { rule, found in
             let broken: [String] = found.filter { !$0.holds }.map(\.text)
             let text: String = (broken.isEmpty ? found.map(\.text) : broken).joined(separator: "; ")
-            return ReleaseDiff.Verdict(rule: rule.text, holds: broken.isEmpty, finding: text.isEmpty ? "the release does not change it" : text)
+            return ReleaseDiff.Verdict(
+                rule: rule.text, holds: broken.isEmpty, finding: text.isEmpty ? "the release does not change it" : text)
         }
         diff.isBlocked = diff.rules.contains { !$0.holds }
         return diff
@@ -123,14 +131,19 @@ struct ReleaseComparison {
         let count: Int64 = isWhole ? found.differing : max(found.rowsOld, found.differing)
         let most: Double = rule.isPercent ? rule.limit * Double(found.rowsOld) / 100 : rule.limit
         let cause: String = isWhole ? "" : ", because it loses \(found.columnsDropped.joined(separator: ", "))"
-        return ("\(count) \(count == 1 ? "row" : "rows") of \"\(found.name)\" \(count == 1 ? "differs" : "differ") (it has \(found.rowsOld))\(cause)", Double(count) <= most)
+        return (
+            "\(count) \(count == 1 ? "row" : "rows") of \"\(found.name)\" \(count == 1 ? "differs" : "differ") (it has \(found.rowsOld))\(cause)",
+            Double(count) <= most
+        )
     }
 
     private func compare(
         _ pair: Pair, where condition: String?, _ samples: Int, _ epoch: inout Epoch?
     ) async throws(SessionError) -> ReleaseDiff.Relation {
         var head: ReleaseDiff.Relation = pair.head
-        if pair.old == nil || pair.new == nil && release.members.contains(where: { $0.name == pair.name && $0.new != nil }) {
+        if pair.old == nil
+            || pair.new == nil && release.members.contains(where: { $0.name == pair.name && $0.new != nil })
+        {
             head.notCompared = "one of its versions was dropped"
             return head
         }
@@ -144,7 +157,8 @@ struct ReleaseComparison {
         var parts: Int = 1
         while true {
             do throws(SessionError) {
-                var found: ReleaseDiff.Relation = try await compare(pair, where: condition.map { [$0] } ?? [], in: parts, samples, &epoch)
+                var found: ReleaseDiff.Relation = try await compare(
+                    pair, where: condition.map { [$0] } ?? [], in: parts, samples, &epoch)
                 if found.differing > 0 { found.notCompared = head.notCompared }
                 return found
             } catch {
@@ -164,7 +178,8 @@ struct ReleaseComparison {
         _ pair: Pair, where conditions: [String], in parts: Int, _ samples: Int, _ epoch: inout Epoch?
     ) async throws(SessionError) -> ReleaseDiff.Relation {
         let names: [String] = pair.columns.indices.map { "c\($0)" }
-        var tally: DifferenceTally = DifferenceTally(pair.head, pair.columns.map(\.schema), key: pair.key, samples: samples)
+        var tally: DifferenceTally = DifferenceTally(
+            pair.head, pair.columns.map(\.schema), key: pair.key, samples: samples)
         let order: [String] = pair.key.map { names[$0] } + (pair.key.isEmpty ? names : []) + ["n"]
         for part in 0..<parts {
             let own: [String] = parts == 1 ? [] : [pair.part(part, of: parts) ?? "true"]
@@ -181,17 +196,24 @@ struct ReleaseComparison {
             tally.candidates(name: SQLText.typed, literal: SQLText.literal),
             tally.candidates(name: { places[$0] ?? $0 }, literal: SQLText.literal)
         )
-        let counts: [String] = (["w < 0", "w > 0"] + asked.prefix(200).map(\.condition)).map { "count(*) FILTER (WHERE \($0))" }
+        let counts: [String] = (["w < 0", "w > 0"] + asked.prefix(200).map(\.condition)).map {
+            "count(*) FILTER (WHERE \($0))"
+        }
         try await read("SELECT \(counts.joined(separator: ", ")) FROM \(pair.rows(where: conditions))", &epoch) { row in
             (found.rowsOld, found.rowsNew) = (Self.number(row[0]), Self.number(row[1]))
             let all: Double = Double(max(found.rowsOld + found.rowsNew, 1))
             found.slices = zip(shown, row.dropFirst(2)).map {
-                ReleaseDiff.Slice(condition: $0.condition, shareOfDifferences: $0.share, shareOfRows: Double(Self.number($1)) / all)
+                ReleaseDiff.Slice(
+                    condition: $0.condition, shareOfDifferences: $0.share, shareOfRows: Double(Self.number($1)) / all)
             }
         }
         // The best slice has all differences and no other row. Of equal ones, the shorter is the plainer.
-        func rank(_ slice: ReleaseDiff.Slice) -> (Double, Int) { (slice.shareOfRows - slice.shareOfDifferences, slice.condition.count) }
-        found.slices = Array(found.slices.filter { $0.shareOfRows <= $0.shareOfDifferences * 0.6 }.sorted { rank($0) < rank($1) }.prefix(3))
+        func rank(_ slice: ReleaseDiff.Slice) -> (Double, Int) {
+            (slice.shareOfRows - slice.shareOfDifferences, slice.condition.count)
+        }
+        found.slices = Array(
+            found.slices.filter { $0.shareOfRows <= $0.shareOfDifferences * 0.6 }.sorted { rank($0) < rank($1) }.prefix(
+                3))
         return found
     }
 

@@ -92,7 +92,8 @@ struct DifferenceTally {
     mutating func add(_ row: [Datum], weight: Int64) {
         if weight < 0 { found.onlyOld -= weight } else { found.onlyNew += weight }
         for place in spreads.indices { note(row[place], abs(weight), in: place) }
-        guard let other = held, !key.isEmpty, other.weight == -weight, key.allSatisfy({ other.row[$0].same(as: row[$0]) })
+        guard let other = held, !key.isEmpty, other.weight == -weight,
+            key.allSatisfy({ other.row[$0].same(as: row[$0]) })
         else {
             finish()
             return held = (row, weight)
@@ -143,14 +144,18 @@ struct DifferenceTally {
             let common: [(key: Datum, value: Int64)] = Array(
                 (spread.counts ?? [:]).sorted { ($0.value, text($1.key)) > ($1.value, text($0.key)) }.prefix(3))
             if let first = common.first, Double(first.value) >= total / 2, text(first.key).utf8.count <= 200 {
-                all.append((first.key.isNull ? "\(own) IS NULL" : "\(own) = \(text(first.key))", Double(first.value) / total))
+                all.append(
+                    (first.key.isNull ? "\(own) IS NULL" : "\(own) = \(text(first.key))", Double(first.value) / total))
             }
             let share: Double = Double(common.reduce(0) { $0 + $1.value }) / total
             if common.count > 1, share >= 0.8, common.allSatisfy({ !$0.key.isNull && text($0.key).utf8.count <= 200 }) {
                 all.append(("\(own) IN (\(common.map { text($0.key) }.joined(separator: ", ")))", share))
             }
-            if let least = spread.least, let most = spread.most, least.place < most.place, Double(spread.placed) >= total / 2 {
-                all.append(("\(own) BETWEEN \(text(least.value)) AND \(text(most.value))", Double(spread.placed) / total))
+            if let least = spread.least, let most = spread.most, least.place < most.place,
+                Double(spread.placed) >= total / 2
+            {
+                all.append(
+                    ("\(own) BETWEEN \(text(least.value)) AND \(text(most.value))", Double(spread.placed) / total))
             }
         }
         return all
@@ -163,7 +168,8 @@ extension Datum {
         switch self {
         case .date(let days): Double(days)
         case .time(let time), .timestamp(let time), .timestamptz(let time), .bigint(let time): Double(time)
-        case .smallint, .integer, .numeric, .real, .double: Double(TextFormat.string(self)).flatMap { $0.isFinite ? $0 : nil }
+        case .smallint, .integer, .numeric, .real, .double:
+            Double(TextFormat.string(self)).flatMap { $0.isFinite ? $0 : nil }
         default: nil
         }
     }

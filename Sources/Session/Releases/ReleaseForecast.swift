@@ -58,44 +58,63 @@ extension Releaser {
     /// Changes nothing. Without `measuring`, it has no numbers, and reads no records.
     package func plan(_ draft: ReleaseDraft, measuring: Bool = true) async throws(SessionError) -> ReleaseForecast {
         let catalog: Catalog = await platform.catalog().0
-        let (plan, rights): (ReleasePlan, Rights?) = (try await permitted(draft, catalog).plan, try await platform.caller.rights())
+        let (plan, rights): (ReleasePlan, Rights?) = (
+            try await permitted(draft, catalog).plan, try await platform.caller.rights()
+        )
         var forecast: ReleaseForecast = ReleaseForecast(rules: draft.rules.map(\.text), notes: plan.notes)
         forecast.others = (plan.prelude + plan.additions).map { $0.text(plan.after) }
         if let file: Release.File = plan.release.file {
             let touched: Set<String> = Set(file.relations + plan.release.members.compactMap(\.old?.name))
-            forecast.leftAlone = catalog.limited(to: rights).shown.filter { $0.standby == nil && !touched.contains($0.name) }.map(\.name)
+            forecast.leftAlone = catalog.limited(to: rights).shown.filter {
+                $0.standby == nil && !touched.contains($0.name)
+            }.map(\.name)
         }
         if let open: Release = catalog.releases.open, open.state != .blocked {
             forecast.notes.append(Self.busy(with: open).message + ", and must end first")
         }
         var meter: BuildMeter? = measuring ? await BuildMeter(plan, catalog, coordinator) : nil
         let lost: [String] = plan.release.losses(in: plan.after)
-        let versions: [String: ReleasePlan.Version] = Dictionary(plan.versions.map { ($0.new.relation.name, $0) }) { $1 }
+        let versions: [String: ReleasePlan.Version] = Dictionary(plan.versions.map { ($0.new.relation.name, $0) }) {
+            $1
+        }
         for member in plan.release.members {
             var line: ReleaseForecast.Line = ReleaseForecast.Line(
-                name: member.name, kind: (member.new ?? member.old)?.kind.lowercased() ?? "", change: member.change.rawValue)
+                name: member.name, kind: (member.new ?? member.old)?.kind.lowercased() ?? "",
+                change: member.change.rawValue)
             let old: Relation? = member.old.flatMap { catalog[named: $0.name] }
-            if member.change == .follows, let old, rights?.allows(.see(old.id), in: catalog) == false { line.name = "(hidden)" }
+            if member.change == .follows, let old, rights?.allows(.see(old.id), in: catalog) == false {
+                line.name = "(hidden)"
+            }
             if member.old?.name != member.name { line.formerName = member.old?.name }
-            if member.change != .follows { (line.oldStatement, line.newStatement) = (old?.statement, member.new?.statement) }
+            if member.change != .follows {
+                (line.oldStatement, line.newStatement) = (old?.statement, member.new?.statement)
+            }
             if lost.contains(member.name) {
-                let since: Int64? = member.new?.id.flatMap { plan.after[$0]?.since } ?? old.flatMap { $0.cut?.time ?? catalog.since($0) }
+                let since: Int64? =
+                    member.new?.id.flatMap { plan.after[$0]?.since }
+                    ?? old.flatMap { $0.cut?.time ?? catalog.since($0) }
                 line.missingBefore = since.map { TextFormat.string(.timestamptz($0)) }
             }
             if let version: ReleasePlan.Version = versions[member.name], member.new != nil {
                 line.reads = plan.after.names(of: version.new.relation.dependencies).filter { versions[$0] != nil }
                 if version.old == nil, let since: Int64 = plan.after[version.new.relation.id]?.since {
                     forecast.notes.append(
-                        "\"\(member.name)\" begins with the records after \(TextFormat.string(.timestamptz(since))); older ones were deleted")
+                        "\"\(member.name)\" begins with the records after \(TextFormat.string(.timestamptz(since))); older ones were deleted"
+                    )
                 }
                 try await meter?.fill(&line, version, Self.trialRecords)
             }
             forecast.relations.append(line)
         }
-        (forecast.seconds, forecast.bytes) = (meter?.seconds ?? 0, forecast.relations.reduce(0) { $0 + ($1.bytes ?? 0) })
-        if let memory: PipelineStatus.Memory = meter?.status.memory, forecast.bytes / max(meter?.facts.nodes ?? 1, 1) > memory.viewsMax - memory.views {
+        (forecast.seconds, forecast.bytes) = (
+            meter?.seconds ?? 0, forecast.relations.reduce(0) { $0 + ($1.bytes ?? 0) }
+        )
+        if let memory: PipelineStatus.Memory = meter?.status.memory,
+            forecast.bytes / max(meter?.facts.nodes ?? 1, 1) > memory.viewsMax - memory.views
+        {
             forecast.notes.append(
-                "both versions may not fit: views have \((memory.viewsMax - memory.views) >> 20) MiB left on the coordinator")
+                "both versions may not fit: views have \((memory.viewsMax - memory.views) >> 20) MiB left on the coordinator"
+            )
         }
         return forecast
     }
@@ -133,7 +152,9 @@ private struct BuildMeter {
             let old: TableSchema? = version.old?.schema.flatMap { $0.topic == schema.topic ? $0 : nil }
             let trials: [TableTrial] = try await read([schema] + (old.map { [$0] } ?? []), most.new)
             line.trial = trials.first.map {
-                ReleaseForecast.Trial(read: $0.read, refused: $0.refused, refusedBefore: trials.dropFirst().first?.refused, reasons: $0.reasons)
+                ReleaseForecast.Trial(
+                    read: $0.read, refused: $0.refused, refusedBefore: trials.dropFirst().first?.refused,
+                    reasons: $0.reasons)
             }
         }
         var reading: Double = 0
@@ -151,13 +172,15 @@ private struct BuildMeter {
         let shared: Set<OperatorID> = Set(plan.after.feeders(of: Set(version.new.graph.nodes.map(\.id))).map(\.id))
         let replaced: [OperatorStatistics] = all.filter { !shared.contains($0.id) }
         let size: (rows: Int, bytes: Int) =
-            status.views[old.name].map { ($0.rows, $0.bytes) } ?? status.tables?[old.name].map { ($0.rows, $0.bytes) } ?? (0, 0)
+            status.views[old.name].map { ($0.rows, $0.bytes) } ?? status.tables?[old.name].map { ($0.rows, $0.bytes) }
+            ?? (0, 0)
         line.bytesKept = all.filter { kept.contains($0.id) }.reduce(0) { $0 + $1.stateBytes }
         line.bytes = size.bytes + replaced.reduce(0) { $0 + $1.stateBytes }
         let rows: Int64 = line.records > 0 ? line.records : Int64(max(size.rows, all.map(\.stateEntries).max() ?? 0))
         let measured: Int64 = replaced.map(\.rowsIn).max() ?? 0
         guard measured > 0 || rows == 0 || new.schema != nil else { return }
-        let own: Double = Double(replaced.reduce(0) { $0 + $1.nanoseconds }) / 1e9 / Double(max(measured, 1)) * Double(rows)
+        let own: Double =
+            Double(replaced.reduce(0) { $0 + $1.nanoseconds }) / 1e9 / Double(max(measured, 1)) * Double(rows)
         work += own
         line.seconds = (own + reading) / workers
     }

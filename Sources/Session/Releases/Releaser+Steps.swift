@@ -103,7 +103,8 @@ extension Releaser {
         return (release, catalog)
     }
 
-    package func stage(_ draft: ReleaseDraft, replacing: Bool, waits: Bool) async throws(SessionError) -> ReleaseOutcome {
+    package func stage(_ draft: ReleaseDraft, replacing: Bool, waits: Bool) async throws(SessionError) -> ReleaseOutcome
+    {
         let (release, notes): (Release?, [String]) = try await begin(draft, isAutomatic: false, replacing: replacing)
         guard let release else { return Self.nothingChanges }
         if waits { try await wait(for: release.number) }
@@ -111,7 +112,9 @@ extension Releaser {
     }
 
     /// Without `asksGate`, it goes on by itself once it is staged.
-    package func apply(_ draft: ReleaseDraft, replacing: Bool, asksGate: Bool) async throws(SessionError) -> ReleaseOutcome {
+    package func apply(_ draft: ReleaseDraft, replacing: Bool, asksGate: Bool) async throws(SessionError)
+        -> ReleaseOutcome
+    {
         let (release, notes): (Release?, [String]) =
             asksGate ? try await begin(draft, isAutomatic: false, replacing: replacing) : try await runWithNotes(draft)
         guard let release else { return Self.nothingChanges }
@@ -156,7 +159,8 @@ extension Releaser {
         let (release, catalog): (Release, Catalog) = try await kept(number, lack: "there is nothing to roll back") {
             $0.state == .switched
         }
-        for id in release.members.compactMap(\.old?.id) where catalog[id]?.standby != nil && catalog[id]?.kind != .view {
+        for id in release.members.compactMap(\.old?.id) where catalog[id]?.standby != nil && catalog[id]?.kind != .view
+        {
             do throws(CoordinationError) {
                 guard try await coordinator.isBeingBuilt(id) else { continue }
             } catch { throw SessionError(error) }
@@ -178,7 +182,9 @@ extension Releaser {
         let release: Release = try await kept(number, lack: "no earlier version is kept") { !$0.isOpen }.0
         try await end(release.number)
         var outcome: ReleaseOutcome = try await outcome(release.number)
-        (outcome.result, outcome.message) = ("finished", "release \(release.number) is finished: its other version is dropped")
+        (outcome.result, outcome.message) = (
+            "finished", "release \(release.number) is finished: its other version is dropped"
+        )
         return outcome
     }
 }
@@ -187,7 +193,8 @@ extension OwnState {
     static let releases: SystemTable = SystemTable(
         relation: SystemRelation(schema: "dataprism", name: "releases", columns: releaseFields.map(\.column))
     ) { (context, _) async throws(SessionError) -> [[Datum]] in
-        try await Releaser(context.session.platform).list().map { line in releaseFields.map { $0.value(line) ?? .null } }
+        try await Releaser(context.session.platform).list().map { line in releaseFields.map { $0.value(line) ?? .null }
+        }
     }
 
     static let releaseFields: [Field<ReleaseLine>] = [

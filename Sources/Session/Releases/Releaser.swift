@@ -178,7 +178,9 @@ package struct Releaser: Sendable {
     }
 
     /// Creates relations under their own names, as their statements would.
-    private func add(_ plan: ReleasePlan, _ prelude: [CatalogOperation], after version: Int64) async throws(SessionError) {
+    private func add(_ plan: ReleasePlan, _ prelude: [CatalogOperation], after version: Int64)
+        async throws(SessionError)
+    {
         var steps: [[CatalogOperation]] = [prelude]
         for (place, own) in plan.versions.enumerated() {
             // They wait together, or return at once together.
@@ -214,7 +216,8 @@ package struct Releaser: Sendable {
     func progress(of release: Release) async throws(SessionError) -> Progress? {
         let catalog: Catalog = await platform.catalog().0
         var found: Progress?
-        for id in release.members.compactMap(\.new?.id) where catalog[id]?.standby != nil && catalog[id]?.kind != .view {
+        for id in release.members.compactMap(\.new?.id) where catalog[id]?.standby != nil && catalog[id]?.kind != .view
+        {
             do throws(CoordinationError) {
                 guard try await coordinator.isBeingBuilt(id) else { continue }
             } catch {
@@ -249,7 +252,9 @@ package struct Releaser: Sendable {
 
     func runWithNotes(_ draft: ReleaseDraft) async throws(SessionError) -> (Release?, [String]) {
         let (begun, notes): (Release?, [String]) = try await begin(draft, isAutomatic: true)
-        guard let begun, await platform.catalog().0.releases[begun.number]?.isOpen == true else { return (begun, notes) }
+        guard let begun, await platform.catalog().0.releases[begun.number]?.isOpen == true else {
+            return (begun, notes)
+        }
         do {
             try await wait(for: begun.number)
             return (try await exchange(begun.number, toNew: true), notes)
@@ -270,7 +275,9 @@ package struct Releaser: Sendable {
         guard let rights: Rights = try await platform.caller.rights() else { return }
         let own: [Demand] = release.members.filter { $0.change != .follows }.compactMap { member in
             let versions: [Release.Version] = [member.old, member.new].compactMap { $0 }
-            return versions.lazy.compactMap { $0.id.flatMap { catalog[$0] } ?? catalog[named: $0.name] }.first.map { .own($0.id) }
+            return versions.lazy.compactMap { $0.id.flatMap { catalog[$0] } ?? catalog[named: $0.name] }.first.map {
+                .own($0.id)
+            }
         }
         let demands: [Demand] = own.isEmpty && rights.user != release.staged.user ? [.right(.admin)] : own
         try await platform.caller.require(demands, rights, in: catalog, for: "release \(release.number)")
@@ -292,7 +299,8 @@ package struct Releaser: Sendable {
             let operations: [CatalogOperation]
             do throws(SQLError) {
                 operations = try await SQLCompiler.inBackground(bytes: 0) { [act] () throws(SQLError) in
-                    var exchange: ReleaseExchange = ReleaseExchange(release, catalog, coordinator.connectors.descriptions)
+                    var exchange: ReleaseExchange = ReleaseExchange(
+                        release, catalog, coordinator.connectors.descriptions)
                     try exchange.run(toNew: toNew, by: act)
                     return exchange.operations
                 }

@@ -28,7 +28,8 @@ package struct ReleaseOptions: Sendable {
             }
             self[keyPath: path] = flag
         } else if name == "keep" {
-            guard let length: Int64 = value == "0" ? 0 : OptionType.microseconds(value), (0..<1 << 55).contains(length) else {
+            guard let length: Int64 = value == "0" ? 0 : OptionType.microseconds(value), (0..<1 << 55).contains(length)
+            else {
                 return invalid + "a length of time, such as '2 hours'"
             }
             keep = length
@@ -84,12 +85,15 @@ private struct ReleaseCall: Sendable {
         var action: Action = Action(name: name, needs: [.logIn], isReadOnly: isReadOnly) { [text] context in
             do {
                 let (items, notes): ([Item], [String]) = try await step(context.releaser)
-                let rows: Rows = Rows(fields.map(\.column), items.map { item in fields.map { $0.value(item) ?? .null } })
-                return StatementResult(.rows(rows, of: .show), notice: notes.isEmpty ? nil : notes.joined(separator: "; "))
+                let rows: Rows = Rows(
+                    fields.map(\.column), items.map { item in fields.map { $0.value(item) ?? .null } })
+                return StatementResult(
+                    .rows(rows, of: .show), notice: notes.isEmpty ? nil : notes.joined(separator: "; "))
             } catch var error as SessionError {
                 // Its place is one in the quoted text.
                 if let position: Int = error.position.take() {
-                    error.message = "line \(text.unicodeScalars.prefix(position).count { $0 == "\n" } + 1): \(error.message)"
+                    error.message =
+                        "line \(text.unicodeScalars.prefix(position).count { $0 == "\n" } + 1): \(error.message)"
                 }
                 throw error
             }
@@ -107,7 +111,8 @@ private struct ReleaseCall: Sendable {
             let outcome: ReleaseOutcome = try await step(releaser)
             guard !outcome.isBlocked || outcome.diff == nil else {
                 throw SessionError(
-                    .execution, .checkViolation, outcome.message, hint: "DIFF RELEASE shows the rows. Mend the file, and release it again.")
+                    .execution, .checkViolation, outcome.message,
+                    hint: "DIFF RELEASE shows the rows. Mend the file, and release it again.")
             }
             return ([outcome], outcome.notes)
         }
@@ -146,7 +151,8 @@ struct StageRelease: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         call.step("STAGE RELEASE") {
-            try await $0.stage(try call.options.draft(call.text), replacing: call.options.replace, waits: call.options.wait)
+            try await $0.stage(
+                try call.options.draft(call.text), replacing: call.options.replace, waits: call.options.wait)
         }
     }
 }
@@ -161,7 +167,8 @@ struct ApplyRelease: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         call.step("APPLY RELEASE") {
-            try await $0.apply(try call.options.draft(call.text), replacing: call.options.replace, asksGate: call.options.gate)
+            try await $0.apply(
+                try call.options.draft(call.text), replacing: call.options.replace, asksGate: call.options.gate)
         }
     }
 }
@@ -177,7 +184,9 @@ struct DiffRelease: OwnStatement {
         var detail: String?
     }
 
-    init(_ parser: inout StatementParser) throws(Failure) { call = try ReleaseCall(&parser, takesText: false, ["samples"]) }
+    init(_ parser: inout StatementParser) throws(Failure) {
+        call = try ReleaseCall(&parser, takesText: false, ["samples"])
+    }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let fields: [OwnState.Field<Line>] = [
@@ -197,7 +206,9 @@ struct DiffRelease: OwnStatement {
         func line(_ finding: String, _ count: Int64? = nil, _ detail: String? = nil) -> Line {
             Line(relation: found.name, finding: finding, count: count, detail: detail)
         }
-        func row(_ values: [String?]?) -> String? { values.map { "(\($0.map { $0 ?? "NULL" }.joined(separator: ", ")))" } }
+        func row(_ values: [String?]?) -> String? {
+            values.map { "(\($0.map { $0 ?? "NULL" }.joined(separator: ", ")))" }
+        }
         var lines: [Line] = found.columnsAdded.map { line("column added", nil, $0) }
         lines += found.columnsDropped.map { line("column dropped", nil, $0) }
         lines += found.columnsRetyped.map { line("column retyped", nil, $0) }
@@ -209,7 +220,8 @@ struct DiffRelease: OwnStatement {
         return lines
             + found.samples.map { sample in
                 let kind: String = sample.new == nil ? "old row" : sample.old == nil ? "new row" : "changed row"
-                return line(kind, sample.count, [row(sample.old), row(sample.new)].compactMap { $0 }.joined(separator: " to "))
+                return line(
+                    kind, sample.count, [row(sample.old), row(sample.new)].compactMap { $0 }.joined(separator: " to "))
             }
     }
 }
@@ -218,7 +230,9 @@ struct SwitchRelease: OwnStatement {
     static let form: String = "SWITCH RELEASE [number] [WITH (force = true)]"
     private let call: ReleaseCall
 
-    init(_ parser: inout StatementParser) throws(Failure) { call = try ReleaseCall(&parser, takesText: false, ["force"]) }
+    init(_ parser: inout StatementParser) throws(Failure) {
+        call = try ReleaseCall(&parser, takesText: false, ["force"])
+    }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         call.step("SWITCH RELEASE") { try await $0.switchOver(call.number, force: call.options.force) }

@@ -20,17 +20,28 @@ extension AdminRoutes {
             "plan", "Says what the pipeline file in the body would change, and what that takes.", ["file", "measure"],
             answer: "A line for each relation that changes."
         ) { releaser, call in
-            try Response(encoding: try await releaser.plan(try call.options.draft(call.text), measuring: call.options.measure))
+            try Response(
+                encoding: try await releaser.plan(try call.options.draft(call.text), measuring: call.options.measure))
         },
-        step("stage", "Builds the changes of the file in the body beside what serves.", ["file", "keep", "replace", "wait"]) {
+        step(
+            "stage", "Builds the changes of the file in the body beside what serves.",
+            ["file", "keep", "replace", "wait"]
+        ) {
             releaser, call in
             let options: ReleaseOptions = call.options
-            return try Response(encoding: try await releaser.stage(try options.draft(call.text), replacing: options.replace, waits: options.wait))
+            return try Response(
+                encoding: try await releaser.stage(
+                    try options.draft(call.text), replacing: options.replace, waits: options.wait))
         },
-        step("apply", "Stages the file in the body, asks the gate, and switches.", ["file", "keep", "replace", "force", "gate"]) {
+        step(
+            "apply", "Stages the file in the body, asks the gate, and switches.",
+            ["file", "keep", "replace", "force", "gate"]
+        ) {
             releaser, call in
             let options: ReleaseOptions = call.options
-            return try verdict(try await releaser.apply(try options.draft(call.text), replacing: options.replace, asksGate: options.gate))
+            return try verdict(
+                try await releaser.apply(
+                    try options.draft(call.text), replacing: options.replace, asksGate: options.gate))
         },
         step(
             "diff", "Compares the two versions at one epoch, and asks the gate.", ["release", "samples"],
@@ -39,8 +50,12 @@ extension AdminRoutes {
         step("switch", "Asks the gate, and lets the new version serve.", ["release", "force"]) {
             try verdict(try await $0.switchOver($1.number, force: $1.options.force))
         },
-        step("rollback", "Lets the old version serve again.", ["release"]) { try Response(encoding: try await $0.rollBack($1.number)) },
-        step("discard", "Drops the staged version.", ["release"]) { try Response(encoding: try await $0.discard($1.number)) },
+        step("rollback", "Lets the old version serve again.", ["release"]) {
+            try Response(encoding: try await $0.rollBack($1.number))
+        },
+        step("discard", "Drops the staged version.", ["release"]) {
+            try Response(encoding: try await $0.discard($1.number))
+        },
         step("finish", "Drops the version that was kept for a rollback.", ["release"]) {
             try Response(encoding: try await $0.finish($1.number))
         },

@@ -18,7 +18,9 @@ enum DropBinder {
         let order: [RelationID] = withDependents(named.map(\.id), catalog)
         let ids = Set(named.map(\.id))
         // The old versions of a release go with what they read.
-        if !drop.cascade, let extra = order.last(where: { !ids.contains($0) && !catalog.isFormerVersion($0) }), let dependent = catalog[extra] {
+        if !drop.cascade, let extra = order.last(where: { !ids.contains($0) && !catalog.isFormerVersion($0) }),
+            let dependent = catalog[extra]
+        {
             let target = named.first { dependent.dependencies.contains($0.id) } ?? named[0]
             throw Failure(
                 .dependentObjectsStillExist,
