@@ -1,8 +1,14 @@
 """Amendments of tables without a key, and orders for dead letters. PostgreSQL says what UPDATE and DELETE must do."""
 
+import collections
+import json
+import re
+from pathlib import Path
+
 import psycopg
 import pytest
 from postgres_client import connect
+from support import until
 
 pytestmark = pytest.mark.seconds(30)
 COLUMNS = "sales (shop int, amount int, at timestamp)"
@@ -95,6 +101,7 @@ def test_a_dismissed_letter_never_counts(bare, db):
     assert db.execute("DISMISS DEAD LETTERS OF sales WHERE _offset = 0").statusmessage == "DISMISS 1"
     assert letters(db) == ["malformed"]
     assert db.execute("DISMISS DEAD LETTERS OF sales WHERE _offset = 0").statusmessage == "DISMISS 0"
+    db.execute("SET recreated_tables = restored")
     db.execute("DROP TABLE sales")
     db.execute(f"CREATE TABLE sales (shop int, amount numeric, at timestamp) {OPTIONS}")
     assert rows(db, "SELECT amount FROM sales") == [(2,)]
@@ -104,3 +111,39 @@ def test_a_dismissed_letter_never_counts(bare, db):
     assert "malformed" in bare.command("dead-letters", "list", "sales")
     assert bare.request("POST", "/admin/v1/tables/sales/dead-letters/dismiss")[0] == 200
     assert bare.sql("TABLE sales.dead") == []
+
+
+def test_an_amendment_builds_its_keys_and_sinks_follow(cluster, folder):
+    first, second = cluster.start(2)
+    first.sql(f"""CREATE TABLE {COLUMNS} {OPTIONS}; CREATE MATERIALIZED VIEW totals AS {VIEWS["totals"]};
+                  CREATE SINK out FROM totals WITH (connector = 'file', path = '{folder}/out', interval = '50 milliseconds')""")
+    totals = {shop: 0 for shop in range(200)}
+
+    def check(node):
+        """Adds a row to each shop. Then the view and the sink's folded changes must have the sums."""
+        token = node.append("sales", [{**sale(shop, "01:00"), "shop": shop} for shop in totals])["token"]
+        for shop in totals:
+            totals[shop] += shop
+        assert {row["shop"]: row["total"] for row in node.sql("TABLE totals", after=token)} == totals
+
+        def folded():
+            weights = collections.Counter()
+            for path in sorted((folder / "out").glob("out-*.ndjson")):
+                for row in map(json.loads, path.read_text().splitlines()):
+                    weights[row["shop"], row["total"]] += -1 if row.get("_deleted") else 1
+            return {row: weight for row, weight in weights.items() if weight}
+        until("the sink's rows", lambda: folded() == dict.fromkeys(totals.items(), 1))
+
+    check(first)
+    second.sql("UPDATE sales SET amount = 1000 WHERE shop IN (5, 6)")
+    totals[5] = totals[6] = 1000
+    check(second)
+    logs = "".join(Path(member.log_path).read_text() for member in (first, second))
+    built, entries = (int(re.findall(rf"slice was joined.*\b{name}\W+(\d+)", logs)[0]) for name in ("built", "entries"))
+    assert 0 < built <= entries * 0.05
+    for member in (first, second):
+        member.kill()
+    for member in (first, second):
+        member.start()
+    cluster.settle()
+    check(first)

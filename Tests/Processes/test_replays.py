@@ -1,8 +1,11 @@
 """A partial replay builds only its slice, and gives the rows of a whole one. Plain Python says what these are."""
 
 import collections
+import contextlib
 import datetime
 import json
+import os
+import re
 import urllib.parse
 
 import pytest
@@ -111,3 +114,32 @@ def test_a_replay_that_cannot_be_narrowed_is_whole(bare):
     for text in ["totals", "totals WHERE total > 5"]:
         assert bare.sql(f"REPLAY {text}")[0]["replayed"] == "whole"
     go_on(bare, sales)
+
+
+def flip(node, number):
+    """Flips a bit wherever the node's memory has this number."""
+    with open(f"/proc/{node.process.pid}/maps") as maps, open(f"/proc/{node.process.pid}/mem", "r+b", buffering=0) as memory:
+        for line in maps.readlines():
+            start, end = (int(part, 16) for part in line.split()[0].split("-"))
+            if line.split()[1] != "rw-p" or end - start > 1 << 28:
+                continue
+            with contextlib.suppress(OSError):
+                for found in re.finditer(re.escape(number.to_bytes(8, "little")), os.pread(memory.fileno(), end - start, start)):
+                    os.pwrite(memory.fileno(), (number ^ 256).to_bytes(8, "little"), start + found.start())
+
+
+def test_a_replay_mends_wrong_state(bare):
+    bare.start().sql("CREATE TABLE t (k int, v bigint); CREATE MATERIALIZED VIEW v AS SELECT k, max(v) AS most FROM t GROUP BY k")
+    number = 0x1234_5678_9ABC_DE01
+
+    def most(*values):
+        token = bare.append("t", [{"k": key, "v": value} for key, value in values])["token"]
+        return [tuple(row.values()) for row in bare.sql("SELECT * FROM v ORDER BY k", after=token)]
+
+    assert most((1, number), (2, 5)) == [(1, number), (2, 5)]
+    flip(bare, number)
+    assert most((2, 6)) == [(1, number ^ 256), (2, 6)]
+    report = bare.sql("REPLAY v WHERE k = 1")[0]
+    assert (report["rows_removed"], report["rows_added"]) == (1, 1)
+    assert most((2, 7)) == [(1, number), (2, 7)]
+    assert most((1, number + 1)) == [(1, number + 1), (2, 7)]

@@ -56,10 +56,12 @@ extension Action.Context {
         draft.rebuilt = [table.id]
         // No new version may begin with state that the void records are part of.
         draft.prepare = { _, catalog in catalog.sharing = table.cut == nil ? .ordinary : .nothing }
-        draft.adjust = { new, old, _ in
+        let readers: [RelationID] = catalog.dependents(of: table.id).map(\.id)
+        draft.adjust = { new, old, newest in
             guard old?.id == table.id else { return }
             new.set(amendments: amendments)
-            new.splice = plan.splice
+            // A view that has come since may need more.
+            if newest.dependents(of: table.id).map(\.id) == readers { new.splice = plan.splice }
         }
         try await rebuild(draft, acceptsLoss: acceptsLoss || changed.kind == .truncate)
         return built
