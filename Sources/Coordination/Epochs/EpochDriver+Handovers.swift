@@ -56,6 +56,7 @@ extension EpochDriver {
         return switching.keys.sorted().filter { version in
             guard let change: Activation = switching[version], let versions = change.versions else { return false }
             return (change.ids + versions.values).allSatisfy { id in
+                if slices.partial?.views[id] != nil { return false }
                 if let since: Epoch = activeSince[id] { return since <= epoch }
                 return !coming.contains(id) || fold.catalog[id]?.kind == .sink && handover(to: id, fold) == nil
             }

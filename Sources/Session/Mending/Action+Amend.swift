@@ -95,7 +95,7 @@ extension Action.Context {
     func rebuild(_ given: ReleaseDraft, acceptsLoss: Bool) async throws(SessionError) {
         var draft: ReleaseDraft = given
         // Old versions may give their state to the new ones, so nothing can go back to them.
-        draft.keep = 0
+        (draft.keep, draft.acceptsLoss) = (0, acceptsLoss)
         let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
         let all: [Relation] = draft.rebuilt.flatMap { [catalog[$0]].compactMap { $0 } + catalog.dependents(of: $0) }
         let losing: Set<RelationID> = Set(all.filter { $0.node != nil && catalog.readsDeletedRecords($0) }.map(\.id))
