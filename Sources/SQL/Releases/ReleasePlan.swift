@@ -262,7 +262,10 @@ extension RelationIndex {
         guard new.kind != .view else { return nil }
         var index: RelationIndex = self
         for (place, key) in keys.enumerated() {
-            guard let column: Int = new.columns.firstIndex(where: { $0.name == old.columns[key.column].name }),
+            let former: String = old.columns[key.column].name
+            let name: String = new.schema?.lineage?.renamed[former] ?? former
+            index.definition = ReadingView.renaming(index.definition, [former: name])
+            guard let column: Int = new.columns.firstIndex(where: { $0.name == name }),
                 (new.columns[column].type.element ?? new.columns[column].type) != .json
             else { return nil }
             index.keys[place].column = column
