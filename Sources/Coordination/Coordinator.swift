@@ -26,6 +26,7 @@ package import Logging
     nonisolated let reads: Reads
     private let indexes: Indexes
     let pastReads: PastReads
+    let verifications: Verifications
     let subscriptions: Subscriptions
     let sinks: Sinks
     let changes: CatalogChanges
@@ -66,6 +67,7 @@ package import Logging
             connectors: sourceTasks, tableReads: tableReads)
         pastReads = PastReads(
             context, control: control, served: served, holds: readers, snapshots: snapshots, reads: reads)
+        verifications = Verifications(context, control: control, served: served, holds: readers, snapshots: snapshots)
         subscriptions = Subscriptions(
             context, control: control, seat: seat, generation: generation, served: served, past: pastReads)
         indexes = Indexes(context, control: control, served: served)
@@ -105,6 +107,7 @@ package import Logging
             }
             group.addTask { await self.ticks.run() }
             group.addTask { await self.pastReads.run() }
+            group.addTask { await self.verifications.run() }
             let floors: Floors = Floors(context, control: control, generation: generation, appends: appends)
             group.addTask { await floors.run() }
             do throws(CoordinationError) {

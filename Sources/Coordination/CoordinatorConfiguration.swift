@@ -41,6 +41,9 @@ package struct CoordinatorConfiguration: Sendable {
     /// Where snapshots are, and how often one is made. nil for none.
     package var snapshots: SnapshotSettings?
 
+    /// The pause between two turns of verifying views in the background. nil if none are.
+    package var verifyInterval: Duration?
+
     /// Sinks and sources that stay stopped.
     package var holds = Holds()
 

@@ -65,6 +65,7 @@ struct NodeAssembly {
                 folders: settings.files, poster: HTTPPoster(targets: settings.postTargets),
                 targets: settings.postTargets))
         configuration.isSafe = settings.isSafe
+        configuration.verifyInterval = settings.verifyInterval.map { .seconds($0) }
         configuration.logFields = fields
         configuration.memory = memory
         configuration.snapshots = try opening.snapshots()

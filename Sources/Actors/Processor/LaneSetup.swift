@@ -26,6 +26,8 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     package var taps: [Supply.Tap]?
     /// Views whose row errors may be those of operators before the taps, each with the new views that need these.
     package var donors: [RelationID: Set<RelationID>]?
+    /// nil unless the lane computes only some vnodes of a view, to verify them.
+    package var cut: VNodeCut?
 
     /// Views that a lane computes only to feed its own relations.
     package struct Copies: Hashable, Sendable, Codable {

@@ -276,6 +276,7 @@ package actor Processor {
         }
         if let handover = setup.handover { try lane.handOver(handover, to: outlets, install) } else { try install() }
         if setup.taps != nil { try lane.tap(self.lane(.main), for: setup) }
+        if let cut: VNodeCut = setup.cut { lane.worker.keep(only: cut) }
         // Other lanes also have copies of the main lane's tables.
         let own: Set<RelationID> = Set(setup.sources.flatMap(\.tables).filter(\.keepsDeadLetters).map(\.schema.id))
         // A sink that departs takes the rows of these copies back.

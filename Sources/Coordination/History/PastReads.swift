@@ -78,6 +78,10 @@ extension Coordinator {
         self.holds = holds
         self.snapshots = snapshots
         self.reads = reads
+        control.accepted.listen(self) { part, accepted in
+            // The change may be an erasure.
+            if case .change = accepted.record { part.replays = [] }
+        }
         served.committed.listen(self) { part, _ in part.reviewPins() }
     }
 
@@ -147,7 +151,7 @@ extension Coordinator {
         return try await snapshots.hold(snapshot.epoch, records: records, for: reader)
     }
 
-    private static func starts(of topics: [ControlState.Topic], at frontier: Frontier?) -> [String: [Int: Int64]] {
+    static func starts(of topics: [ControlState.Topic], at frontier: Frontier?) -> [String: [Int: Int64]] {
         var starts: [String: [Int: Int64]] = [:]
         for partition in topics.filter(\.plan.origin.isStored).flatMap(\.partitions) {
             starts[partition.topic, default: [:]][partition.partition] = frontier?[partition] ?? 0
@@ -181,7 +185,11 @@ extension Coordinator {
             && owners.allSatisfy { (past.activeSince[$0] ?? past.activeSince.values.min() ?? 0) <= epoch }
         (past.epoch, past.frontier, past.clock) = (epoch, moment.frontier, time)
         var read: ViewRead?
-        if isSeen {
+        // Shards may still have erased rows in epochs from before the snapshots were replaced.
+        let mayShowErased: Bool =
+            !isSame && !hasDeadLetters && epoch < state.snapshots.first?.epoch ?? past.epoch
+            && lineage.topics.contains { $0.tables.contains { !$0.schema.erased.isEmpty } }
+        if isSeen, !mayShowErased {
             do throws(CoordinationError) {
                 read = try await reads.read(relations, for: query, at: past)
             } catch {

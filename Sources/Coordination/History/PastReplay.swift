@@ -1,6 +1,7 @@
 internal import Actors
 internal import Dataflow
 internal import Log
+internal import Synchronization
 
 /// Computes views and tables with a key as they were at a moment, on workers of their own: from a snapshot before it, or from the log's start.
 struct PastReplay: Sendable {
@@ -17,6 +18,16 @@ struct PastReplay: Sendable {
         let memory: MemoryBudget.Share
     }
 
+    /// Tells others how many records are read.
+    final class Meter: Sendable {
+        fileprivate let current: Mutex<Progress?> = Mutex(nil)
+
+        var progress: Progress? { current.withLock { $0 } }
+    }
+
+    /// nil for all vnodes.
+    var cut: VNodeCut?
+    var meter: Meter?
     let views: Set<RelationID>
     let moment: Moment
     let state: ControlState
@@ -91,6 +102,7 @@ struct PastReplay: Sendable {
         -> Result
     {
         var setup: LaneSetup = LaneSetup(nodes: nodes, sources: [])
+        setup.cut = cut
         for var topic in topics {
             // A hold keeps records that the control log has given up.
             topic.trimmed = [:]
@@ -119,7 +131,10 @@ struct PastReplay: Sendable {
         let memory: MemoryBudget.Share = context.configuration.memory.share(.queries)
         var position: [TopicPartition: Int64] = setup.starts
         var (step, epoch): (Int64, Epoch) = (0, baseline?.manifest.epoch ?? 0)
+        func left() -> Int64 { position.reduce(0) { $0 + max(0, moment.frontier[$1.key] - $1.value) } }
+        let total: Int64 = left()
         repeat {
+            meter?.current.withLock { [done = total - left()] in $0 = Progress(done: done, total: total) }
             (step, epoch) = (step + 1, epoch + 1)
             var bounds: [TopicPartition: SourceBound] = [:]
             for (partition, from) in position {

@@ -9,6 +9,8 @@ final class ExchangeOperator: Operator {
     /// The owner of each vnode.
     private let owners: [Int32]
     private let combiner: Combiner?
+    /// The rows of other vnodes are dropped (``VNodeCut``). nil for none.
+    var vnodes: Range<Int>?
 
     /// `send` sends a batch to another worker.
     init(
@@ -25,6 +27,11 @@ final class ExchangeOperator: Operator {
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        var delta: Delta = delta
+        if let vnodes, !UpsertOperator.isTruncation(delta) {
+            delta = delta.kept(VNodeRows(columns: key, vnodes: vnodes))
+            guard delta.count > 0 else { return }
+        }
         guard workerCount > 1 else { return emit(delta) }
         if UpsertOperator.isTruncation(delta) {
             for target in 0..<workerCount where target != index { send(target, delta) }

@@ -73,6 +73,7 @@ package final class FragmentRunner {
                 givenBytes += delta.byteCount
             }
             delta = wanted?(delta) ?? delta
+            if let rows: VNodeRows = fragment.vnodes { delta = delta.kept(rows) }
             guard delta.count > 0 else { continue }
             large.counting {
                 if let worker { worker.push(delta, source: nodes[0].id) } else { collector.consume(delta) }

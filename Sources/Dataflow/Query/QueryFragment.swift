@@ -12,6 +12,8 @@ package struct QueryFragment: Hashable, Sendable, Codable {
     package var indexes: [[SortKey]]?
     /// Whether its result is all the rows that it has looked at. nil for no.
     package var isAnalyzed: Bool?
+    /// If only these rows count. It must read all columns then.
+    package var vnodes: VNodeRows?
 
     /// The most rows for which each worker finds the first rows of an order itself.
     static let topMax = 10_000

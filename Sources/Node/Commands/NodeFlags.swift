@@ -70,6 +70,13 @@ struct NodeFlags: ParsableArguments {
             "How many of the newest snapshots stay, besides daily ones: 2 to 30 (default: 3).", valueName: "count"))
     var snapshotsKept: Int?
 
+    @Option(
+        parsing: .unconditional,
+        help: ArgumentHelp(
+            "Verify views in the background, 16 vnodes at a time, with this pause (default: never).",
+            valueName: "seconds"))
+    var verifyInterval: Int?
+
     @Option(help: ArgumentHelp("A JSON or YAML file of settings.", valueName: "file"))
     var config: String?
 
@@ -140,7 +147,7 @@ extension NodeFlags {
         var flags: NodeSettings.Flags = NodeSettings.Flags(
             data: data, log: log, workers: workers, memory: memory, stateMemory: stateMemory, stateDisk: stateDisk,
             backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots,
-            snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, configuration: config)
+            snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, verifyInterval: verifyInterval, configuration: config)
         serve?.add(to: &flags)
         if let cluster { flags.cluster = try cluster.given() }
         var settings: NodeSettings = try await NodeSettings.load(flags)

@@ -52,6 +52,8 @@ struct NodeSettings: Sendable {
     /// Seconds between two snapshots. nil to make none.
     var snapshotInterval: Int? = 10
     var snapshotsKept = SnapshotSettings.keptDefault
+    /// Seconds between two turns of verifying views in the background. nil for none.
+    var verifyInterval: Int?
     /// All relations and connectors are paused.
     var isSafe = false
     /// The user gave no address, so another port will do if several nodes share a machine.
@@ -83,6 +85,7 @@ struct NodeSettings: Sendable {
         var snapshots: String?
         var snapshotInterval: Int?
         var snapshotsKept: Int?
+        var verifyInterval: Int?
         var configuration: String?
         var cluster: ClusterSettings.Flags = ClusterSettings.Flags()
     }
@@ -92,7 +95,7 @@ struct NodeSettings: Sendable {
         "snapshots",
         "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk", "safe",
         "admin-token-file", "proxy", "http-cert", "http-key", "http-client-ca", "name", "listen", "advertise", "join",
-        "zone",
+        "zone", "verify-interval",
         "cluster-secret-file", "tls-cert", "tls-key", "tls-ca",
     ]
 
@@ -195,6 +198,17 @@ struct NodeSettings: Sendable {
         guard range.contains(settings.snapshotsKept) else {
             throw ConfigurationFailure(
                 "snapshots-kept: \(settings.snapshotsKept); it must be \(range.lowerBound) to \(range.upperBound)")
+        }
+        settings.verifyInterval =
+            if let given = flags.verifyInterval {
+                given
+            } else {
+                try await places.asking("verify-interval", "a whole number of seconds") {
+                    try await reader.fetchInt(forKey: "verify-interval")
+                }
+            }
+        if let seconds: Int = settings.verifyInterval, !(1...86_400).contains(seconds) {
+            throw ConfigurationFailure("verify-interval: \(seconds); it must be 1 to 86400 seconds")
         }
         let stateMemory = try await places.text("state-memory", flags.stateMemory)
         let stateDisk = try await places.text("state-disk", flags.stateDisk)

@@ -58,6 +58,7 @@ struct StatusRoutes {
     private func metrics() async -> Response {
         var metrics = MetricsText()
         Metrics.append(await coordinator.nodeStatus(), to: &metrics)
+        Metrics.append(Array(await coordinator.lastVerifications().values), to: &metrics)
         HostMetrics.append(to: &metrics, log: logDirectory)
         if let newest = await coordinator.snapshotLines().last {
             metrics.gauge(

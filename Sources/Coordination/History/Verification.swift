@@ -1,0 +1,75 @@
+package import Dataflow
+package import Log
+
+/// What came of comparing the rows that a view serves with rows that were computed anew.
+package struct Verification: Sendable, Hashable, Codable {
+    package enum Result: String, Sendable, Codable {
+        case running, equal, differs
+        /// Nothing was compared. The note says why.
+        case unchecked
+    }
+
+    /// A key with other rows.
+    package struct Difference: Sendable, Hashable, Codable {
+        /// Such as `id = 7`. All columns, if the view has no key.
+        package var key: String
+        /// nil if there is no such row.
+        package var served: String?
+        package var computed: String?
+    }
+
+    package var view: String
+    package var result: Result = .running
+    /// The last epoch that was compared.
+    package var epoch: Epoch?
+    /// How many of the 256 vnodes were compared, and how many rows these serve.
+    package var vnodes: Int = 0
+    package var rows: Int64 = 0
+    /// How many rows are only on one side. ``differences`` has the first of them.
+    package var differingRows: Int64 = 0
+    package var differences: [Difference] = []
+    /// The snapshot that the rows were computed from, because records were deleted. nil for the log alone.
+    package var snapshot: Epoch?
+    package var note: String?
+    /// Of the records that are being read. nil unless it runs.
+    package var progress: Progress?
+    /// When it last changed, in microseconds since 1970.
+    package var time: Int64 = WallClock.microseconds
+
+    static let differencesMax: Int = 100
+    /// How much of a row is shown.
+    private static let textMax: Int = 1_000
+
+    init(view: String) { self.view = view }
+
+    /// Takes the rows that are only served, with weights above 0, and those that were only computed.
+    mutating func add(_ different: [Delta], of relation: Relation) {
+        let shown: Range<Int> = relation.columns.indices
+        let key: [Int] = relation.key.isEmpty ? Array(shown) : relation.key
+        var places: [String: Int] = [:]
+        for rows in different {
+            for row in 0..<rows.count {
+                let weight: Int64 = rows.weight(at: row)
+                differingRows += abs(weight)
+                func text(_ columns: some Sequence<Int>) -> String {
+                    let pairs: [String] = columns.map { index in
+                        let value: Datum = rows.columns[index].datum(at: row)
+                        return "\(relation.columns[index].name) = \(value.isNull ? "NULL" : TextFormat.string(value))"
+                    }
+                    return String(pairs.joined(separator: ", ").prefix(Self.textMax))
+                }
+                // Both rows of a key belong together, however far apart they come.
+                guard differingRows < 1 << 20 else { continue }
+                let name: String = text(key)
+                if places[name] == nil, differences.count < Self.differencesMax {
+                    places[name] = differences.count
+                    differences.append(Difference(key: name))
+                }
+                guard let place: Int = places[name] else { continue }
+                let whole: String = text(shown) + (abs(weight) > 1 ? " (\(abs(weight)) times)" : "")
+                if weight > 0 { differences[place].served = whole } else { differences[place].computed = whole }
+            }
+        }
+        differences.sort { $0.key < $1.key }
+    }
+}

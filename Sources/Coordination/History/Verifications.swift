@@ -1,0 +1,227 @@
+internal import Actors
+package import Dataflow
+internal import Log
+internal import Logging
+
+extension Coordinator {
+    /// Computes a materialized view or a table with a key anew, and compares its rows at one epoch.
+    ///
+    /// - Throws: `timeout` if the task is cancelled.
+    package func verify(_ view: RelationID) async throws(CoordinationError) -> Verification {
+        try await verifications.verify(view)
+    }
+
+    /// What this node has last found out about each view, or is finding out.
+    package func lastVerifications() -> [RelationID: Verification] { verifications.lines }
+}
+
+/// Checks the law on a running cluster: on request, and in the background.
+@NodeActor final class Verifications {
+    private let context: NodeContext
+    private let control: ControlLog
+    private let served: Served
+    private let holds: SnapshotHolds
+    private let snapshots: Snapshots
+    private var finished: [RelationID: Verification] = [:]
+    private var running: [RelationID: (found: Verification, meter: PastReplay.Meter)] = [:]
+    private var replayCount: Int = 0
+    /// A replay takes memory and processors, so one runs at a time.
+    private nonisolated let line: WaitingLine = WaitingLine()
+
+    /// How many vnodes one turn in the background compares.
+    private static let turnVNodes: Int = 16
+    /// How often a comparison begins again because the cluster or its snapshots have changed.
+    private static let triesMax: Int = 4
+
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, served: Served, holds: SnapshotHolds, snapshots: Snapshots
+    ) {
+        (self.context, self.control, self.served) = (context, control, served)
+        (self.holds, self.snapshots) = (holds, snapshots)
+    }
+
+    private var state: ControlState { control.state }
+
+    var lines: [RelationID: Verification] {
+        finished = finished.filter { state.catalog[$0.key] != nil }
+        var lines: [RelationID: Verification] = finished
+        // A difference stays in sight while the view is compared again.
+        for (id, (found, meter)) in running where lines[id]?.result != .differs {
+            lines[id] = found
+            lines[id]?.progress = meter.progress
+        }
+        return lines
+    }
+
+    func verify(_ id: RelationID) async throws(CoordinationError) -> Verification {
+        try served.check()
+        var found: Verification = Verification(view: state.catalog.name(of: id))
+        try await compare(id, 0..<VNode.count, into: &found)
+        return finish(id, found)
+    }
+
+    /// Goes through all views, a few vnodes in each turn, until the task is cancelled.
+    func run() async {
+        guard let interval: Duration = context.configuration.verifyInterval else { return }
+        var open: [RelationID] = []
+        var found: Verification?
+        while true {
+            do { try await Task.sleep(for: interval) } catch { return }
+            guard served.isReady else { continue }
+            if open.isEmpty { open = state.catalog.ordered.filter(\.hasShards).map(\.id).reversed() }
+            guard let id: RelationID = open.last else { continue }
+            var next: Verification = found ?? Verification(view: state.catalog.name(of: id))
+            let first: Int = next.vnodes
+            do throws(CoordinationError) {
+                try await compare(id, first..<min(first + Self.turnVNodes, VNode.count), into: &next)
+            } catch {
+                return
+            }
+            let isDone: Bool = next.result == .unchecked || next.vnodes >= VNode.count
+            if isDone || next.differingRows > found?.differingRows ?? 0 { _ = finish(id, next) }
+            found = isDone ? nil : next
+            if isDone { open.removeLast() }
+        }
+    }
+
+    private func finish(_ id: RelationID, _ given: Verification) -> Verification {
+        var found: Verification = given
+        found.time = WallClock.microseconds
+        if found.differingRows > 0 {
+            found.result = .differs
+            // A key may be personal, so the node's log does not get it.
+            context.logger.error(
+                "a view has other rows than a replay; dataprism.verifications has the keys",
+                metadata: ["view": "\(found.view)", "rows": "\(found.differingRows)"])
+        } else if found.result == .running {
+            found.result = .equal
+        }
+        finished[id] = found
+        return found
+    }
+
+    // MARK: Comparing
+
+    /// Compares at least these vnodes. If their state does not fit into memory, it takes one half after the other.
+    private func compare(_ id: RelationID, _ vnodes: Range<Int>, into found: inout Verification)
+        async throws(CoordinationError)
+    {
+        var (width, tries): (Int, Int) = (vnodes.count, 0)
+        while found.vnodes < vnodes.upperBound {
+            let (before, part): (Verification, Range<Int>) = (
+                found, found.vnodes..<min(found.vnodes + width, vnodes.upperBound)
+            )
+            do throws(CoordinationError) {
+                found = try await line.serve { () async throws(CoordinationError) -> Verification in
+                    try await compare(id, part, after: before)
+                }
+            } catch {
+                if Task.isCancelled { throw CoordinationError(.timeout, "nobody waits for the comparison any more") }
+                if error.code == .tooLarge, width > 1, cut(of: id, 0..<1) != nil {
+                    width /= 2
+                } else if [.superseded, .relationUnknown].contains(error.code), tries < Self.triesMax {
+                    tries += 1
+                    await Doorbell().wait(atMost: .milliseconds(250 * tries))
+                } else {
+                    (found.result, found.note) = (.unchecked, error.message)
+                    return
+                }
+            }
+        }
+    }
+
+    /// nil if the view must be computed whole. So it is if it begins with a snapshot, which has all vnodes.
+    private func cut(of id: RelationID, _ vnodes: Range<Int>) -> VNodeCut? {
+        guard vnodes.count < VNode.count, let node: OperatorID = state.catalog[id]?.node, !state.readsCutTable(id)
+        else { return nil }
+        return VNodeCut(state.feeders { $0.id == node }, output: node, vnodes: vnodes)
+    }
+
+    private func compare(_ id: RelationID, _ vnodes: Range<Int>, after before: Verification)
+        async throws(CoordinationError) -> Verification
+    {
+        guard let relation: Relation = state.catalog[id],
+            let types: [DataType] = state.nodes.first(where: { $0.id == relation.node })?.types
+        else { throw CoordinationError(.refused, "it no longer exists") }
+        guard let serving: Serving = served.serving else { throw served.catchingUp }
+        guard serving.hasSeen(serving.epoch, of: id) else {
+            throw CoordinationError(.notReady, state.suspension(of: id) ?? "it is being built")
+        }
+        var replay: PastReplay = PastReplay([id], at: serving.moment, state, context)
+        let meter: PastReplay.Meter = PastReplay.Meter()
+        (replay.cut, replay.meter) = (cut(of: id, vnodes), meter)
+        running[id] = (before, meter)
+        defer { running[id] = nil }
+        let room: MemoryBudget.Share = context.configuration.memory.share(.queries)
+        defer { room.set(0) }
+        // The served rows come first, so that no shard has to keep their epoch for long.
+        served.pin(serving.epoch)
+        let own: [Delta]
+        do {
+            defer { served.release(serving.epoch) }
+            own = try await Self.rows(of: id, types, replay.cut, in: serving.group, asOf: serving.epoch)
+        }
+        // The comparison needs as much again.
+        guard room.set(2 * own.reduce(0) { $0 + $1.byteCount }) else {
+            throw CoordinationError(.tooLarge, room.refusal("comparing the rows of \(relation.name)"))
+        }
+        var found: Verification = before
+        let result: PastReplay.Result = try await run(replay, noting: &found)
+        let computed: [Delta] = try await Self.rows(of: id, types, replay.cut, in: result.group, asOf: result.epoch)
+        found = await Self.comparing(own, computed, types, of: relation, found)
+        (found.epoch, found.vnodes) = (serving.epoch, replay.cut == nil ? VNode.count : vnodes.upperBound)
+        return found
+    }
+
+    @concurrent private nonisolated static func rows(
+        of id: RelationID, _ types: [DataType], _ cut: VNodeCut?, in group: WorkerGroup, asOf epoch: Epoch
+    ) async throws(CoordinationError) -> [Delta] {
+        switch try await group.rows(.views, of: id, asOf: epoch, through: QueryFragment(cut?.rows, of: types)) {
+        case .success(let rows): return cut.map { cut in rows.map { $0.kept(cut.rows) } } ?? rows
+        case .failure(let error):
+            throw CoordinationError(error.code == .outOfMemory ? .tooLarge : .refused, error.message)
+        }
+    }
+
+    @concurrent private nonisolated static func comparing(
+        _ own: [Delta], _ computed: [Delta], _ types: [DataType], of relation: Relation, _ before: Verification
+    ) async -> Verification {
+        var found: Verification = before
+        for rows in own { found.rows += (0..<rows.count).reduce(0) { $0 + rows.weight(at: $1) } }
+        DecimalScratch.scoped {
+            found.add(Consolidation.consolidate(own + computed.map { $0.negated() }, types: types), of: relation)
+        }
+        return found
+    }
+
+    /// From the log alone. If that lacks records, from the oldest snapshot, because the least is then taken on trust.
+    private func run(_ replay: PastReplay, noting found: inout Verification) async throws(CoordinationError)
+        -> PastReplay.Result
+    {
+        replayCount += 1
+        // File readers are told apart by lane. No generation, query or check has this one.
+        let lane: LaneID = LaneID(.min / 2 + replayCount)
+        let topics: [ControlState.Topic] = Lineage(of: Array(replay.views), state).topics
+        guard let table: RelationID = replay.cutTable(behind: nil) else {
+            let hold: SnapshotHold = SnapshotHold(reader: "VERIFY", records: PastReads.starts(of: topics, at: nil))
+            await holds.take(hold)
+            defer { holds.release(hold) }
+            guard !replay.views.contains(where: state.readsCutTable) else {
+                throw CoordinationError(.superseded, "records were deleted meanwhile")
+            }
+            return try await replay.run(from: nil, in: lane)
+        }
+        let reason: String = "the first records of \"\(state.catalog.name(of: table))\" were deleted"
+        guard let first = state.snapshots.first(where: { replay.follows($0) && replay.cutTable(behind: $0) == nil })
+        else { throw CoordinationError(.refused, "\(reason), and no snapshot has the view yet") }
+        let held: Snapshots.Held = try await snapshots.hold(
+            first.epoch, records: PastReads.starts(of: topics, at: Frontier(token: first.frontier)), for: "VERIFY")
+        defer { held.release() }
+        let store: SnapshotStore = try snapshots.storeAside()
+        let content: SnapshotContent = try await snapshots.content(of: first, store)
+        found.snapshot = first.epoch
+        found.note = "\(reason), so the snapshot of epoch \(first.epoch) was taken on trust"
+        return try await replay.run(
+            from: PastReplay.Baseline(manifest: first, content: content, store: store), in: lane)
+    }
+}

@@ -1,0 +1,142 @@
+internal import Actors
+package import Dataflow
+package import Log
+internal import Reading
+
+/// The steps of an erasure. Each can be repeated, so one that was cut short is simply run again.
+extension Coordinator {
+    /// Refuses if the table's records cannot be erased now.
+    ///
+    /// - Parameter rebuilds: whether its readers must be built again.
+    package func checkErasable(_ table: Relation, rebuilds: Bool) throws(CoordinationError) {
+        let state: ControlState = control.state
+        func refuse(_ reason: String) -> CoordinationError {
+            CoordinationError(.refused, "nothing can be erased from \"\(table.name)\": \(reason)")
+        }
+        guard let topic: ControlState.Topic = table.schema.flatMap({ state.topics[$0.topic] }),
+            topic.plan.origin.isStored
+        else { throw refuse("its records are not in the log; remove them at their source, and replay its views") }
+        guard takesReleases else { throw refuse("a node runs an older build; upgrade it first") }
+        if let other = topic.tables.first(where: { $0.schema.id != table.id }) {
+            let name: String = state.catalog.name(of: other.schema.id)
+            throw refuse("\"\(name)\" has the same records; drop that table, or end its release")
+        }
+        for id in state.catalog.ordered.map(\.id) where state.catalog[id]?.hasShards == true {
+            // Its last state is in old snapshots, and these have to go.
+            if let reason: String = state.suspension(of: id) { throw refuse(reason) }
+        }
+        let readers: [RelationID] = state.readers(ofTopic: topic.plan.name)
+        if let id: RelationID = readers.first(where: { served.serving?.isActive($0) != true }) {
+            throw refuse("\"\(state.catalog.name(of: id))\" is not up to date; wait until it is built")
+        }
+        if rebuilds, let id: RelationID = readers.first(where: state.readsCutTable) {
+            throw refuse(
+                "\"\(state.catalog.name(of: id))\" was made of records that were deleted, so it cannot be built again; drop it, or wait for the retention"
+            )
+        }
+    }
+
+    /// Passes on all records that the log has of a table.
+    package nonisolated func forEachBatch(of table: TableSchema, _ body: (RecordBatch, _ partition: Int) throws -> Void)
+        async throws
+    {
+        let (topic, _, release) = try await reads.tableReads.holdRecords(of: table.id)
+        do {
+            for (partition, bounds) in try await context.bounds(topic.partitions) {
+                try await forEachBatch(of: partition, in: bounds.earliest..<bounds.end) { try body($0, partition.partition) }
+            }
+        } catch {
+            await release()
+            throw error
+        }
+        await release()
+    }
+
+    private nonisolated func forEachBatch(
+        of partition: TopicPartition, in offsets: Range<Int64>, _ body: (RecordBatch) async throws -> Void
+    ) async throws {
+        var next: Int64 = offsets.lowerBound
+        while next < offsets.upperBound {
+            try Task.checkCancellation()
+            let batches: [RecordBatch] = try await context.once { [next] () async throws(LogError) in
+                try await context.log.read(partition, from: next, bytesMax: offsets.count > 4096 ? 1 << 20 : 1)
+            }
+            for batch in batches where batch.records.count > 0 { try await body(batch) }
+            next = batches.last?.end ?? offsets.upperBound
+        }
+    }
+
+    /// Appends tombstones to the partitions of their rows, also if a connector writes the topic. Returns once an epoch
+    /// covers them.
+    package func append(tombstones: [PartitionAppend]) async throws(CoordinationError) {
+        guard !tombstones.isEmpty else { return }
+        let result: AppendResult = try await appends.append(tombstones)
+        guard await served.gate.wait(for: result.frontier(of: tombstones), atMost: context.configuration.changeLimit)
+        else { throw CoordinationError(.timeout, "the rows were not deleted in time; run the statement again") }
+    }
+
+    /// Makes a whole snapshot, and deletes all that have state from before now. Returns whether their files are gone.
+    package func replaceSnapshots() async throws(CoordinationError) -> Bool {
+        guard let store: SnapshotStore = snapshots.store else { return true }
+        // A change that was just decided has taken effect with this one.
+        let last: Epoch = try await makeSnapshot()
+        func isOld(_ snapshot: SnapshotManifest) -> Bool { snapshot.files.contains { $0 <= last } }
+        repeat {
+            try await changes.ask(.replaceSnapshot)
+            _ = try await makeSnapshot()
+            try await control.readOn()
+        } while control.state.snapshots.allSatisfy(isOld)
+        let files: [String] = control.state.snapshots.filter(isOld).flatMap(\.allFiles)
+        while let old: SnapshotManifest = control.state.snapshots.first(where: isOld) {
+            try await snapshots.delete(old.epoch)
+        }
+        // It is the second copy, and whoever writes it deletes the files that are left.
+        _ = try await makeSnapshot()
+        do throws(SnapshotError) {
+            let held: Bool = await readers.allOrNone().contains { $0.isAll || !$0.files.isEmpty }
+            return try await store.names().isDisjoint(with: files) && !held
+        } catch {
+            throw CoordinationError(.log, error.message)
+        }
+    }
+
+    /// Overwrites the records that the table's erasures name. Returns false if the log cannot do that.
+    package nonisolated func overwriteErased(of table: TableSchema) async throws -> Bool {
+        guard let log = context.stored as? EmbeddedLog else { return false }
+        let erased: OffsetSet = table.erased
+        for (number, ranges) in erased.ranges {
+            let partition: TopicPartition = TopicPartition(table.topic, number)
+            var done: Int64 = try await context.bounds([partition])[partition]?.earliest ?? 0
+            for range in ranges where range.upperBound > done {
+                try await forEachBatch(of: partition, in: max(done, range.lowerBound)..<range.upperBound) { batch in
+                    var blanked: RecordSet = RecordSet()
+                    for (index, (key, value)) in batch.records.records.enumerated() {
+                        let isErased: Bool = erased.contains(batch.firstOffset + Int64(index), in: number)
+                        blanked.append(
+                            key: isErased
+                                ? ErasedRecord.key(replacing: key, value, appendTime: batch.appendTime, tables: [table]) : key,
+                            value: isErased ? nil : value)
+                    }
+                    var new: RecordBatch = batch
+                    new.records = RecordSet(bytes: blanked.bytes, lengths: blanked.lengths, places: batch.records.places)
+                    done = batch.end
+                    guard new != batch else { return }
+                    try await context.retrying { [new] () async throws(LogError) in try await log.overwrite(new, of: partition) }
+                }
+            }
+        }
+        try await context.retrying { () async throws(LogError) in try await log.scrub() }
+        return true
+    }
+}
+
+extension SnapshotHolds {
+    /// If they cannot be read, somebody may hold everything.
+    fileprivate func allOrNone() async -> [SnapshotHold] {
+        do throws(CoordinationError) { return try await all() } catch { return [SnapshotHold(reader: "", isAll: true)] }
+    }
+}
+
+extension TableSchema {
+    package var erased: OffsetSet { OffsetSet(joining: (amendments ?? []).filter { $0.kind == .erase }.map(\.void)) }
+}

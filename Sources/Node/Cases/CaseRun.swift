@@ -1,0 +1,110 @@
+internal import Actors
+internal import Dataflow
+internal import Foundation
+internal import Log
+
+/// Runs a case in one way, and finds the rows that it has at each expectation.
+struct CaseRun {
+    /// By the law, all give the same rows.
+    enum Way: String, CaseIterable {
+        case batch = "in one batch"
+        case rowByRow = "row by row"
+        case restart = "with restarts"
+    }
+
+    /// For each expectation, the rows in its columns.
+    private(set) var found: [[[String?]]] = []
+    /// The dead letters of each relation whose dead letters the case does not look at: reason or code, and message.
+    private(set) var unexpected: [(name: String, columns: [String], rows: [[String?]])] = []
+
+    /// `store` takes the snapshots of restarts.
+    init(_ plan: CasePlan, _ way: Way, store: SnapshotStore) async throws {
+        let workers: CaseWorkers = CaseWorkers(plan, workers: way == .restart ? 2 : 1)
+        do {
+            try await workers.start()
+            try await run(plan, way, on: workers, store)
+        } catch {
+            await workers.stop()
+            throw error
+        }
+        await workers.stop()
+    }
+
+    private mutating func run(_ plan: CasePlan, _ way: Way, on workers: CaseWorkers, _ store: SnapshotStore) async throws {
+        // Whether there are records or a time that no epoch has seen.
+        var (hasRecords, isBehind): (Bool, Bool) = (false, true)
+        for step in plan.steps {
+            switch step {
+            case .clock(let time):
+                if hasRecords { try await workers.run() }
+                (workers.clock, hasRecords, isBehind) = (time, false, true)
+            case .records(let records, let topic):
+                let parts: [RecordSet] = Self.parts(of: records, way)
+                for (index, part) in parts.enumerated() {
+                    workers.log.add(part, to: topic, at: workers.clock)
+                    if way == .rowByRow { try await workers.run() }
+                    if way == .restart, index < parts.count - 1 { try await workers.restart(through: store) }
+                }
+                (hasRecords, isBehind) = (true, true)
+            case .expect(let expectation):
+                if isBehind, way == .restart { try await workers.restart(through: store) }
+                if isBehind { try await workers.run() }
+                (hasRecords, isBehind) = (false, false)
+                found.append(try await Self.rows(of: expectation, workers))
+            }
+        }
+        await findUnexpected(plan, workers)
+    }
+
+    /// Larger inputs go in so many epochs, because each takes its time.
+    private static let epochsMax: Int = 1_000
+
+    private static func parts(of records: RecordSet, _ way: Way) -> [RecordSet] {
+        let count: Int = min(records.count, way == .batch ? 1 : way == .restart ? 2 : epochsMax)
+        let sets: [UInt16] = (0..<records.count).map { UInt16($0 * count / records.count) }
+        return count == 0 ? [] : records.split(by: sets, into: count, placesFrom: nil)
+    }
+
+    private static func rows(of expectation: CasePlan.Expectation, _ workers: CaseWorkers) async throws -> [[String?]] {
+        var scans: [RelationID: [Delta]] = [:]
+        for id in expectation.relations { scans[id] = await workers.rows(of: id) }
+        let batches: [Delta] =
+            try expectation.query.map { try QueryRunner.run($0.at(clock: workers.clock), scans: scans).batches }
+            ?? scans.values.flatMap { $0 }
+        return texts(batches, expectation.columns.map(\.place))
+    }
+
+    private static func texts(_ batches: [Delta], _ places: [Int]) -> [[String?]] {
+        batches.flatMap { batch in
+            (0..<batch.count).flatMap { row in
+                repeatElement(places.map { CasePlan.text(batch.columns[$0], row) }, count: Int(max(0, batch.weight(at: row))))
+            }
+        }
+    }
+
+    private mutating func findUnexpected(_ plan: CasePlan, _ workers: CaseWorkers) async {
+        let seen: Set<RelationID> = Set(plan.expectations.flatMap(\.relations))
+        for relation in workers.relations where !seen.contains(relation.id.deadLetters) {
+            if let topic: String = relation.schema?.topic, seen.contains(.deadLetters(ofTopic: topic)) { continue }
+            let isTable: Bool = relation.schema != nil
+            let (columns, places): ([ColumnSchema], [Int]) =
+                isTable ? (TableSchema.deadLetterColumns, [4, 5, 6]) : (TableSchema.rowErrorColumns, [0, 1, 2])
+            let rows: [[String?]] = Self.texts(await workers.rows(of: relation.id.deadLetters), places)
+            guard !rows.isEmpty else { continue }
+            let name: String = (relation.schema?.topic ?? relation.name) + RelationID.deadSuffix
+            unexpected.append((name, places.map { columns[$0].name }, rows))
+        }
+    }
+
+    /// Runs `body` with a store in a new folder. That is in memory if the system has such a place.
+    static func withStore<Value>(_ body: (SnapshotStore) async throws -> Value) async throws -> Value {
+        for place in ["/dev/shm", FileManager.default.temporaryDirectory.path] {
+            var name: [CChar] = Array("\(place)/dataprism-test-XXXXXX".utf8CString)
+            guard let folder: String = name.withUnsafeMutableBufferPointer({ $0.baseAddress.flatMap { mkdtemp($0) }.map { String(cString: $0) } })
+            else { continue }
+            defer { rmdir(folder) }
+            return try await body(SnapshotStore(folder: folder))
+        }
+        throw CommandFailure("no temporary folder can be made: \(String(cString: strerror(errno)))")
+    }
+}

@@ -1,0 +1,110 @@
+internal import Actors
+internal import ArgumentParser
+internal import Dataflow
+internal import Foundation
+
+/// `dataprism test`.
+struct TestCommand: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+        commandName: "test", abstract: "Runs the test cases of pipelines. It needs no server.",
+        discussion: """
+            The cases of orders.sql stand beside it, in orders.test:
+
+              case a region adds up its orders
+                given orders
+                  | region | amount |
+                  | north  | 10     |
+                  | north  | 5      |
+                expect revenue
+                  | region | total |
+                  | north  | 15    |
+
+            Examples:
+              dataprism test
+              dataprism test orders.test --name late --junit results.xml
+              dataprism test record orders.sql --mask name >> orders.test
+            """,
+        subcommands: [Run.self, RecordCaseCommand.self], defaultSubcommand: Run.self)
+
+    struct Run: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Runs each case in one batch, row by row, and with restarts.",
+            discussion: """
+                The exit code is 1 if a case fails, and 78 if a file is wrong or no case was found.
+
+                Example:
+                  dataprism test run pipelines --junit results.xml
+                """)
+
+        @Argument(help: "Files of cases, their pipeline files, or folders to search (default: this folder).")
+        var paths: [String] = []
+
+        @Option(help: ArgumentHelp("Run only the cases whose names contain this; may be repeated.", valueName: "text"))
+        var name: [String] = []
+
+        @Option(help: ArgumentHelp("Also write the results there, as JUnit's XML.", valueName: "file"))
+        var junit: String?
+
+        func run() async throws {
+            let began: ContinuousClock.Instant = .now
+            let cases: [(plan: CasePlan, path: String, line: Int)] = try chosen()
+            let results: [CaseResult] = try await CaseRun.withStore { store in
+                var results: [CaseResult] = []
+                for (plan, path, line) in cases {
+                    let result: CaseResult = await CaseResult(plan, path: path, line: line, store: store)
+                    print("\(result.report.isEmpty ? "ok  " : "FAIL")  \(path): \(result.name)")
+                    for line in result.report { print("      " + line) }
+                    results.append(result)
+                }
+                return results
+            }
+            let failed: Int = results.count { !$0.report.isEmpty }
+            let seconds: String = String(format: "%.2f", (.now - began) / .seconds(1))
+            print("\(results.count - failed) passed, \(failed) failed, in \(seconds) s")
+            do {
+                if let junit { try Data(CaseResult.junit(results).utf8).write(to: URL(filePath: junit)) }
+            } catch {
+                throw ConfigurationFailure("junit: \(junit ?? "") cannot be written: \(error.localizedDescription)")
+            }
+            if failed > 0 { throw ExitCode(1) }
+        }
+
+        /// All files are checked before any case runs.
+        private func chosen() throws(ConfigurationFailure) -> [(plan: CasePlan, path: String, line: Int)] {
+            var catalogs: [String: Catalog] = [:]
+            var cases: [(plan: CasePlan, path: String, line: Int)] = []
+            let files: [String] = (paths.isEmpty ? ["."] : paths).flatMap(Self.files)
+            for path in files {
+                let file: CaseFile = try CaseFile(path: path)
+                for one in file.cases where name.isEmpty || name.contains(where: { one.name.contains($0) }) {
+                    if catalogs[file.pipeline] == nil { catalogs[file.pipeline] = try CasePlan.catalog(of: file.pipeline) }
+                    cases.append((try CasePlan(one, of: file, catalogs[file.pipeline] ?? Catalog()), path, one.line))
+                }
+            }
+            guard cases.isEmpty else { return cases }
+            throw ConfigurationFailure(
+                files.isEmpty
+                    ? "there is no file that ends with .\(CaseFile.ending); dataprism test --help shows how to write one"
+                    : "no case has \"\(name.joined(separator: "\" or \""))\" in its name")
+        }
+
+        private static func files(at path: String) -> [String] {
+            var isFolder: ObjCBool = false
+            guard FileManager.default.fileExists(atPath: path, isDirectory: &isFolder), isFolder.boolValue else {
+                return [path.hasSuffix(".sql") ? path.dropLast("sql".count) + CaseFile.ending : path]
+            }
+            var found: [String] = []
+            let names: FileManager.DirectoryEnumerator? = FileManager.default.enumerator(atPath: path)
+            while let name = names?.nextObject() as? String {
+                let whole: String = path == "." ? name : (path as NSString).appendingPathComponent(name)
+                guard FileManager.default.fileExists(atPath: whole, isDirectory: &isFolder) else { continue }
+                if (name as NSString).lastPathComponent.hasPrefix(".") {
+                    if isFolder.boolValue { names?.skipDescendants() }
+                } else if name.hasSuffix("." + CaseFile.ending), !isFolder.boolValue {
+                    found.append(whole)
+                }
+            }
+            return found.sorted()
+        }
+    }
+}

@@ -1,0 +1,87 @@
+internal import ArgumentParser
+internal import AsyncHTTPClient
+internal import Foundation
+internal import NIOCore
+internal import SQL
+
+/// `dataprism verify`. It sends one `VERIFY` statement.
+struct VerifyCommand: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+        commandName: "verify", abstract: "Computes views anew, and compares their rows with those that are served.",
+        discussion: """
+            The cluster goes on meanwhile. The exit code is 4 if rows differ, and 5 if a view could not be compared.
+
+            Examples:
+              dataprism verify
+              dataprism verify revenue
+            """)
+
+    @Argument(help: "Materialized views or tables with a key (default: all).")
+    var views: [String] = []
+
+    @OptionGroup var flags: ClientFlags
+
+    private static let (differsCode, uncheckedCode): (Int32, Int32) = (4, 5)
+
+    func run() async throws {
+        let node: NodeClient = try flags.client
+        let watch: Task<Void, any Error> = Task { try await Self.tellProgress(node) }
+        defer { watch.cancel() }
+        let answer: NodeClient.Answer = try await node.long("VERIFY " + views.map(SQLText.relation).joined(separator: ", "))
+        watch.cancel()
+        let rows: [OrderedRow] = answer.body.split(separator: "\n").compactMap { OrderedRow($0) }
+        if flags.json { print(answer.body, terminator: "") } else { Self.show(rows) }
+        if rows.contains(where: { $0["result"] == "differs" }) { throw ExitCode(Self.differsCode) }
+        if rows.contains(where: { $0["result"] == "unchecked" }) { throw ExitCode(Self.uncheckedCode) }
+    }
+
+    private static func tellProgress(_ node: NodeClient) async throws {
+        while true {
+            try await Task.sleep(for: .seconds(2))
+            let answer: NodeClient.Answer = try await node.request(
+                "POST", "/sql", body: "SELECT * FROM dataprism.verifications WHERE records > 0")
+            for row in answer.body.split(separator: "\n").compactMap({ OrderedRow($0) }) where answer.status == 200 {
+                complain("\(row["name"] ?? ""): \(row["records_read"] ?? "") of \(row["records"] ?? "") records are read")
+            }
+        }
+    }
+
+    private static func show(_ rows: [OrderedRow]) {
+        if rows.isEmpty { return print("there is no materialized view, and no table with a key") }
+        var rest: ArraySlice<OrderedRow> = rows[...]
+        while let first: OrderedRow = rest.first {
+            let own: ArraySlice<OrderedRow> = rest.prefix { $0["view"] == first["view"] }
+            rest = rest.dropFirst(own.count)
+            let (view, epoch): (String, String) = (TableText.printable(first["view"] ?? ""), first["epoch"] ?? "")
+            let note: String = first["note"].map { "; \($0)" } ?? ""
+            switch first["result"] {
+            case "equal": print("\(view): all \(first["rows"] ?? "") rows are equal at epoch \(epoch)\(note)")
+            case "differs":
+                print("\(view): DIFFERS at epoch \(epoch), in \(first["differing_rows"] ?? "") rows\(note)")
+                let names: [String] = ["key", "served", "computed"]
+                let cells: [[String]] = own.map { row in names.map { row[$0] ?? "(no row)" } }
+                for line in TableText.lines(names, cells, isNumber: [false, false, false]) { print("  " + line) }
+                print("  hint: dataprism replay \(view) builds it again, while it goes on answering")
+            default: print("\(view): not compared\(note)")
+            }
+        }
+    }
+}
+
+extension NodeClient {
+    /// Runs a statement that may take hours.
+    func long(_ statement: String) async throws -> Answer {
+        let answer: Answer = try await exchange(
+            "POST", "/sql", body: .bytes(ByteBuffer(string: statement)), timeout: .hours(24 * 7)
+        ) { try await Answer($0) }
+        guard answer.status == 200 else { throw CommandFailure(answer: answer.body) }
+        return answer
+    }
+}
+
+extension SQLText {
+    /// A relation's name as `dataprism status` shows it, for a statement. A dot parts it from its schema.
+    static func relation(_ name: String) -> String {
+        name.split(separator: ".", maxSplits: 1).map { identifier(String($0)) }.joined(separator: ".")
+    }
+}

@@ -1,0 +1,104 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// Finds a person's records in the log, whether they count or not: also former versions, and refused or void records.
+struct RecordSearch: Sendable {
+    let table: TableSchema
+    /// Gives all of the source's columns, for the rows that pass the condition.
+    let plan: QueryPlan
+
+    struct Found {
+        var rows: [Int: [Int64]] = [:]
+        /// Records that could not be decoded, and tombstones.
+        var malformed: [Int: [Int64]] = [:]
+        var tombstones: [Int: [Int64]] = [:]
+
+        var all: OffsetSet { OffsetSet(joining: [rows, malformed, tombstones].map { OffsetSet(offsets: $0) }) }
+    }
+
+    private var conditions: [Expression] {
+        plan.graph.nodes.compactMap { if case .filter(let condition) = $0.kind { condition } else { nil } }
+    }
+
+    func key(of rows: Delta, _ row: Int) -> [UInt8] {
+        var text: [UInt8] = []
+        RowText.append(table.primaryKey.map { rows.columns[$0] }, row: row, to: &text)
+        return text
+    }
+
+    private static func offset(_ rows: Delta, _ column: Int, _ row: Int) -> Int64 {
+        rows.columns[column].withValues(as: Int64.self) { $0[row] }
+    }
+
+    /// - Parameter deleted: the keys whose rows go. All their records are found, like those of rows that are gone.
+    func run(_ coordinator: Coordinator, deleted: Set<[UInt8]>) async throws -> Found {
+        var (found, keys): (Found, Set<[UInt8]>) = (Found(), deleted)
+        let column: Int = table.columns.count + 1
+        try await scan(coordinator) { batch, partition in
+            let rows: Delta = batch.rows.kept { batch.rows.weight(at: $0) > 0 }
+            let plain: Delta = Delta(columns: rows.columns, count: rows.count)
+            for matches in try QueryRunner.run(plan, scans: [table.id: rows.count > 0 ? [plain] : []]).batches {
+                for row in 0..<matches.count {
+                    found.rows[partition, default: []].append(Self.offset(matches, column, row))
+                    if !table.primaryKey.isEmpty { keys.insert(key(of: matches, row)) }
+                }
+            }
+            for row in 0..<batch.dead.count {
+                guard case .text(let text) = batch.dead.columns[6].datum(at: row),
+                    Self.isNamed(.and(conditions), in: text) == true
+                else { continue }
+                found.malformed[partition, default: []].append(Self.offset(batch.dead, 1, row))
+            }
+        }
+        guard !keys.isEmpty else { return found }
+        var versions: [[UInt8]: [(partition: Int, offset: Int64, deletes: Bool)]] = [:]
+        try await scan(coordinator) { batch, partition in
+            for row in 0..<batch.rows.count {
+                let key: [UInt8] = key(of: batch.rows, row)
+                guard keys.contains(key) else { continue }
+                versions[key, default: []].append(
+                    (partition, Self.offset(batch.rows, column, row), batch.rows.weight(at: row) < 0))
+            }
+        }
+        for (key, all) in versions where deleted.contains(key) || all.last?.deletes == true {
+            for one in all where one.deletes { found.tombstones[one.partition, default: []].append(one.offset) }
+            for one in all where !one.deletes { found.rows[one.partition, default: []].append(one.offset) }
+        }
+        return found
+    }
+
+    /// Whether a record that cannot be decoded has the texts that the condition names. nil if that names none.
+    private static func isNamed(_ condition: Expression, in record: String) -> Bool? {
+        let parts: [Bool] = condition.children.compactMap { isNamed($0, in: record) }
+        switch condition {
+        case .literal(.text(let text), _), .literal(.character(let text), _):
+            let core: [Substring] = text.split(separator: "%")
+            return core.isEmpty ? nil : core.allSatisfy { record.contains($0) }
+        case .not: return nil
+        case .call(let key, _, _) where key.hasPrefix("<") || key.hasPrefix(">") || key.hasPrefix("!"): return nil
+        case .and: return parts.isEmpty ? nil : !parts.contains(false)
+        default: return parts.isEmpty ? nil : parts.contains(true)
+        }
+    }
+
+    /// Decodes only the columns that matter. So a record is also found if it is bad in another one.
+    private func scan(_ coordinator: Coordinator, _ body: (SourceBatch, Int) throws -> Void) async throws {
+        var lenient: TableSchema = table
+        lenient.eventTime = nil
+        let read: Set<Int> = conditions.reduce(Set(table.primaryKey)) { $0.union($1.columns) }
+        for index in table.columns.indices where table.format == .json && !read.contains(index) {
+            lenient.columns[index] = ColumnSchema(name: "\u{2}\(index)", type: table.columns[index].type)
+        }
+        try await coordinator.forEachBatch(of: table) { batch, partition in
+            lenient.amendments = [Amendment(.retry, admitted: OffsetSet([partition: [batch.firstOffset..<batch.end]]))]
+            let decoder: SourceDecoder = SourceDecoder(schema: lenient, partition: partition, isAmended: true)
+            var decoded: [SourceBatch] = []
+            batch.records.forEachBatch(from: batch.firstOffset, appendTime: batch.appendTime) {
+                decoded.append(decoder.decode($0))
+            }
+            for part in decoded { try body(part, partition) }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// Computes views anew and compares their rows. Its answer has a row for each view, or for each key that differs.
+struct Verify: OwnStatement {
+    static let form: String = "VERIFY [name, …]"
+    private var names: [NameSyntax] = []
+
+    private static let columns: [ColumnSchema] =
+        [ColumnSchema(name: "view", type: .text), ColumnSchema(name: "result", type: .text)]
+        + ["epoch", "rows", "differing_rows"].map { ColumnSchema(name: $0, type: .bigint) }
+        + ["key", "served", "computed", "note"].map { ColumnSchema(name: $0, type: .text) }
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        guard !parser.isAtEnd else { return }
+        repeat { names.append(try parser.name()) } while parser.take(",")
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        var named: [Relation] = []
+        for name in names {
+            _ = try binder.readable(name)
+            named.append(try binder.relation(name, "materialized view or table with a key", where: \.hasShards))
+        }
+        let views: [Relation] = names.isEmpty ? binder.catalog.ordered.filter(\.hasShards) : named
+        let needs: [Demand] = names.isEmpty ? [.right(.admin)] : views.map { .steer($0.id) }
+        var action: Action = Action(name: "VERIFY", needs: needs, isReadOnly: true) { context in
+            var rows: [[Datum]] = []
+            for view in views { rows += Self.rows(of: try await Self.verify(view, context)) }
+            return StatementResult(.rows(Rows(Self.columns, rows), of: .show))
+        }
+        action.columns = Self.columns
+        return .action(action)
+    }
+
+    /// Tells a client with a connection how far it is.
+    private static func verify(_ view: Relation, _ context: Action.Context) async throws -> Verification {
+        let watch: Task<Void, any Error> = Task {
+            while let connection: OpenSession = context.connection {
+                try await Task.sleep(for: .seconds(2))
+                guard let progress: Progress = await context.coordinator.lastVerifications()[view.id]?.progress else {
+                    continue
+                }
+                connection.ask(.notice("\"\(view.name)\": \(progress.done) of \(progress.total) records are read"))
+            }
+        }
+        defer { watch.cancel() }
+        return try await context.coordinator.verify(view.id)
+    }
+
+    private static func rows(of found: Verification) -> [[Datum]] {
+        let head: [Datum] = [
+            .text(found.view), .text(found.result.rawValue), found.epoch.map { .bigint($0.rawValue) } ?? .null,
+            .bigint(found.rows), .bigint(found.differingRows),
+        ]
+        let parts: [[String?]] = found.differences.map { [$0.key, $0.served, $0.computed] }
+        return (parts.isEmpty ? [[nil, nil, nil]] : parts).map { part in
+            head + (part + [found.note]).map { $0.map(Datum.text) ?? .null }
+        }
+    }
+}
+
+extension OwnState {
+    static let verifications: SystemTable = table(
+        "verifications", of: Of<Verification>.self,
+        Of.names + [
+            .text("result") { $0.part.result.rawValue }, .time("time") { $0.part.time },
+            .number("epoch") { $0.part.epoch?.rawValue }, .count("vnodes") { $0.part.vnodes },
+            .number("rows") { $0.part.rows }, .number("differing_rows") { $0.part.differingRows },
+            .texts("keys") { $0.context.allows(.read($0.relation.id)) ? $0.part.differences.map(\.key) : [] },
+            .number("records_read") { $0.part.progress?.done }, .number("records") { $0.part.progress?.total },
+            .text("note") { item in item.inner(item.part.note) },
+        ]
+    ) { context in
+        let found: [RelationID: Verification] = await context.coordinator.lastVerifications()
+        return each(context) { found[$0.id].map { [$0] } ?? [] }
+    }
+}
