@@ -114,6 +114,7 @@ STATEMENTS = {
     "ALTER INDEX IF EXISTS nothing RENAME TO {n}": EVERYBODY,
     "CREATE SCHEMA {n}": "deployer", "ALTER SCHEMA public OWNER TO admin": "", "DROP SCHEMA IF EXISTS nothing": EVERYBODY,
     "COMMENT ON TABLE clicks IS 'all'": "", "ALTER TABLE clicks ADD CHECK (id > 0)": "", "SHOW CREATE teams": "operator",
+    "VERIFY ": "", "ERASE FROM staff WHERE false": "",
     "VACUUM ": EVERYBODY, "ANALYZE ": EVERYBODY, "ANALYSE ": EVERYBODY, "CHECKPOINT": EVERYBODY,
     "REFRESH MATERIALIZED VIEW teams": "reader", "BEGIN; LOCK staff; COMMIT": "writer", "LOCK staff IN ACCESS SHARE MODE": "reader",
     "SET CONSTRAINTS ALL DEFERRED": EVERYBODY, "TABLE dataprism.views": EVERYBODY, "TABLE dataprism.nodes": "operator",

@@ -1,4 +1,4 @@
-package import Dataflow
+internal import Dataflow
 package import Log
 
 /// What came of comparing the rows that a view serves with rows that were computed anew.

@@ -43,7 +43,9 @@ extension Coordinator {
         let (topic, _, release) = try await reads.tableReads.holdRecords(of: table.id)
         do {
             for (partition, bounds) in try await context.bounds(topic.partitions) {
-                try await forEachBatch(of: partition, in: bounds.earliest..<bounds.end) { try body($0, partition.partition) }
+                try await forEachBatch(of: partition, in: bounds.earliest..<bounds.end) {
+                    try body($0, partition.partition)
+                }
             }
         } catch {
             await release()
@@ -114,14 +116,18 @@ extension Coordinator {
                         let isErased: Bool = erased.contains(batch.firstOffset + Int64(index), in: number)
                         blanked.append(
                             key: isErased
-                                ? ErasedRecord.key(replacing: key, value, appendTime: batch.appendTime, tables: [table]) : key,
+                                ? ErasedRecord.key(replacing: key, value, appendTime: batch.appendTime, tables: [table])
+                                : key,
                             value: isErased ? nil : value)
                     }
                     var new: RecordBatch = batch
-                    new.records = RecordSet(bytes: blanked.bytes, lengths: blanked.lengths, places: batch.records.places)
+                    new.records = RecordSet(
+                        bytes: blanked.bytes, lengths: blanked.lengths, places: batch.records.places)
                     done = batch.end
                     guard new != batch else { return }
-                    try await context.retrying { [new] () async throws(LogError) in try await log.overwrite(new, of: partition) }
+                    try await context.retrying { [new] () async throws(LogError) in
+                        try await log.overwrite(new, of: partition)
+                    }
                 }
             }
         }

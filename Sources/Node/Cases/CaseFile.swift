@@ -45,7 +45,9 @@ struct CaseFile {
             throw ConfigurationFailure("\(path): the file is not valid UTF-8")
         }
         try self.init(text, path: path)
-        guard !cases.isEmpty else { throw ConfigurationFailure("\(path): the file has no line that begins with \"case\"") }
+        guard !cases.isEmpty else {
+            throw ConfigurationFailure("\(path): the file has no line that begins with \"case\"")
+        }
     }
 
     init(_ text: String, path: String) throws(ConfigurationFailure) {
@@ -79,7 +81,8 @@ struct CaseFile {
 
     /// A path in the file begins at the file's folder.
     private func resolved(_ name: String) -> String {
-        name.hasPrefix("/") ? name : ((path as NSString).deletingLastPathComponent as NSString).appendingPathComponent(name)
+        name.hasPrefix("/")
+            ? name : ((path as NSString).deletingLastPathComponent as NSString).appendingPathComponent(name)
     }
 
     /// Those of the case that is being read.
@@ -213,7 +216,8 @@ struct CaseFile {
         guard let value else { return "NULL" }
         let isPlain: Bool =
             value != "NULL" && value == value.trimmingCharacters(in: .whitespaces) && value.utf8.first != 0x27
-            && !value.allSatisfy("-+: ".contains) && !value.unicodeScalars.contains { "|\n\r".unicodeScalars.contains($0) }
+            && !value.allSatisfy("-+: ".contains)
+            && !value.unicodeScalars.contains { "|\n\r".unicodeScalars.contains($0) }
         let quoted: [Unicode.Scalar: String] = ["'": "''", "\n": "\\n", "\r": "\\r", "\\": "\\\\"]
         return isPlain ? value : "'\(value.replacingScalars { quoted[$0] })'"
     }

@@ -43,7 +43,8 @@ struct CasePlan: Sendable {
         catalog.numbersIDs = true
         do throws(SQLError) {
             for parsed in try SQLCompiler.parse(text, own: SQLSession.ownStatements) {
-                switch try SQLCompiler.bind(parsed, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions) {
+                switch try SQLCompiler.bind(parsed, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
+                {
                 case .create(let deployment, _): catalog.apply(deployment)
                 case .change(let operations, _): for operation in operations { catalog.apply(operation) }
                 default: break
@@ -98,7 +99,8 @@ struct CasePlan: Sendable {
         guard let time, (0..<1 << 60).contains(time) else { throw CommandFailure("the clock cannot show \(text)") }
         if let clock, time < clock {
             throw CommandFailure(
-                "the clock cannot go back from \(TextFormat.string(.timestamptz(clock))); set it before the first record")
+                "the clock cannot go back from \(TextFormat.string(.timestamptz(clock))); set it before the first record"
+            )
         }
         return time
     }
@@ -131,14 +133,17 @@ struct CasePlan: Sendable {
         }
         for row in step.table.rows {
             line = row.line
-            let cells: [(place: Int, text: String?)] = row.cells.map { (places[$0.key], $0.value) }.sorted { $0.0 < $1.0 }
+            let cells: [(place: Int, text: String?)] = row.cells.map { (places[$0.key], $0.value) }.sorted {
+                $0.0 < $1.0
+            }
             let columns: [Column] = try cells.map { try Self.column($0.text, table.columns[$0.place].type) }
             var bytes: [UInt8] = []
             table.logForm.recordWriter(of: table, cells.map(\.place), columns)(0, &bytes)
             records.append(key: step.kind == .delete ? bytes : nil, value: step.kind == .delete ? nil : bytes)
         }
         if let name: String = step.origin {
-            records = records.marked(only: Array(repeating: try Ingest.origin(named: name, [table]), count: records.count))
+            records = records.marked(
+                only: Array(repeating: try Ingest.origin(named: name, [table]), count: records.count))
         }
         return .records(records, topic: Self.topic(of: table))
     }

@@ -30,7 +30,9 @@ struct CaseRun {
         await workers.stop()
     }
 
-    private mutating func run(_ plan: CasePlan, _ way: Way, on workers: CaseWorkers, _ store: SnapshotStore) async throws {
+    private mutating func run(_ plan: CasePlan, _ way: Way, on workers: CaseWorkers, _ store: SnapshotStore)
+        async throws
+    {
         // Whether there are records or a time that no epoch has seen.
         var (hasRecords, isBehind): (Bool, Bool) = (false, true)
         for step in plan.steps {
@@ -77,7 +79,8 @@ struct CaseRun {
     private static func texts(_ batches: [Delta], _ places: [Int]) -> [[String?]] {
         batches.flatMap { batch in
             (0..<batch.count).flatMap { row in
-                repeatElement(places.map { CasePlan.text(batch.columns[$0], row) }, count: Int(max(0, batch.weight(at: row))))
+                repeatElement(
+                    places.map { CasePlan.text(batch.columns[$0], row) }, count: Int(max(0, batch.weight(at: row))))
             }
         }
     }
@@ -100,7 +103,10 @@ struct CaseRun {
     static func withStore<Value>(_ body: (SnapshotStore) async throws -> Value) async throws -> Value {
         for place in ["/dev/shm", FileManager.default.temporaryDirectory.path] {
             var name: [CChar] = Array("\(place)/dataprism-test-XXXXXX".utf8CString)
-            guard let folder: String = name.withUnsafeMutableBufferPointer({ $0.baseAddress.flatMap { mkdtemp($0) }.map { String(cString: $0) } })
+            guard
+                let folder: String = name.withUnsafeMutableBufferPointer({
+                    $0.baseAddress.flatMap { mkdtemp($0) }.map { String(cString: $0) }
+                })
             else { continue }
             defer { rmdir(folder) }
             return try await body(SnapshotStore(folder: folder))

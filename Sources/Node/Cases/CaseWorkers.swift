@@ -38,11 +38,13 @@ final class CaseWorkers {
                 sources[CasePlan.topic(of: table), default: []].append(
                     LaneSetup.Table(schema: table, node: node.id, start: [:], keepsDeadLetters: true))
             }
-            guard node.id == catalog[node.owner]?.node, plan.expectations.contains(where: { $0.relations.contains(node.owner) })
+            guard node.id == catalog[node.owner]?.node,
+                plan.expectations.contains(where: { $0.relations.contains(node.owner) })
             else { continue }
             nodes.append(
                 GraphNode(
-                    id: OperatorID(catalog.nextOperator + index), kind: .view(.init(id: Self.rows(of: node.owner), key: [])),
+                    id: OperatorID(catalog.nextOperator + index),
+                    kind: .view(.init(id: Self.rows(of: node.owner), key: [])),
                     inputs: [node.id], types: node.types, owner: node.owner))
         }
         setup = LaneSetup(
@@ -78,7 +80,8 @@ final class CaseWorkers {
             bounds[TopicPartition(source.name, 0)] = SourceBound(end: log.end(of: source.name), readAheadEnd: 0)
         }
         var plan: StepPlan = StepPlan(
-            lane: .main, step: step, epoch: epoch, bounds: bounds, watermarks: reports.compactMapValues(\.highestEventTime),
+            lane: .main, step: step, epoch: epoch, bounds: bounds,
+            watermarks: reports.compactMapValues(\.highestEventTime),
             clock: clock, forgetBefore: epoch)
         plan.snapshot = snapshot
         for report in try await running?.pool.run(plan) ?? [] {
@@ -92,7 +95,8 @@ final class CaseWorkers {
         var order: SnapshotOrder = SnapshotOrder(isWhole: true)
         (order.packs, order.derives, order.derivesTops) = (true, true, true)
         try await run(snapshot: order)
-        let files: [String] = try await running?.pool.writeSnapshot(to: store, run: "0-case", epoch: epoch).map(\.file) ?? []
+        let files: [String] =
+            try await running?.pool.writeSnapshot(to: store, run: "0-case", epoch: epoch).map(\.file) ?? []
         await stop()
         for (place, source) in setup.sources.enumerated() {
             for (index, table) in source.tables.enumerated() {
@@ -113,7 +117,9 @@ final class CaseWorkers {
         for set in running?.shards ?? [] {
             var shards: [ViewShard?] = [set.views[id] ?? set.views[Self.rows(of: id)]]
             if let owner: String = id.ownerOfDeadLetters {
-                let tables: [Relation] = relations.filter { $0.schema?.topic == owner || $0.schema?.id.rawValue == owner }
+                let tables: [Relation] = relations.filter {
+                    $0.schema?.topic == owner || $0.schema?.id.rawValue == owner
+                }
                 shards = tables.isEmpty ? [set.errors[RelationID(owner)]] : tables.map { set.deadLetters[$0.id] }
             }
             for shard in shards { rows += await shard?.rows(asOf: epoch) ?? [] }

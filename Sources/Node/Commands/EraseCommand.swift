@@ -29,7 +29,8 @@ struct EraseCommand: AsyncParsableCommand {
     func run() async throws {
         let node: NodeClient = try flags.client
         let text: String =
-            condition == "-" ? String(decoding: try FileHandle.standardInput.readToEnd() ?? Data(), as: UTF8.self) : condition
+            condition == "-"
+            ? String(decoding: try FileHandle.standardInput.readToEnd() ?? Data(), as: UTF8.self) : condition
         let statement: String = SQLText.erasure(of: table, where: text)
         if !yes {
             show(try await node.long(statement))

@@ -147,7 +147,8 @@ extension NodeFlags {
         var flags: NodeSettings.Flags = NodeSettings.Flags(
             data: data, log: log, workers: workers, memory: memory, stateMemory: stateMemory, stateDisk: stateDisk,
             backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots,
-            snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, verifyInterval: verifyInterval, configuration: config)
+            snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, verifyInterval: verifyInterval,
+            configuration: config)
         serve?.add(to: &flags)
         if let cluster { flags.cluster = try cluster.given() }
         var settings: NodeSettings = try await NodeSettings.load(flags)

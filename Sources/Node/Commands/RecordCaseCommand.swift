@@ -40,7 +40,8 @@ struct RecordCaseCommand: AsyncParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "A column whose values are replaced, in one table or in all; may be repeated.", valueName: "[table.]column"))
+            "A column whose values are replaced, in one table or in all; may be repeated.", valueName: "[table.]column")
+    )
     var mask: [String] = []
 
     @Option(help: ArgumentHelp("The name of the case (default: the time of its last record).", valueName: "text"))
@@ -54,7 +55,9 @@ struct RecordCaseCommand: AsyncParsableCommand {
         let catalog: Catalog = try CasePlan.catalog(of: file)
         let views: [Relation] = try chosen(of: catalog)
         var read: Set<RelationID> = Set(views.map(\.id))
-        for relation in catalog.ordered.reversed() where read.contains(relation.id) { read.formUnion(relation.dependencies) }
+        for relation in catalog.ordered.reversed() where read.contains(relation.id) {
+            read.formUnion(relation.dependencies)
+        }
         var topics: Set<String> = []
         let tables: [Relation] = catalog.ordered.filter { relation in
             read.contains(relation.id) && relation.schema.map { topics.insert(CasePlan.topic(of: $0)).inserted } == true
@@ -71,7 +74,8 @@ struct RecordCaseCommand: AsyncParsableCommand {
             given += Self.block("given \(table.name)", table.columns.map(\.name), cells)
         }
         guard let newest else { throw CommandFailure("the slice has no records") }
-        let head: [String] = ["case \(TableText.printable(name ?? "recorded at \(newest)"))", "  clock \(newest)"] + given
+        let head: [String] =
+            ["case \(TableText.printable(name ?? "recorded at \(newest)"))", "  clock \(newest)"] + given
         print(([""] + head + (try await expectations(of: views, after: head, catalog))).joined(separator: "\n"))
     }
 
@@ -96,10 +100,15 @@ struct RecordCaseCommand: AsyncParsableCommand {
             throw ConfigurationFailure("limit: \(limit); it must be 1 to \(Self.limitMax)")
         }
         for name in mask {
-            let columns: [ColumnSchema] = tables.flatMap { table in table.columns.filter { isMasked($0, of: table, by: [name]) } }
-            guard !columns.isEmpty else { throw ConfigurationFailure("mask: there is no column \"\(name)\" in \(names)") }
+            let columns: [ColumnSchema] = tables.flatMap { table in
+                table.columns.filter { isMasked($0, of: table, by: [name]) }
+            }
+            guard !columns.isEmpty else {
+                throw ConfigurationFailure("mask: there is no column \"\(name)\" in \(names)")
+            }
             if let column: ColumnSchema = columns.first(where: { Masks.value(1, of: $0.type) == nil }) {
-                throw ConfigurationFailure("mask: values of the type \(column.typeName), as in \"\(name)\", cannot be masked")
+                throw ConfigurationFailure(
+                    "mask: values of the type \(column.typeName), as in \"\(name)\", cannot be masked")
             }
         }
         for condition in conditions where !tables.contains(where: { condition.hasPrefix($0.name + ":") }) {
@@ -126,7 +135,9 @@ struct RecordCaseCommand: AsyncParsableCommand {
         let rows: [[String?]] = try await flags.client.long(query).body.utf8.split(separator: 0x0A).compactMap {
             OrderedRow(Substring($0))?.values
         }
-        if rows.count > limit { complain("\(table.name) has more records in the slice; these are the last \(limit) (--limit)") }
+        if rows.count > limit {
+            complain("\(table.name) has more records in the slice; these are the last \(limit) (--limit)")
+        }
         return rows.prefix(limit).reversed()
     }
 
@@ -139,7 +150,8 @@ struct RecordCaseCommand: AsyncParsableCommand {
             Self.block(
                 "expect \(expectation.subject)", expectation.columns.map(\.name), found.sorted(by: CaseResult.precedes))
         }
-        return rows + run.unexpected.flatMap { Self.block("expect \($0.name)", [$0.columns[0]], $0.rows.map { [$0[0]] }) }
+        return rows
+            + run.unexpected.flatMap { Self.block("expect \($0.name)", [$0.columns[0]], $0.rows.map { [$0[0]] }) }
     }
 
     private static func block(_ head: String, _ names: [String], _ rows: [[String?]]) -> [String] {

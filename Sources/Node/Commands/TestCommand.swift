@@ -77,7 +77,9 @@ struct TestCommand: AsyncParsableCommand {
             for path in files {
                 let file: CaseFile = try CaseFile(path: path)
                 for one in file.cases where name.isEmpty || name.contains(where: { one.name.contains($0) }) {
-                    if catalogs[file.pipeline] == nil { catalogs[file.pipeline] = try CasePlan.catalog(of: file.pipeline) }
+                    if catalogs[file.pipeline] == nil {
+                        catalogs[file.pipeline] = try CasePlan.catalog(of: file.pipeline)
+                    }
                     cases.append((try CasePlan(one, of: file, catalogs[file.pipeline] ?? Catalog()), path, one.line))
                 }
             }

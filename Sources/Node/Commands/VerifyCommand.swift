@@ -27,7 +27,8 @@ struct VerifyCommand: AsyncParsableCommand {
         let node: NodeClient = try flags.client
         let watch: Task<Void, any Error> = Task { try await Self.tellProgress(node) }
         defer { watch.cancel() }
-        let answer: NodeClient.Answer = try await node.long("VERIFY " + views.map(SQLText.relation).joined(separator: ", "))
+        let answer: NodeClient.Answer = try await node.long(
+            "VERIFY " + views.map(SQLText.relation).joined(separator: ", "))
         watch.cancel()
         let rows: [OrderedRow] = answer.body.split(separator: "\n").compactMap { OrderedRow($0) }
         if flags.json { print(answer.body, terminator: "") } else { Self.show(rows) }
@@ -41,7 +42,8 @@ struct VerifyCommand: AsyncParsableCommand {
             let answer: NodeClient.Answer = try await node.request(
                 "POST", "/sql", body: "SELECT * FROM dataprism.verifications WHERE records > 0")
             for row in answer.body.split(separator: "\n").compactMap({ OrderedRow($0) }) where answer.status == 200 {
-                complain("\(row["name"] ?? ""): \(row["records_read"] ?? "") of \(row["records"] ?? "") records are read")
+                complain(
+                    "\(row["name"] ?? ""): \(row["records_read"] ?? "") of \(row["records"] ?? "") records are read")
             }
         }
     }

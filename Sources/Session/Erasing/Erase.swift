@@ -85,7 +85,8 @@ private struct Erasure: Sendable {
     func preview() async throws -> [[Datum]] {
         let keys: Set<[UInt8]> = try await rows().keys
         let found: RecordSearch.Found = try await search.run(coordinator, deleted: keys)
-        try await coordinator.checkErasable(table, rebuilds: rebuilds(await coordinator.catalog().0) && !found.rows.isEmpty)
+        try await coordinator.checkErasable(
+            table, rebuilds: rebuilds(await coordinator.catalog().0) && !found.rows.isEmpty)
         return counts("would erase", found.all.count, keys.count)
     }
 
@@ -150,7 +151,9 @@ private struct Erasure: Sendable {
         _ = try await context.amend(table, by: Amendment(.erase, void: records), acceptsLoss: false)
         // The old version goes right after the switch.
         let end: ContinuousClock.Instant = .now + Self.sinkLimit
-        while .now < end, await coordinator.catalog().0[table.id] != nil { try await Task.sleep(for: .milliseconds(20)) }
+        while .now < end, await coordinator.catalog().0[table.id] != nil {
+            try await Task.sleep(for: .milliseconds(20))
+        }
     }
 
     /// Adds an amendment that changes no row, unless earlier ones have these records.
@@ -166,7 +169,9 @@ private struct Erasure: Sendable {
 
     private func sinks(_ catalog: Catalog) -> [Relation] {
         var read: Set<RelationID> = Set(catalog.ordered.filter { $0.schema?.topic == schema.topic }.map(\.id))
-        for relation in catalog.ordered where relation.dependencies.contains(where: read.contains) { read.insert(relation.id) }
+        for relation in catalog.ordered where relation.dependencies.contains(where: read.contains) {
+            read.insert(relation.id)
+        }
         return catalog.ordered.filter { read.contains($0.id) && SinkDefinition($0, catalog) != nil }
     }
 
@@ -182,14 +187,18 @@ private struct Erasure: Sendable {
                 return status.backlogs?[name] == nil || lag > .zero && lag * 2 < .now - began
             }
         }
-        return open.map { "the changes that sink \"\($0)\" has not written, also in snapshots; run ERASE again when it has" }
+        return open.map {
+            "the changes that sink \"\($0)\" has not written, also in snapshots; run ERASE again when it has"
+        }
     }
 
     private func otherCopies(_ now: Relation) async -> [String] {
         var copies: [String] = sinks(await coordinator.catalog().0).map { sink in
             "sink \"\(sink.name)\": its dead letters, and what it has written, unless its target applies deletions"
         }
-        if now.lostRows != nil { copies.append("rows of views that were made of records which the retention has deleted") }
+        if now.lostRows != nil {
+            copies.append("rows of views that were made of records which the retention has deleted")
+        }
         if coordinator.connectors.hasTask(schema) { copies.append("the source of the \(schema.connector) connector") }
         return copies + ["backups and exported snapshots from before now", "what clients and subscribers have read"]
     }

@@ -92,7 +92,9 @@ enum OwnState {
         }
     }
 
-    private static let ofCatalog: [SystemTable] = [schemas, relations, columns, dependencies, amendments, verifications]
+    private static let ofCatalog: [SystemTable] = [
+        schemas, relations, columns, dependencies, amendments, verifications,
+    ]
 
     private static let schemas: SystemTable = table(
         "schemas", of: Namespace.self,

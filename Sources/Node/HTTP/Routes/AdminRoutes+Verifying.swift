@@ -7,7 +7,9 @@ extension AdminRoute {
         method: .post, path: prefix + "verify", id: "verify",
         summary: "Computes views anew, and compares their rows with those that are served.",
         parameters: [
-            .init(name: "view", help: "A materialized view or a table with a key. By default, all.", schema: ["type": "string"])
+            .init(
+                name: "view", help: "A materialized view or a table with a key. By default, all.",
+                schema: ["type": "string"])
         ], answer: "A view each. Its result is equal, differs or unchecked; differences has the first keys.",
         lines: "views", rule: .admin, refusals: [400, 403, 404, 421, 503]
     ) { routes, request, context in
