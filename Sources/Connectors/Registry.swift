@@ -21,6 +21,7 @@ extension ConnectorRegistry {
                 MQTTConnector(reach: reach),
                 NATSConnector(reach: reach),
                 RedisConnector(reach: reach),
+                APIConnector(reach: reach),
                 BlackholeConnector(),
             ],
             formats: [

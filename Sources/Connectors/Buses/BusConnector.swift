@@ -46,7 +46,7 @@ extension BusConnector {
         do throws(ConnectorError) {
             if let table: TableSchema = probe.table {
                 let messages: BusMessages = BusMessages(table, probe.format)
-                messages.samples = []
+                (messages.samples, findings.given) = ([], BusPart.given(table))
                 try await access.connect { (access) throws(ConnectorError) in
                     try bus(table, access).sample(probe.samplesMax, access, into: messages)
                 }

@@ -18,10 +18,10 @@ struct BusMessage {
 /// What a broker sends with a message's body. An option names the column for it.
 enum BusPart: String, CaseIterable {
     case routingKey = "routing_key"
-    case topic, subject, headers, time, sequence
+    case topic, subject, parameter, headers, time, sequence
 
     var name: String { "\(rawValue)_column" }
-    var isRoute: Bool { self == .routingKey || self == .topic || self == .subject }
+    var isRoute: Bool { self == .routingKey || self == .topic || self == .subject || self == .parameter }
 
     var option: ConnectorOption {
         let help: String =
@@ -34,10 +34,21 @@ enum BusPart: String, CaseIterable {
     /// The types that its column may have; nil for all.
     var types: [DataType]? {
         switch self {
-        case .routingKey, .topic, .subject: nil
+        case .routingKey, .topic, .subject, .parameter: nil
         case .headers: [.json, .jsonb]
         case .time: [.timestamp, .timestamptz, .text]
         case .sequence: [.bigint, .numeric, .text]
+        }
+    }
+
+    /// The columns that the options of a table ask for.
+    static func given(_ table: TableSchema) -> [ColumnSchema] {
+        allCases.compactMap { part in
+            table.options[part.name].map {
+                ColumnSchema(
+                    name: $0, type: part == .time ? .timestamptz : part == .headers ? .jsonb : part.types?[0] ?? .text,
+                    isNullable: true)
+            }
         }
     }
 
@@ -187,7 +198,7 @@ final class BusMessages {
         column.value.removeAll(keepingCapacity: true)
         column.isNull = false
         switch part {
-        case .routingKey, .topic, .subject: column.value.append(contentsOf: message.route)
+        case .routingKey, .topic, .subject, .parameter: column.value.append(contentsOf: message.route)
         case .headers:
             column.value.append(UInt8(ascii: "{"))
             column.value.append(contentsOf: headers)

@@ -140,7 +140,7 @@ struct HostAddress: Sendable, Equatable {
 }
 
 /// Clients that reach a host at one address, whatever its name stands for by then.
-private actor PostClients {
+actor PostClients {
     static let shared = PostClients()
 
     private var clients: [(host: String, address: String?, client: HTTPClient)] = []

@@ -114,13 +114,15 @@ actor HTTPSink: SinkTarget {
     }
 
     /// The headers of a text with a line for each. What is wrong is said without them: they are secret.
-    private static func headers(_ text: String) throws(ConnectorError) -> [(name: String, value: String)] {
+    static func headers(_ text: String, of owner: String = "sink") throws(ConnectorError) -> [(
+        name: String, value: String
+    )] {
         try text.split(whereSeparator: \.isNewline).enumerated().map { (number, line) throws(ConnectorError) in
             let colon = line.firstIndex(of: ":") ?? line.startIndex
             let name = line[..<colon]
             guard !name.isEmpty, name.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }),
                 line.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7F || $0 == 0x09 })
-            else { throw ConnectorError("line \(number + 1) of the sink's headers is not \"Name: value\"") }
+            else { throw ConnectorError("line \(number + 1) of the \(owner)'s headers is not \"Name: value\"") }
             let value = line[line.index(after: colon)...].drop { $0 == " " || $0 == "\t" }
             return (String(name), String(value))
         }

@@ -1,0 +1,233 @@
+internal import Actors
+internal import AsyncHTTPClient
+internal import Dataflow
+internal import Foundation
+internal import Log
+internal import NIOCore
+internal import NIOHTTP1
+internal import Synchronization
+
+/// Asks an API. It logs in, keeps its share of the rate limit, and waits when it is told to. One task uses it.
+final class APIClient {
+    struct Answer: Sendable {
+        let url: URL
+        let status: UInt
+        let headers: HTTPHeaders
+        var body: [UInt8] = []
+    }
+
+    private let options: OptionValues
+    private let reach: Reach
+    /// Through its positions, all tasks learn of a `Retry-After`. nil for a probe.
+    private let task: SourceTask?
+    /// Between two requests, in microseconds.
+    private let spacing: Int64
+    private var next: Int64
+    private var token: (text: String, until: Int64)?
+
+    private static let triesMax: Int = 10
+
+    /// - Parameter sharers: how many clients share the rate limit.
+    init(_ options: OptionValues, _ reach: Reach, _ task: SourceTask?, sharers: Int = 1) {
+        (self.options, self.reach, self.task) = (options, reach, task)
+        let one: Int64 = options.text("rate_limit").flatMap { Double($0) }.map { Int64(1_000_000 / $0) } ?? 0
+        (spacing, next) = (one * Int64(sharers), WallClock.microseconds + one * Int64(task?.index ?? 0))
+    }
+
+    static func escaped(_ text: String) -> String {
+        let plain: CharacterSet = CharacterSet(
+            charactersIn: "-._~0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ")
+        return text.addingPercentEncoding(withAllowedCharacters: plain) ?? ""
+    }
+
+    /// The address without its query, which may hold a token.
+    static func shown(_ url: URL) -> String { String(url.absoluteString.prefix { $0 != "?" }) }
+
+    private func secret(_ name: String) throws(ConnectorError) -> String? {
+        try options.text(name).map { (reference) throws(ConnectorError) in try reach.secrets.value(reference) }
+    }
+
+    private static func basic(_ user: String, _ password: String) -> String {
+        "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
+    }
+
+    private func logIn() async throws(ConnectorError) -> HTTPHeaders {
+        var headers: HTTPHeaders = HTTPHeaders(
+            try HTTPSink.headers(try secret("headers") ?? "", of: "source").map { ($0.name, $0.value) })
+        if let text: String = try secret("token") {
+            headers.replaceOrAdd(name: "Authorization", value: "Bearer " + text)
+        }
+        if let user: String = options.text("user") {
+            headers.replaceOrAdd(name: "Authorization", value: Self.basic(user, try secret("password") ?? ""))
+        }
+        guard let url: URL = options.text("oauth_url").flatMap({ URL(string: $0) }) else { return headers }
+        if token?.until ?? 0 < WallClock.microseconds { token = try await newToken(url) }
+        headers.replaceOrAdd(name: "Authorization", value: "Bearer " + (token?.text ?? ""))
+        return headers
+    }
+
+    /// Servers take the client's secret either as a basic log-in or in the form.
+    private func newToken(_ url: URL) async throws(ConnectorError) -> (text: String, until: Int64) {
+        let id: String = Self.escaped(options.text("oauth_client_id") ?? "")
+        let key: String = Self.escaped(try secret("oauth_client_secret") ?? "")
+        let form: String =
+            "grant_type=client_credentials" + (options.text("oauth_scope").map { "&scope=" + Self.escaped($0) } ?? "")
+        var status: UInt = 0
+        for isBasic in [true, false] {
+            var headers: HTTPHeaders = ["Content-Type": "application/x-www-form-urlencoded"]
+            if isBasic { headers.add(name: "Authorization", value: Self.basic(id, key)) }
+            let answer: Answer = try await whole(
+                url, try await send(url, headers, form: isBasic ? form : "\(form)&client_id=\(id)&client_secret=\(key)")
+            )
+            status = answer.status
+            guard status == 200, let text: String = JSONPath.text("access_token", in: answer.body) else { continue }
+            let seconds: Int64 = min(max(JSONPath.integer("expires_in", in: answer.body) ?? 3600, 0), 86_400)
+            return (text, WallClock.microseconds + seconds * 900_000)
+        }
+        throw ConnectorError(
+            "\(Self.shown(url)) gives no OAuth token: it answers \(status). Check the client's id and secret")
+    }
+
+    private var timeout: Int64 { min(options.text("timeout").flatMap(OptionType.microseconds) ?? 30_000_000, 1 << 40) }
+
+    private func send(_ url: URL, _ headers: HTTPHeaders, form: String? = nil) async throws(ConnectorError)
+        -> HTTPClientResponse
+    {
+        guard let host: String = url.host?.trimmingCharacters(in: CharacterSet(charactersIn: "[]")),
+            ["http", "https"].contains(url.scheme?.lowercased())
+        else { throw ConnectorError("\(Self.shown(url)) is no HTTP address") }
+        var request: HTTPClientRequest = HTTPClientRequest(url: url.absoluteString)
+        request.headers = headers
+        if !headers.contains(name: "User-Agent") { request.headers.add(name: "User-Agent", value: "dataprism") }
+        if let form { (request.method, request.body) = (.POST, .bytes(ByteBuffer(string: form))) }
+        var failure: String = ""
+        for address in try await reach.addresses(
+            of: host, port: url.port ?? (url.scheme?.lowercased() == "https" ? 443 : 80))
+        {
+            do {
+                return try await PostClients.shared.client(for: host, at: address).execute(
+                    request, timeout: .microseconds(timeout))
+            } catch {
+                // That error would show the secret.
+                let isOfHeader: Bool = "\(error)".contains("invalidHeaderField")
+                failure =
+                    isOfHeader ? "a header has a character that HTTP does not allow" : RequestFailure.reason(error)
+            }
+        }
+        throw ConnectorError("cannot ask \(Self.shown(url)): \(failure)")
+    }
+
+    /// The parts of a body. It fails if nothing comes for the timeout, or if `isWhole` and the end does not come by then.
+    func read(
+        _ response: HTTPClientResponse, of url: URL, isWhole: Bool,
+        _ take: (ByteBuffer) async throws(ConnectorError) -> Void
+    ) async throws(ConnectorError) {
+        let (limit, watch): (Int64, Watch) = (timeout, Watch())
+        let (parts, sender) = AsyncThrowingStream<ByteBuffer, any Error>.makeStream()
+        let (turns, turn) = AsyncStream<Void>.makeStream()
+        let reader: Task<Void, Never> = Task {
+            do {
+                var asked: AsyncStream<Void>.Iterator = turns.makeAsyncIterator()
+                for try await part in response.body {
+                    sender.yield(part)
+                    guard await asked.next() != nil else { return }
+                    if !isWhole { watch.last.store(WallClock.microseconds, ordering: .relaxed) }
+                }
+                sender.finish()
+            } catch {
+                sender.finish(throwing: error)
+            }
+        }
+        let timer: Task<Void, any Error> = Task {
+            while case let rest = watch.last.load(ordering: .relaxed) + limit - WallClock.microseconds, rest > 0 {
+                try await Task.sleep(for: .microseconds(rest))
+            }
+            sender.finish(throwing: HTTPClientError.deadlineExceeded)
+        }
+        defer {
+            reader.cancel()
+            timer.cancel()
+        }
+        do {
+            for try await part in parts {
+                try await take(part)
+                turn.yield()
+            }
+        } catch {
+            throw error as? ConnectorError
+                ?? ConnectorError("cannot read \(Self.shown(url)): \(RequestFailure.reason(error))")
+        }
+        guard !Task.isCancelled else { throw .cancelled }
+    }
+
+    private final class Watch: Sendable {
+        let last: Atomic<Int64> = Atomic(WallClock.microseconds)
+    }
+
+    func whole(_ url: URL, _ response: HTTPClientResponse) async throws(ConnectorError) -> Answer {
+        let bytesMax: Int = options.text("max_bytes").flatMap { Int($0) } ?? 1 << 20
+        var answer: Answer = Answer(url: url, status: response.status.code, headers: response.headers)
+        try await read(response, of: url, isWhole: true) { (part) throws(ConnectorError) in
+            guard answer.body.count + part.readableBytes <= bytesMax else {
+                throw ConnectorError(
+                    "\(Self.shown(url)) answers with more than \(bytesMax) bytes: ask for smaller pages, or raise max_bytes"
+                )
+            }
+            part.withUnsafeReadableBytes { answer.body.append(contentsOf: $0) }
+        }
+        return answer
+    }
+
+    /// An answer of 2xx or 304, whose body is still to be read. Only the server of `home` gets secrets.
+    func open(_ url: URL, home: URL, _ more: HTTPHeaders = [:]) async throws(ConnectorError) -> (
+        url: URL, response: HTTPClientResponse
+    ) {
+        var (url, hasRenewed, status): (URL, Bool, UInt) = (url, false, 0)
+        for attempt in 0..<Self.triesMax {
+            try await pace()
+            let isHome: Bool = url.scheme == home.scheme && url.host == home.host && url.port == home.port
+            var headers: HTTPHeaders = isHome ? try await logIn() : [:]
+            headers.add(contentsOf: more)
+            let response: HTTPClientResponse = try await send(url, headers)
+            status = response.status.code
+            if (200...299).contains(status) || status == 304 { return (url, response) }
+            let answer: Answer = try await whole(url, response)
+            let asked: Duration? = PostAnswer(status: 0, retryAfter: answer.headers.first(name: "Retry-After"))
+                .retryAfter
+            if (300...399).contains(status), let place: String = answer.headers.first(name: "Location"),
+                let other: URL = URL(string: place, relativeTo: url)
+            {
+                url = other.absoluteURL
+            } else if status == 401, token != nil, !hasRenewed {
+                (token, hasRenewed) = (nil, true)
+            } else if let task, status == 429 || asked != nil {
+                var batch: TaskBatch = TaskBatch()
+                let until: Int64 =
+                    WallClock.microseconds + (asked?.components.seconds ?? 1 << min(attempt, 5)) * 1_000_000
+                batch.set("wait \(task.index)", to: Array("\(until)".utf8))
+                try await task.append(batch)
+            } else {
+                throw ConnectorError(
+                    "\(Self.shown(url)) answers \(status): \(String(decoding: answer.body.prefix(200), as: UTF8.self))",
+                    isMissing: status == 404)
+            }
+        }
+        throw ConnectorError("\(Self.shown(url)) still answers \(status) after \(Self.triesMax) requests")
+    }
+
+    private func pace() async throws(ConnectorError) {
+        while true {
+            var until: Int64 = next
+            if let task {
+                let positions: [String: [UInt8]] = try await task.positions()
+                for index in 0..<task.count {
+                    until = max(
+                        until, positions["wait \(index)"].flatMap { Int64(String(decoding: $0, as: UTF8.self)) } ?? 0)
+                }
+            }
+            let now: Int64 = WallClock.microseconds
+            guard until > now else { return next = now + spacing }
+            try await ConnectorError.sleep(for: .microseconds(until - now))
+        }
+    }
+}

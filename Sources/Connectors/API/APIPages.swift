@@ -1,0 +1,84 @@
+internal import Actors
+internal import Dataflow
+internal import Foundation
+internal import NIOHTTP1
+internal import Reading
+
+/// Finds the addresses of an API's pages, and the records in them.
+struct APIPages: Sendable {
+    let options: OptionValues
+
+    var paging: String { options.text("paging") ?? "" }
+    /// Each is a split. There is an empty one if the source names none.
+    var parameters: [String] { options.text("parameters").map(BusSource.list) ?? [""] }
+
+    private var pageParameter: String { options.text("page_parameter") ?? paging }
+
+    func home(_ parameter: String) throws(ConnectorError) -> URL {
+        let own: String = (options.text("url") ?? "").replacing("{parameter}", with: APIClient.escaped(parameter))
+        let text: String = (options.text("base_url") ?? "") + own
+        // With a connection, a source must not choose the server that gets its secrets.
+        guard let url: URL = URL(string: text), url.host != nil, url.user == nil,
+            options.text("base_url").map({ URL(string: $0)?.host == url.host && URL(string: $0)?.port == url.port })
+                ?? true
+        else { throw ConnectorError("base_url and url do not make an address without a password", isFinal: true) }
+        return url
+    }
+
+    static func setting(_ name: String, to value: String, in url: URL) -> URL {
+        let parts: [Substring] = url.absoluteString.prefix { $0 != "#" }.split(separator: "?", maxSplits: 1)
+        let front: String = APIClient.escaped(name) + "="
+        let others: [Substring] = parts.dropFirst().flatMap { $0.split(separator: "&") }.filter { !$0.hasPrefix(front) }
+        return URL(string: "\(parts[0])?" + (others + [front[...] + APIClient.escaped(value)]).joined(separator: "&"))
+            ?? url
+    }
+
+    /// An array's elements, a single object, or one object on each line.
+    func records(_ answer: APIClient.Answer) throws(ConnectorError) -> [[UInt8]] {
+        var (path, fields): (JSONPath, JSONFields) = (JSONPath(options.text("records") ?? ""), JSONFields())
+        let found: [[UInt8]]? = answer.body.withUnsafeBytes { body in
+            guard let value: UnsafeRawBufferPointer = path.find(in: body) else { return nil }
+            if fields.read(array: value) { return fields.fields.map { Array($0.value) } }
+            if fields.read(value) { return [Array(value)] }
+            guard path.text.isEmpty else { return value.elementsEqual("null".utf8) ? [] : nil }
+            let lines: [[UInt8]] = value.split(whereSeparator: { $0 == 0x0A || $0 == 0x0D }).map { Array($0) }
+            return !lines.isEmpty && lines.allSatisfy { $0.withUnsafeBytes { fields.read($0) } } ? lines : nil
+        }
+        if let found { return found }
+        guard answer.status != 204 else { return [] }
+        let place: String = path.text.isEmpty ? "" : " at \"\(path.text)\""
+        throw ConnectorError(
+            "\(APIClient.shown(answer.url)) has no JSON records\(place): \(String(decoding: answer.body.prefix(200), as: UTF8.self))"
+        )
+    }
+
+    /// The page after one that was asked for and had so many records. nil after the last.
+    func next(after url: URL, _ answer: APIClient.Answer, count: Int) -> URL? {
+        if let path: String = options.text("more_field"), JSONPath.text(path, in: answer.body) == "false" { return nil }
+        let named: String? = options.text("next_field").flatMap { JSONPath.text($0, in: answer.body) }
+        switch paging {
+        case "link":
+            let link: String? = options.text("next_field") == nil ? Self.link(in: answer.headers) : named
+            return link.flatMap { $0.isEmpty ? nil : URL(string: $0, relativeTo: answer.url)?.absoluteURL }
+        case "cursor": return named.flatMap { $0.isEmpty ? nil : Self.setting(pageParameter, to: $0, in: url) }
+        case "page" where count > 0, "offset" where count > 0:
+            let given: String? = URLComponents(string: url.absoluteString)?.queryItems?.first {
+                $0.name == pageParameter
+            }?.value
+            let number: Int = given.flatMap { Int($0) } ?? (paging == "page" ? 1 : 0)
+            return Self.setting(pageParameter, to: "\(number &+ (paging == "page" ? 1 : count))", in: url)
+        default: return nil
+        }
+    }
+
+    /// From `Link: <address>; rel="next", …`.
+    private static func link(in headers: HTTPHeaders) -> String? {
+        for entry in headers["Link"].flatMap({ $0.split(separator: "<") }) {
+            let parts: [Substring] = entry.split(separator: ">", maxSplits: 1)
+            guard parts.count == 2 else { continue }
+            let words: [Substring] = parts[1].lowercased().split { " ;,=\"".contains($0) }
+            if words.drop(while: { $0 != "rel" }).contains("next") { return String(parts[0]) }
+        }
+        return nil
+    }
+}

@@ -1,0 +1,250 @@
+internal import Actors
+internal import AsyncHTTPClient
+internal import CXXHash
+internal import Dataflow
+internal import Foundation
+internal import Log
+internal import NIOHTTP1
+internal import Reading
+
+/// Polls an API for one parameter. A *round* reads all pages, each in an append of its own.
+///
+/// The split remembers each record that the next round may bring again, as a position. So a round can be repeated at
+/// any time. The cursor moves only when a round is complete, because pages need not be in order.
+final class PolledSplit {
+    private struct Place: Codable {
+        /// The highest value of the cursor's field in complete rounds, and in all.
+        var cursor: Int64?
+        var highest: Int64?
+        /// Whether these are microseconds of times that the API writes as texts.
+        var isTime: Bool?
+        /// The page at which a round with a cursor goes on, and when that round began.
+        var next: URL?
+        var began: Int64?
+        /// Of the only page of the last round, and that page's address.
+        var tag: [String]?
+        /// When the last complete round began.
+        var polled: Int64?
+    }
+
+    private let parameter: String
+    private let number: Int
+    private let table: FedTable
+    private let pages: APIPages
+    private let options: OptionValues
+    private let messages: BusMessages
+    private let prefix: String
+    private var place: Place = Place()
+    /// By id: a hash of the record, and the value of the cursor's field.
+    private var seen: [String: [Int64]] = [:]
+    private var hasMore: Bool = false
+    private var silentSince: Int64? = WallClock.microseconds
+
+    init(_ parameter: String, number: Int, _ table: FedTable, _ positions: [String: [UInt8]]) throws(ConnectorError) {
+        (self.parameter, self.number, self.table, options) = (parameter, number, table, table.context.options)
+        (pages, messages) = (APIPages(options: options), BusMessages(table.schema, table.context.format))
+        prefix = "seen \(parameter),"
+        for (name, bytes) in positions where name.hasPrefix(prefix) && bytes.count == 16 {
+            seen[String(name.dropFirst(prefix.count))] = bytes.withUnsafeBytes { bytes in
+                [0, 8].map { bytes.loadUnaligned(fromByteOffset: $0, as: Int64.self) }
+            }
+        }
+        do {
+            if let bytes: [UInt8] = positions["split " + parameter] {
+                place = try JSONDecoder().decode(Place.self, from: Data(bytes))
+            }
+        } catch {
+            throw ConnectorError("the source's position cannot be read: reset the source", isFinal: true)
+        }
+    }
+
+    /// When the next round begins, in microseconds since 1970.
+    var due: Int64 {
+        guard let polled: Int64 = place.polled, place.next == nil, !hasMore else {
+            return place.polled ?? table.context.created
+        }
+        return options.text("schedule").flatMap(Schedule.init)?.next(after: polled)
+            ?? polled + (options.text("interval").flatMap(OptionType.microseconds) ?? 0)
+    }
+
+    /// Records from here on are asked for again.
+    private func floor(_ cursor: Int64?) -> Int64? {
+        let text: String = options.text("overlap") ?? "0"
+        let unit: Int64 = ["milliseconds": 1000, "microseconds": 1][options.text("cursor_unit") ?? ""] ?? 1_000_000
+        let overlap: Int64 =
+            Int64(text).map { min($0, 1 << 40) * (place.isTime == true ? 1_000_000 : 1) }
+            ?? (OptionType.microseconds(text) ?? 0) / (place.isTime == true ? 1 : unit)
+        return cursor.map { max($0, -(1 << 61)) - overlap }
+    }
+
+    /// It asks for one second or one id more, because APIs differ in whether they include the value itself.
+    private func firstPage(_ home: URL) -> URL {
+        guard let name: String = options.text("cursor_parameter") else { return home }
+        var value: String? = options.text("cursor_start")
+        if let floor: Int64 = floor(place.cursor) {
+            var text: [UInt8] = []
+            withUnsafeBytes(of: (floor / 1_000_000 - 1) * 1_000_000) {
+                if place.isTime == true { TextFormat.append(.timestamp, $0, to: &text) }
+            }
+            if place.isTime == true {
+                return APIPages.setting(
+                    name, to: String(decoding: text, as: UTF8.self).replacing(" ", with: "T") + "Z", in: home)
+            }
+            if floor > 0 { value = "\(floor - 1)" }
+        }
+        return value.map { APIPages.setting(name, to: $0, in: home) } ?? home
+    }
+
+    func poll(_ client: APIClient, _ task: SourceTask) async throws(ConnectorError) {
+        do throws(ConnectorError) {
+            try await round(client, task)
+        } catch {
+            // The address of a page may have expired. What was not appended is forgotten with this object.
+            guard !Task.isCancelled, let bytes: [UInt8] = try await task.positions()["split " + parameter] else {
+                throw error
+            }
+            var batch: TaskBatch = TaskBatch()
+            place = try PolledSplit(parameter, number: number, table, ["split " + parameter: bytes]).place
+            place.next = nil
+            try await store(&batch, task)
+            throw error
+        }
+    }
+
+    private func store(_ batch: inout TaskBatch, _ task: SourceTask) async throws(ConnectorError) {
+        do { batch.set("split " + parameter, to: Array(try JSONEncoder().encode(place))) } catch {
+            throw ConnectorError("\(error)")
+        }
+        try await task.append(batch)
+    }
+
+    private func round(_ client: APIClient, _ task: SourceTask) async throws(ConnectorError) {
+        let (home, hasCursor): (URL, Bool) = (try pages.home(parameter), options.text("cursor_field") != nil)
+        let (origin, partition): (Origin, Int) = (Origin(name: parameter), number % table.partitionCount)
+        if place.next == nil { place.began = WallClock.microseconds }
+        let first: URL = firstPage(home)
+        var url: URL = place.next ?? first
+        var (visited, present, previous): (Set<URL>, Set<String>, [[UInt8]]) = ([], [], [])
+        while true {
+            visited.insert(url)
+            let tag: String? = url == first && place.tag?.last == url.absoluteString ? place.tag?.first : nil
+            let opened = try await client.open(url, home: home, tag.map { ["If-None-Match": $0] } ?? [:])
+            let answer: APIClient.Answer = try await client.whole(opened.url, opened.response)
+            let isSame: Bool = answer.status == 304
+            let records: [[UInt8]] = isSame ? [] : try pages.records(answer)
+            var batch: TaskBatch = TaskBatch()
+            for record in records { try add(record, &present, &batch) }
+            let isNew: Bool = messages.count > 0
+            batch.add(messages.take(), to: table, from: origin, partition: partition)
+            var next: URL? = isSame ? nil : pages.next(after: url, answer, count: records.count)
+            let repeats: Bool = next.map(visited.contains) == true
+            if repeats, records.isEmpty { next = nil }
+            let isFull: Bool = records.count >= options.text("page_size").flatMap { Int($0) } ?? .max
+            let isByCursor: Bool = hasCursor && pages.paging == "none"
+            guard
+                records.isEmpty || !repeats && (next == nil || records != previous) && !(isByCursor && isFull && !isNew)
+            else {
+                try await task.append(batch)
+                throw ConnectorError(
+                    "the pages of \(APIClient.shown(url)) do not move on: one has led to itself or to an earlier one. Check the options of paging"
+                )
+            }
+            if isNew {
+                silentSince = WallClock.microseconds
+            } else if let since: Int64 = silentSince, WallClock.microseconds - since > table.schema.idleTimeout {
+                silentSince = nil
+                batch.mark(RecordMark.idle, origin, in: table, partition: partition)
+            }
+            place.next = hasCursor ? next : nil
+            if !isSame {
+                place.tag =
+                    url == first && next == nil
+                    ? answer.headers.first(name: "ETag").map { [$0, url.absoluteString] } : nil
+            }
+            if next == nil {
+                (place.polled, hasMore) = (place.began, isByCursor && isNew)
+                if !isSame { end(present, hasCursor: hasCursor, &batch) }
+            }
+            try await store(&batch, task)
+            guard let next else { return }
+            (url, previous) = (next, records)
+        }
+    }
+
+    /// Forgets what cannot come again. In a whole state, those rows are gone.
+    private func end(_ present: Set<String>, hasCursor: Bool, _ batch: inout TaskBatch) {
+        // A time in the future must not take the cursor along.
+        place.cursor = place.highest.map {
+            max(place.cursor ?? .min, place.isTime == true ? min($0, place.began ?? $0) : $0)
+        }
+        let floor: Int64 = floor(place.cursor) ?? .min
+        var deletions: RecordSet = RecordSet()
+        for id in seen.filter({ hasCursor ? $0.value[1] < floor : !present.contains($0.key) }).keys {
+            seen[id] = nil
+            batch.set(prefix + id, to: nil)
+            if id.hasPrefix("{") { deletions.append(key: Array(id.utf8), value: nil) }
+        }
+        batch.add(deletions, to: table)
+    }
+
+    private func add(_ record: [UInt8], _ present: inout Set<String>, _ batch: inout TaskBatch) throws(ConnectorError) {
+        var order: Int64 = 0
+        if let field: String = options.text("cursor_field") {
+            let text: String = JSONPath.text(field, in: record) ?? ""
+            guard let value: Int64 = Int64(text) ?? Self.time(text) else {
+                let id: String = "?\(XXH3_64bits(record, record.count))"
+                guard seen.updateValue([0, place.highest ?? 0], forKey: id) == nil else { return }
+                batch.set(prefix + id, to: [0, place.highest ?? 0].withUnsafeBytes { Array($0) })
+                return batch.refuse(
+                    record, because: "its cursor \"\(field)\" is neither an integer nor a time", in: table)
+            }
+            guard value >= floor(place.cursor) ?? .min else { return }
+            (order, place.isTime, place.highest) = (value, Int64(text) == nil, max(place.highest ?? .min, value))
+        }
+        var hash: Int64 = Int64(bitPattern: XXH3_64bits(record, record.count))
+        var id: String = "#\(hash)"
+        if options.text("mode") == "state" {
+            id = key(of: record) ?? id
+        } else if let own: String = options.text("id_field").flatMap({ JSONPath.text($0, in: record) }) {
+            id = "=" + own
+            // Without a key, a change of other fields must not make a second row.
+            if table.schema.primaryKey.isEmpty { hash = 0 }
+        }
+        present.insert(id)
+        guard seen.updateValue([hash, order], forKey: id) != [hash, order] else { return }
+        batch.set(prefix + id, to: [hash, order].withUnsafeBytes { Array($0) })
+        Array(parameter.utf8).withUnsafeBytes { route in
+            record.withUnsafeBytes { messages.add(BusMessage(body: $0, route: route)) }
+        }
+    }
+
+    private static func time(_ text: String) -> Int64? {
+        do throws(RowError) {
+            switch try TextFormat.parse(text, as: .timestamptz) {
+            case .timestamptz(let time) where time.magnitude < 1 << 58: return time
+            default: return nil
+            }
+        } catch {
+            return nil
+        }
+    }
+
+    /// The key's columns as a JSON object. nil if one is missing.
+    private func key(of record: [UInt8]) -> String? {
+        var fields: JSONFields = JSONFields()
+        let members: [String] = record.withUnsafeBytes { record in
+            guard fields.read(record) else { return [] }
+            return table.schema.primaryKey.map { table.schema.columns[$0].name }.compactMap { name in
+                let value: String? =
+                    name == options.text(BusPart.parameter.name)
+                    ? NATSLink.quoted(parameter)
+                    : fields.fields.lazy.filter {
+                        String(decoding: $0.name, as: UTF8.self).lowercased() == name.lowercased()
+                    }
+                    .first.map { String(decoding: $0.value, as: UTF8.self) }
+                return value.map { "\(NATSLink.quoted(name)):\($0)" }
+            }
+        }
+        return members.count == table.schema.primaryKey.count ? "{\(members.joined(separator: ","))}" : nil
+    }
+}

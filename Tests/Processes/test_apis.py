@@ -1,0 +1,208 @@
+"""Polled HTTP APIs and server-sent events, against servers that misbehave."""
+
+import base64
+import datetime
+import itertools
+import json
+import time
+import urllib.parse
+
+import conformance
+import pytest
+from node import Refused
+from stand_ins import Server
+from support import until
+
+pytestmark = pytest.mark.seconds(15)
+OFTEN = "interval = '50 milliseconds'"
+
+
+def query(request):
+    return dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(request.path).query))
+
+
+def ids(node, table):
+    return [row["id"] for row in node.sql(f"SELECT id FROM {table} ORDER BY id")]
+
+
+def has(node, table, wanted):
+    until(f"the rows of {table}", lambda: ids(node, table) == list(wanted))
+
+
+def fails(node, table, words):
+    until(f"{table} to say: {words}", lambda: words in json.dumps(node.sql(f"SELECT error FROM dataprism.tasks WHERE name = '{table}'")))
+
+
+def asked(server, count):
+    """Waits for so many more requests."""
+    wanted = len(server.requests) + count
+    until("more requests", lambda: len(server.requests) >= wanted)
+
+
+class ApiSide(conformance.Side):
+    connector = "api"
+
+    def __init__(self):
+        self.records, self.server = [], Server(self.answer)
+
+    def answer(self, request):
+        if not request.path.startswith("/shops/"):
+            return 404, "no"
+        shop, after = int(request.path[7]), int(query(request).get("after", -1))
+        return 200, json.dumps([record for record in self.records if record["id"] % 3 == shop and record["id"] > after][:25])
+
+    def connection(self):
+        return {"base_url": self.server.url}
+
+    def options(self):
+        return {"url": "/shops/{parameter}", "parameters": "0, 1, 2", "cursor_field": "id", "cursor_parameter": "after", "interval": "100 milliseconds"}
+
+    def missing(self):
+        return {"url": "/none/{parameter}"}
+
+    def write(self, ids):
+        self.records += [{"id": number, "note": "x"} for number in ids]
+
+
+def test_an_api_keeps_the_contract(bare):
+    conformance.check_one_node(bare, ApiSide())
+
+
+def test_an_api_on_three_nodes(cluster):
+    conformance.check_cluster(cluster, ApiSide())
+
+
+@pytest.mark.parametrize("steps", [6, pytest.param(60, marks=pytest.mark.long)])
+def test_whole_seconds_late_records_429s_and_a_cursor_that_repeats(bare, steps):
+    records, turns = [], itertools.count(1)
+
+    def answer(request):
+        turn, given = next(turns), query(request)
+        if turn % 7 == 0:
+            return 429, "slow down", {"Retry-After": "0"}
+        found = sorted((record for record in records if record["at"] > given.get("since", "")), key=lambda record: (record["at"], record["id"]))
+        start = int(given.get("cursor", 0))
+        following = start if turn % 23 == 0 and start else start + 20
+        return 200, json.dumps({"data": {"items": found[start:start + 20]}, "next": str(following) if following < len(found) else None})
+
+    server = Server(answer)
+    bare.start().sql(f"CREATE SOURCE events (id bigint, at timestamptz) WITH (connector = 'api', url = '{server.url}/', {OFTEN}, "
+                     "records = 'data.items', paging = 'cursor', next_field = 'next', cursor_field = 'at', cursor_parameter = 'since', "
+                     "overlap = '5 seconds', id_field = 'id')")
+    for step in range(steps):
+        for late in [0] * 30 + [1, 4]:
+            moment = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC) + datetime.timedelta(seconds=2 * step - late)
+            records.append({"id": len(records), "at": moment.strftime("%Y-%m-%dT%H:%M:%SZ")})
+        asked(server, 4)
+        if step % 3 == 1:
+            bare.kill()
+            bare.start()
+    has(bare, "events", range(len(records)))
+    asked(server, 30)
+    assert ids(bare, "events") == list(range(len(records)))
+    assert "since" in query(server.requests[-1])
+
+
+def test_paging_and_its_limits(bare):
+    def answer(request):
+        given, kind = query(request), request.path[1:].split("?")[0]
+        start = {"page": 2 * int(given.get("page", 1)) - 2, "stuck": 0}.get(kind, int(given.get("offset", 0)))
+        link = {"Link": f'</link?offset=0>; rel="first", </link?offset={start + 2}>; rel="next"'} if start < 3 else {}
+        return 200, json.dumps([{"id": number} for number in range(5)][start:start + 2]), link
+
+    server = Server(answer)
+    bare.start()
+    for name, more in {"link": "paging = 'link'", "page": "paging = 'page'", "offset": "paging = 'offset'", "stuck": "paging = 'page'",
+                       "large": "max_bytes = 5", "wrong": "records = 'items'", "timed": "schedule = '0 0 29 2 *'"}.items():
+        bare.sql(f"CREATE SOURCE by_{name} (id bigint) WITH (connector = 'api', url = '{server.url}/{name}', {more})")
+    for name in ("link", "page", "offset"):
+        has(bare, f"by_{name}", range(5))
+    has(bare, "by_timed", range(2))
+    for name, words in {"stuck": "do not move on", "large": "max_bytes", "wrong": "no JSON records"}.items():
+        fails(bare, f"by_{name}", words)
+    assert ids(bare, "by_stuck") == [0, 1]
+    for more, words in {"schedule = '0 0 30 2 *'": "cron", "mode = 'state'": "primary key", "overlap = '1'": "cursor_field"}.items():
+        with pytest.raises(Refused, match=words):
+            bare.sql(f"CREATE SOURCE bad (id bigint) WITH (connector = 'api', url = '{server.url}', {more})")
+
+
+def test_a_whole_state_with_etags(bare):
+    state = {"rows": [{"id": 1, "v": "a"}, {"id": 2, "v": "b"}]}
+
+    def answer(request):
+        body = json.dumps(state)
+        tag = f'"{hash(body)}"'
+        return (304, "") if request.headers["If-None-Match"] == tag else (200, body, {"ETag": tag})
+
+    server = Server(answer)
+    bare.start().sql(f"CREATE SOURCE t (id bigint PRIMARY KEY, v text) WITH (connector = 'api', url = '{server.url}', {OFTEN}, "
+                     "mode = 'state', records = 'rows')")
+    has(bare, "t", [1, 2])
+    asked(server, 3)
+    assert server.requests[-1].headers["If-None-Match"] and ids(bare, "t") == [1, 2]
+    bare.kill()
+    state["rows"] = [{"id": 2, "v": "c"}, {"id": 3, "v": None}]
+    bare.start()
+    until("the new state", lambda: bare.sql("SELECT * FROM t ORDER BY id") == state["rows"])
+
+
+def test_log_ins_stay_with_their_server(bare):
+    tokens = []
+    other = Server(lambda _: (200, '[{"id": 2}]'))
+
+    def answer(request):
+        shown = request.headers["Authorization"]
+        if request.path == "/token":
+            assert shown == "Basic " + base64.b64encode(b"me:word").decode() and b"client_credentials" in request.body
+            tokens.append(f"t{len(tokens)}")
+            return 200, json.dumps({"access_token": tokens[-1], "expires_in": 3600})
+        if request.path == "/moved":
+            return (302, "", {"Location": other.url}) if shown == "Bearer word" else (401, "")
+        # The first token is revoked early.
+        is_right = len(tokens) > 1 and shown == f"Bearer {tokens[-1]}" and request.headers["X-Key"] == "k"
+        return (200, '[{"id": 1}]', {"Link": f'<{other.url}/next>; rel="next"'}) if is_right else (401, "")
+
+    server = Server(answer)
+    bare.environment |= {"DATAPRISM_SECRET_A": "word", "DATAPRISM_SECRET_H": "X-Key: k"}
+    bare.start().sql(f"CREATE SOURCE a (id bigint) WITH (connector = 'api', url = '{server.url}/a', paging = 'link', oauth_url = '{server.url}/token', "
+                     "oauth_client_id = 'me', oauth_client_secret = 'env:DATAPRISM_SECRET_A', headers = 'env:DATAPRISM_SECRET_H')")
+    bare.sql(f"CREATE SOURCE b (id bigint) WITH (connector = 'api', url = '{server.url}/moved', token = 'env:DATAPRISM_SECRET_A')")
+    has(bare, "a", [1, 2])
+    has(bare, "b", [2])
+    assert not any(request.headers["Authorization"] or request.headers["X-Key"] for request in other.requests)
+
+
+def test_the_nodes_targets_hold_for_redirects(bare):
+    other = Server(lambda _: (200, "[]"))
+    server = Server(lambda _: (302, "", {"Location": other.url}))
+    bare.extra = ["--post-to", f"127.0.0.1:{server.server_port}"]
+    bare.start().sql(f"CREATE SOURCE a (id bigint) WITH (connector = 'api', url = '{server.url}')")
+    fails(bare, "a", "--post-to")
+    assert not other.requests
+
+
+def test_all_tasks_share_the_rate_limit(bare):
+    times = []
+    server = Server(lambda _: times.append(time.monotonic()) or (200, "[]"))
+    bare.start()
+    began = time.monotonic()
+    bare.sql(f"CREATE SOURCE a (id bigint) WITH (connector = 'api', url = '{server.url}/{{parameter}}', parameters = 'a,b,c', tasks = 3, "
+             "rate_limit = 20, interval = '0 seconds')")
+    asked(server, 40)
+    assert times[39] - began >= 37 / 20
+
+
+def test_server_sent_events(bare):
+    def answer(request):
+        # It sends the last event again, and breaks off in the middle of one.
+        last = int(request.headers["Last-Event-ID"] or 0)
+        events = "".join(f': hello\r\nid: {number}\r\ndata: {{"id":\ndata: {number}}}\r\n\r\n' for number in range(last, min(last + 4, 10)))
+        return 200, f'retry: 20\n\n{events}id: 99\ndata: {{"id": 99}}\n', {"Content-Type": "text/event-stream"}
+
+    server = Server(answer)
+    bare.start().sql(f"CREATE SOURCE a (id bigint) WITH (connector = 'api', url = '{server.url}', mode = 'events')")
+    has(bare, "a", range(10))
+    bare.kill()
+    bare.start()
+    asked(server, 3)
+    assert ids(bare, "a") == list(range(10)) and server.requests[-1].headers["Last-Event-ID"] == "9"

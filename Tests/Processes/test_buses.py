@@ -1,0 +1,209 @@
+"""AMQP, MQTT, NATS and Redis, with their real servers."""
+
+import json
+
+import conformance
+import pytest
+from brokers import Mosquitto, Nats, Rabbit, Redis
+from node import Refused, free_port
+from secure import Certificate
+from support import until
+
+pytestmark = pytest.mark.seconds(20)
+
+
+def record(number):
+    return json.dumps({"id": number, "note": "x"})
+
+
+def status(node, name):
+    return json.dumps(json.loads(node.request("GET", "/status")[2]).get("connectors", {}).get(name, {}))
+
+
+def rows(node, query, count):
+    return until(f"{count} rows of {query}", lambda: len(found := node.sql(query)) >= count and found)
+
+
+def runs(node, name):
+    until(f"the consumer of {name}", lambda: node.sql(f"SELECT 1 AS one FROM dataprism.tasks WHERE name = '{name}' AND delay IS NOT NULL"))
+
+
+class BusSide(conformance.Side):
+    def __init__(self, broker):
+        self.broker, self.connector = broker.start(), broker.connector
+
+    def connection(self):
+        return self.broker.connection
+
+    def restart(self):
+        self.broker.restart()
+
+
+class NatsSide(BusSide):
+    def __init__(self, folder):
+        super().__init__(Nats(folder))
+        self.broker.do(lambda stream: stream.add_stream(name="E", subjects=["e.*"]))
+
+    def options(self):
+        return {"stream": "E", "subject": "e.0, e.1, e.2"}
+
+    def missing(self):
+        return {"stream": "NONE"}
+
+    def write(self, ids):
+        self.broker.publish((f"e.{number % 3}", record(number)) for number in ids)
+
+
+class RabbitSide(BusSide):
+    keeps_records = shows_records = False
+
+    def __init__(self, folder):
+        super().__init__(Rabbit(folder))
+        self.broker.declare("events")
+
+    def options(self):
+        return {"queue": "events", "id_header": "message_id"}
+
+    def missing(self):
+        return {"queue": "none"}
+
+    def write(self, ids):
+        self.broker.publish(("events", record(number), str(number)) for number in ids)
+
+
+def test_nats_keeps_the_contract(bare, folder):
+    conformance.check_one_node(bare, NatsSide(folder))
+
+
+def test_nats_on_three_nodes(cluster, folder):
+    conformance.check_cluster(cluster, NatsSide(folder))
+
+
+@pytest.mark.seconds(40)
+def test_amqp(bare, folder):
+    side = RabbitSide(folder)
+    conformance.check_one_node(bare, side)
+    rabbit = side.broker
+    said = bare.sql(f"CREATE SOURCE got (id bigint, v text, key text, more jsonb) WITH ({rabbit.options}, exchange = 'amq.topic', "
+                    "routing_key = 'a.#', routing_key_column = 'key', headers_column = 'more')")
+    assert "twice" in json.dumps(said)
+    runs(bare, "got")
+    large = "x" * 300_000
+    rabbit.publish([("a.b", "poison", "m0"), ("a.b", json.dumps({"id": 1, "v": large}), "m1")], "amq.topic", {"n": [1, {"t": True}]})
+    assert rows(bare, "SELECT * FROM got", 1) == [{"id": 1, "v": large, "key": "a.b", "more": {"message_id": "m1", "n": [1, {"t": True}]}}]
+    assert len(bare.sql('SELECT * FROM "got.dead"')) == 1
+    bare.sql("CREATE TABLE t (id bigint, v text)")
+    bare.sql("INSERT INTO t VALUES (2, 'c'), (3, 'd')")
+    bare.sql(f"CREATE SINK out FROM t WITH ({rabbit.options}, exchange = 'amq.topic', routing_key = 'a.{{v}}')")
+    assert rows(bare, "SELECT key FROM got WHERE id > 1 ORDER BY id", 2) == [{"key": "a.c"}, {"key": "a.d"}]
+    bare.sql(f"CREATE SINK lost FROM t WITH ({rabbit.options}, routing_key = 'nowhere')")
+    until("the returned message", lambda: "no queue gets" in status(bare, "lost"))
+    rabbit.declare("waiting")
+    rabbit.publish(("waiting", record(number), "") for number in range(5))
+    found = bare.sql(f"CHECK CONNECTOR WITH ({rabbit.options}, queue = 'waiting')")
+    assert [line["kind"] for line in found].count("record") == 3
+    until("all five messages", lambda: rabbit.declare("waiting") == 5)
+
+
+@pytest.mark.parametrize("version", ["5", "3.1.1"])
+def test_mqtt_loses_and_repeats_nothing(bare, folder, version):
+    broker = Mosquitto(folder).start()
+    options = f"{broker.options}, version = '{version}'"
+    bare.start().sql(f"CREATE SOURCE events (id bigint, note text, place text) WITH ({options}, topics = 's/#', id_field = 'id', "
+                     "topic_column = 'place')")
+    runs(bare, "events")
+    for start in (0, 1000):
+        broker.publish(("s/a", record(number)) for number in range(start, start + 500))
+        bare.kill()
+        broker.publish(("s/b", record(number)) for number in range(start + 400, start + 1000))
+        broker.save()
+        bare.start()
+        broker.restart()
+    until("all messages", lambda: conformance.counts(bare)[1] == 2000)
+    bare.sql("CREATE TABLE t (id bigint, room text)")
+    bare.sql("INSERT INTO t VALUES (5000, 'hall'), (5001, '#')")
+    bare.sql(f"CREATE SINK out FROM t WITH ({options}, topic = 's/{{room}}', on_error = 'skip')")
+    assert rows(bare, "SELECT place FROM events WHERE id >= 5000", 1) == [{"place": "s/hall"}]
+    assert "no MQTT topic" in rows(bare, 'SELECT message FROM "out.dead"', 1)[0]["message"]
+    assert conformance.counts(bare) == (2001, 2001)
+    broker.kill()
+    (broker.folder / "mosquitto.db").unlink()
+    broker.start()
+    assert "forgotten" in json.dumps(rows(bare, 'SELECT * FROM "events.dead"', 1))
+
+
+def test_mqtt_tasks_share_a_subscription(bare, folder):
+    broker = Mosquitto(folder).start()
+    bare.start().sql(f"CREATE SOURCE events (id bigint, note text) WITH ({broker.options}, topics = 's', tasks = 3)")
+    until("three consumers", lambda: [task["delay"] is not None for task in conformance.tasks(bare)] == [True] * 3)
+    broker.publish(("s", record(number)) for number in range(300))
+    until("all messages", lambda: conformance.counts(bare) == (300, 300))
+    until("work for all", lambda: all(task["records"] for task in conformance.tasks(bare)))
+
+
+def test_nats_sink_work_queue_and_new_stream(bare, folder):
+    broker = Nats(folder).start()
+    broker.do(lambda stream: stream.add_stream(name="W", subjects=["w.*"], retention="workqueue"))
+    bare.start().sql("CREATE TABLE t (id bigint, v text)")
+    bare.sql("INSERT INTO t SELECT n / 2, 'a' FROM generate_series(0, 4999) AS n")
+    bare.sql(f"CREATE SINK out FROM t WITH ({broker.options}, subject = 'w.{{v}}')")
+    source = f"(id bigint, s text, n bigint, at timestamptz, more jsonb) WITH ({broker.options}, stream = 'W', subject_column = 's', "
+    bare.sql(f"CREATE SOURCE events {source} sequence_column = 'n', time_column = 'at', headers_column = 'more')")
+    bare.kill()
+    bare.start()
+    until("an empty queue", lambda: (state := broker.do(lambda stream: stream.stream_info("W")).state).last_seq >= 5000 and not state.messages)
+    until("all rows", lambda: conformance.counts(bare)[0] >= 5000)
+    assert bare.sql("SELECT count(*) AS rows, max(n) AS n, min(s) AS s, count(at) AS times, count(DISTINCT more ->> 'Nats-Msg-Id') AS ids "
+                    "FROM events") == [{"rows": 5000, "n": 5000, "s": "w.a", "times": 5000, "ids": 5000}]
+    broker.do(lambda stream: stream.delete_stream("W"))
+    broker.do(lambda stream: stream.add_stream(name="W", subjects=["w.*"]))
+    until("the new stream to be noticed", lambda: "made anew" in status(bare, "events"))
+    bare.command("connector", "reset", "events")
+    until("a consumer", lambda: broker.do(lambda stream: stream.consumers_info("W")))
+    bare.sql("DROP SOURCE events")
+    until("no consumer", lambda: not broker.do(lambda stream: stream.consumers_info("W")))
+
+
+def test_redis(bare, folder):
+    server = Redis(folder, "requirepass word").start()
+    client = server.client(password="word")
+    bare.environment["DATAPRISM_SECRET_R"] = "word"
+    options = f"{server.options}, password = 'env:DATAPRISM_SECRET_R'"
+    bare.start().sql("CREATE TABLE t (id bigint PRIMARY KEY, v text)")
+    bare.sql("INSERT INTO t VALUES (1, 'a'), (2, 'b'), (3, NULL)")
+    bare.sql(f"CREATE SINK texts FROM t WITH ({options}, prefix = 's:', expiry = '1 hour')")
+    bare.sql(f"CREATE SINK hashes FROM t WITH ({options}, key = 'h:{{id}}', type = 'hash', batch_rows = 2)")
+    with pytest.raises(Refused, match="does not exist"):
+        bare.sql(f"CREATE SINK wrong FROM t WITH ({options}, key = '{{nothing}}')")
+    until("the rows", lambda: len(client.keys("[sh]:*")) == 6)
+    assert json.loads(client.get("s:1")) == {"id": 1, "v": "a"} and client.hgetall("h:3") == {"id": "3"} and client.ttl("s:1") > 0
+    bare.sql("UPDATE t SET v = NULL WHERE id = 1")
+    bare.kill()
+    server.restart()
+    bare.start().sql("DELETE FROM t WHERE id = 2")
+    until("the changes", lambda: sorted(client.keys("[sh]:*")) == ["h:1", "h:3", "s:1", "s:3"] and client.hgetall("h:1") == {"id": "1"})
+    client.flushall()
+    bare.sql("INSERT INTO t VALUES (4, 'd')")
+    until("the loss to be noticed", lambda: "RESYNC" in status(bare, "texts"))
+    bare.sql("ALTER SINK texts RESYNC")
+    until("all rows again", lambda: sorted(client.keys("s:*")) == ["s:1", "s:3", "s:4"])
+
+
+@pytest.mark.seconds(30)
+def test_tls(bare, folder):
+    authority = Certificate("authority")
+    (trusted, _), (other, _) = authority.write(folder / "authority"), Certificate("other").write(folder / "other")
+    pem, key = Certificate("server", authority).write(folder / "server")
+    brokers = [Mosquitto(folder, f"certfile {pem}\nkeyfile {key}"), Nats(folder, f'tls {{ cert_file: "{pem}", key_file: "{key}" }}'), Redis(folder)]
+    brokers[2].settings = f"port 0\ntls-port {brokers[2].port}\ntls-cert-file {pem}\ntls-key-file {key}\ntls-auth-clients no"
+    rabbit = Rabbit(folder)
+    secure = free_port()
+    rabbit.settings = f"listeners.ssl.1 = 127.0.0.1:{secure}\nssl_options.certfile = {pem}\nssl_options.keyfile = {key}"
+    rabbit.options = f"connector = 'amqp', host = '127.0.0.1', port = {secure}"
+    bare.start()
+    for broker in [*brokers, rabbit]:
+        broker.start()
+        for name, path, result in (("good", trusted, "ok"), ("bad", other, "failed")):
+            bare.sql(f"CREATE CONNECTION {name}_{broker.connector} WITH ({broker.options}, tls = 'true', ssl_ca_pem = 'file:{path}')")
+            until(f"{result} for {broker.connector}",
+                  lambda name=f"{name}_{broker.connector}", result=result: bare.sql(f"CHECK CONNECTOR {name}")[-1]["text"] == result)
