@@ -35,8 +35,9 @@ install: build ## installs the command, its manual, completions, a systemd unit 
 	  packaging/link "$$folder/dataprism" && packaging/stage "$$folder/dataprism" "$(TARGET)" "$(DESTDIR)"
 	@echo "$(DESTDIR)$(TARGET)/bin/dataprism"
 
-demo: build ## boots three nodes with examples/auctions.sql, adds one, kills one, and shows that the views stay right; LOG=kafka: on a broker
+demo: build ## shows a release; then boots three nodes with examples/auctions.sql, adds one, kills one, and shows that the views stay right; LOG=kafka: on a broker
 	@scripts/setup demo
+	@scripts/demo-release
 	@exec $(if $(filter kafka,$(LOG)),chaos/kafka.py --data data/demo-kafka) scripts/demo --data data/demo$(if $(LOG),-$(LOG)) --http $(PORT)
 
 check: setup ## lints Swift and scripts, and checks the import graph, without a build

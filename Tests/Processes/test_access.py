@@ -96,6 +96,10 @@ def test_every_route_has_a_rule(admin, users):
 # Each kind of statement, with the ready-made roles that may run it beside admin. {n} is a name that nothing has yet.
 EVERYBODY = " ".join(ROLES)
 STATEMENTS = {
+    "PLAN RELEASE 'CREATE TABLE {n} (a int)'": "deployer", "APPLY RELEASE 'CREATE TABLE {n} (a int)' WITH (gate = false)": "deployer",
+    "STAGE RELEASE 'CREATE TABLE {n} (a int)'; DISCARD RELEASE": "deployer", "SHOW RELEASES": EVERYBODY, "GATE teams UNCHANGED": EVERYBODY,
+    **dict.fromkeys([f"{verb} RELEASE 999" for verb in ("DIFF", "SWITCH", "ROLLBACK", "DISCARD", "FINISH")], EVERYBODY),
+    "CREATE OR REPLACE MATERIALIZED VIEW {n} AS SELECT 1 AS a": "deployer",
     "SELECT 1": EVERYBODY, "TABLE teams": "reader", "SELECT n FROM teams WHERE team = 'sales'": "reader", "TABLE sales": "reader",
     "TABLE staff.dead": "reader", "TABLE teams.dead": "reader", "WITH t AS (TABLE staff) SELECT (SELECT count(*) FROM t)": "reader",
     "EXPLAIN TABLE teams": "reader", "EXPLAIN ANALYZE TABLE teams": "reader", "EXPLAIN CREATE VIEW {n} AS TABLE staff": "reader",

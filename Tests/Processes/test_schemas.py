@@ -217,8 +217,8 @@ def test_what_cannot_be_replaced_or_copied_is_named(db):
         db.execute("CREATE OR REPLACE VIEW v AS SELECT 1 AS a, 2 AS b")
     assert outcome(db, "CREATE OR REPLACE VIEW v AS TABLE reader") == "42P01"
     db.execute("CREATE MATERIALIZED VIEW kept AS TABLE reader")
-    with pytest.raises(psycopg.errors.DependentObjectsStillExist, match="depend on it: kept"):
-        db.execute("CREATE OR REPLACE VIEW v AS SELECT 1 AS a")
+    db.execute("CREATE OR REPLACE VIEW v AS SELECT 1 AS a")
+    assert db.execute("TABLE kept").fetchall() == [(1,)]
     with pytest.raises(psycopg.errors.FeatureNotSupported, match='index "down"'):
         db.execute("CREATE TABLE u (LIKE t INCLUDING ALL)")
     with pytest.raises(psycopg.errors.FeatureNotSupported, match="An index can only be renamed"):
