@@ -22,6 +22,8 @@ extension ConnectorRegistry {
                 NATSConnector(reach: reach),
                 RedisConnector(reach: reach),
                 APIConnector(reach: reach),
+                DatabaseConnector(PostgresSession.self, reach: reach),
+                DatabaseConnector(MySQLSession.self, reach: reach),
                 BlackholeConnector(),
             ],
             formats: [

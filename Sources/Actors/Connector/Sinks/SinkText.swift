@@ -160,7 +160,7 @@ package struct SinkText {
 }
 
 /// Rows as text, sorted by their key.
-package struct SinkRows {
+package struct SinkRows: Sendable {
     fileprivate struct Entry {
         /// Where the key begins. It is empty if there is no key.
         var start: Int

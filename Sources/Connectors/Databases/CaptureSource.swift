@@ -1,0 +1,242 @@
+internal import Actors
+internal import Dataflow
+internal import FoundationEssentials
+internal import Log
+internal import Synchronization
+
+/// Captures the changes of a database's tables from one stream, and copies the rows that they had before.
+struct CaptureSource: SplitSource {
+    let access: DatabaseAccess
+    /// Of any table of the group.
+    let options: OptionValues
+
+    static let streamName: String = "stream"
+
+    func run(_ task: SourceTask) async throws(ConnectorError) {
+        let session: any DatabaseSession = try await access.connect()
+        let missing: [String] = try session.missing(toCapture: nil, options)
+        guard missing.isEmpty else { throw access.failure(missing.joined(separator: ". ")) }
+        try await Capture(self, session, task).run()
+    }
+
+    func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
+        try await task.removePositions { $0 == CapturedTable.positionName(table) }
+    }
+
+    func drop(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
+        let positions: [String: [UInt8]] = try await task.positions()
+        // Nothing is made on the server before the log has a position.
+        if positions[Self.streamName] != nil, access.kind.spelling != .mySQL {
+            let stream: any ChangeStream = stream(of: try await access.connect(), task)
+            if task.tables.isEmpty {
+                try await stream.remove()
+            } else {
+                var staying: [RemoteTable] = []
+                for other in task.tables {
+                    let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(other)])
+                    if let state { staying.append(state.binding.table) }
+                }
+                try stream.keepOnly(staying)
+            }
+        }
+        try await task.removePositions { task.tables.isEmpty || $0 == CapturedTable.positionName(table) }
+    }
+
+    fileprivate func stream(of session: any DatabaseSession, _ task: SourceTask) -> any ChangeStream {
+        session.stream(named: "dataprism_" + task.token, options)
+    }
+}
+
+/// Positions as JSON.
+enum StoredJSON {
+    static func bytes(_ value: some Encodable) throws(ConnectorError) -> [UInt8] {
+        do { return Array(try JSONEncoder().encode(value)) } catch {
+            throw ConnectorError("cannot write a position: \(error)")
+        }
+    }
+
+    /// nil for no bytes.
+    static func value<Value: Decodable>(_ bytes: [UInt8]?) throws(ConnectorError) -> Value? {
+        guard let bytes, !bytes.isEmpty else { return nil }
+        do { return try JSONDecoder().decode(Value.self, from: Data(bytes)) } catch {
+            throw ConnectorError(
+                "cannot read the source's position; a later release may have written it", isFinal: true)
+        }
+    }
+}
+
+/// One run of a ``CaptureSource``.
+private final class Capture {
+    private let source: CaptureSource
+    private let session: any DatabaseSession
+    private let task: SourceTask
+    private let stream: any ChangeStream
+    /// The readers of chunks that have nothing to do.
+    private var idle: [DatabaseLink] = []
+    /// Whose turn it is to be looked at, and to get a reader.
+    private var (looked, served): (Int, Int) = (0, 0)
+    /// What each table's status says.
+    private var shown: [String: String] = [:]
+
+    /// The offset that the log has synced.
+    private final class Synced: Sendable {
+        let offset: Atomic<UInt64> = Atomic(0)
+    }
+
+    /// How often one table is looked at, and how often a position is appended that covers no records.
+    private static let lookInterval: Duration = .milliseconds(500)
+
+    private var isMySQL: Bool { session.isMySQL }
+
+    init(_ source: CaptureSource, _ session: any DatabaseSession, _ task: SourceTask) {
+        (self.source, self.session, self.task) = (source, session, task)
+        stream = source.stream(of: session, task)
+    }
+
+    func run() async throws(ConnectorError) {
+        let tables: CapturedTables = try await open()
+        defer { for table in tables.all { table.copy = nil } }
+        let synced: Synced = Synced()
+        var (recorded, lookAt): (StreamPosition?, ContinuousClock.Instant) = (nil, .now)
+        var behindSince: Int64?
+        while true {
+            guard !Task.isCancelled else { throw .cancelled }
+            let isLookDue: Bool = .now >= lookAt
+            if isLookDue {
+                try look(at: tables, behindSince)
+                lookAt = .now + Self.lookInterval
+            }
+            var batch: TaskBatch = TaskBatch()
+            tables.take(into: &batch)
+            for table in tables.all {
+                if table.copy != nil { addChunks(of: table, to: &batch) }
+                guard exchange(&table.isChanged, with: false), let state: CaptureState = table.state else { continue }
+                batch.set(table.positionName, to: try StoredJSON.bytes(state))
+                show(table)
+            }
+            let position: StreamPosition = stream.position
+            if !batch.isEmpty || isLookDue && position != recorded {
+                batch.set(CaptureSource.streamName, to: try StoredJSON.bytes(position))
+                try await task.submit(batch) { synced.offset.store(position.offset, ordering: .releasing) }
+                recorded = position
+            }
+            let isCopying: Bool = try await readChunks(of: tables)
+            try stream.confirm(synced.offset.load(ordering: .acquiring))
+            behindSince = try await stream.read(into: tables, patience: .milliseconds(isCopying ? 2 : 100))
+        }
+    }
+
+    private func open() async throws(ConnectorError) -> CapturedTables {
+        let (positions, server): ([String: [UInt8]], String) = (try await task.positions(), try session.identity())
+        var all: [CapturedTable] = []
+        for fed in task.tables {
+            let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(fed)])
+            all.append(CapturedTable(fed, name: fed.schema.remoteName, state: state, isMySQL: isMySQL))
+        }
+        if let first: CapturedTable = all.first, all.allSatisfy({ $0.state?.server ?? server != server }) {
+            throw ConnectorError(CapturedTables.otherServer(first.name))
+        }
+        // A task that was replaced fails here, before it takes the stream from its successor.
+        var proof: TaskBatch = TaskBatch()
+        proof.set(CaptureSource.streamName, to: positions[CaptureSource.streamName] ?? [])
+        try await task.append(proof)
+
+        let known: StreamPosition? = try StoredJSON.value(positions[CaptureSource.streamName])
+        let goesOn: Bool = try await stream.open(at: known?.server == server ? known : nil, server: server)
+        let tables: CapturedTables = CapturedTables(
+            all, session: session, stream: stream, task: task, server: server,
+            bytesMax: source.options.text("transaction_memory").flatMap(ByteSize.bytes) ?? 1 << 30)
+        for table in all {
+            let isLost: Bool = !goesOn && table.state?.server == server
+            if isLost {
+                table.state?.since = 0
+                table.state?.described = 0
+            }
+            try tables.look(at: table, amend: amend(goesOn: goesOn && table.state?.hasGap == false))
+            if isLost, table.trouble == nil {
+                let loss: String = isMySQL ? "the server has purged binary logs" : "the replication slot was lost"
+                tables.copyAgain(table, because: "\(loss), with changes that were not read")
+            }
+            show(table)
+        }
+        return tables
+    }
+
+    /// If the stream tells alterations, it has yet to reach those that the catalogue shows.
+    private func amend(goesOn: Bool) -> (inout RemoteTable, RemoteTable) -> Void {
+        goesOn && stream.tellsAlterations ? { $0 = $1 } : { $0.keepIDs(of: $1) }
+    }
+
+    private func look(at tables: CapturedTables, _ behindSince: Int64?) throws(ConnectorError) {
+        looked = (looked + 1) % tables.all.count
+        let table: CapturedTable = tables.all[looked]
+        if !stream.tellsAlterations || table.trouble != nil { try tables.look(at: table) }
+        for table in tables.all { show(table) }
+        let age: Int64 = behindSince.map { max(WallClock.microseconds - $0, 0) } ?? 0
+        task.report(SourceLag(records: age == 0 ? 0 : nil, microseconds: age, heldBytes: try stream.heldBytes()))
+    }
+
+    private func show(_ table: CapturedTable) {
+        let failure: String? = table.trouble ?? table.copy?.failure
+        let text: String? = failure ?? table.state?.copy.map { "copying: \($0.rows) rows so far" }
+        guard shown.updateValue(text ?? "", forKey: table.positionName) != text ?? "" else { return }
+        task.show(text, of: table.fed, isFailure: failure != nil)
+    }
+
+    // MARK: Copies
+
+    private func addChunks(of table: CapturedTable, to batch: inout TaskBatch) {
+        while let chunk: TableCopy.Ready = table.copy?.ready(at: stream.position.offset) {
+            idle.append(chunk.link)
+            for records in chunk.records { batch.add(records, to: table.fed) }
+            table.state?.copy?.rows += Int64(chunk.records[0].count)
+            table.state?.copy?.after = chunk.end
+            guard chunk.end == nil else { continue }
+            if table.rows.hasKey { batch.sweep(table.fed, below: table.state?.copy?.ends ?? []) }
+            table.state?.copy = nil
+            table.copy = nil
+        }
+    }
+
+    /// Gives work to the readers that have none. Returns whether a table is being copied.
+    private func readChunks(of tables: CapturedTables) async throws(ConnectorError) -> Bool {
+        let copied: [CapturedTable] = tables.all.filter { $0.state?.copy != nil && $0.trouble == nil }
+        guard !copied.isEmpty else {
+            idle = []
+            return false
+        }
+        func number(_ option: String, of table: CapturedTable) -> Int {
+            table.fed.context.options.text(option).flatMap { Int($0) } ?? 1
+        }
+        var free: Int = copied.map { number("tasks", of: $0) }.max() ?? 1
+        for table in copied { free -= table.copy?.chunkCount ?? 0 }
+        // A reader that waits for one table's lock must not hold up the others.
+        if free <= 0, copied.allSatisfy({ $0.copy?.chunkCount ?? 0 == 0 || $0.copy?.isWaiting == true }) { free = 1 }
+        for step in copied.indices where free > 0 {
+            let table: CapturedTable = copied[(served + step) % copied.count]
+            guard table.copy?.wantsChunk != false, table.copy?.chunkCount ?? 0 < number("tasks", of: table),
+                let state: CaptureState = table.state, var progress: CaptureState.Copy = state.copy
+            else { continue }
+            let copy: TableCopy =
+                table.copy
+                ?? TableCopy(
+                    state.binding, for: table.fed.schema, rows: number("chunk_rows", of: table),
+                    bytesMax: tables.bytesMax, isMySQL: isMySQL)
+            if progress.ends == nil || progress.order != copy.order.map(\.id) {
+                try await task.flush()
+                progress = CaptureState.Copy(order: copy.order.map(\.id), ends: try await task.ends(of: table.fed))
+                table.state?.copy = progress
+            }
+            table.copy = copy
+            copy.readChunk(after: progress.after, with: idle.popLast() ?? DatabaseLink(source.access))
+            (free, served) = (free - 1, served + step + 1)
+            break
+        }
+        return true
+    }
+}
+
+extension TableSchema {
+    /// The database's table that feeds it.
+    var remoteName: String { options["table"] ?? name }
+}

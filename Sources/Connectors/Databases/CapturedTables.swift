@@ -1,0 +1,252 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// What the log keeps of a captured table, under the name `table/TOPIC`. This is a stored format.
+struct CaptureState: Sendable, Equatable, Codable {
+    /// How far a copy has come.
+    struct Copy: Sendable, Equatable, Codable {
+        /// The literals of the last key that was copied, and the ids of their columns.
+        var after: [String]?
+        var order: [Int] = []
+        var rows: Int64 = 0
+        /// Where our partitions ended before the first chunk.
+        var ends: [Int64]?
+    }
+
+    var server: String
+    var binding: TableBinding
+    /// Transactions before this offset are left to the copy.
+    var since: UInt64
+    /// Where the database's log ended when the table was described.
+    var described: UInt64
+    /// The columns of the stream's last rows, if it names them.
+    var sent: [RemoteColumn] = []
+    /// nil if the table has all rows.
+    var copy: Copy?
+    /// Whether changes were left out, so that it must be copied when it can be read again.
+    var hasGap: Bool = false
+}
+
+/// A table that a stream feeds.
+final class CapturedTable {
+    let fed: FedTable
+    /// The option `table`.
+    let name: String
+    let rows: RowEncoder
+    /// nil until the database's table was found.
+    var state: CaptureState? { didSet { if state != oldValue { isChanged = true } } }
+    /// Whether the log lacks the newest ``state``.
+    var isChanged: Bool = false
+    /// Why it gets no records.
+    fileprivate(set) var trouble: String?
+    /// nil unless chunks are being read.
+    var copy: TableCopy?
+    /// Where the open transaction's records begin. nil if it has none for this table.
+    fileprivate var start: RowEncoder.Mark?
+    /// A copy of the state's, for the path of each row.
+    fileprivate var since: UInt64 = .max
+
+    var positionName: String { Self.positionName(fed) }
+    var remote: RemoteTable? { state?.binding.table }
+
+    static func positionName(_ fed: FedTable) -> String { "table/" + fed.schema.topic }
+
+    init(_ fed: FedTable, name: String, state: CaptureState?, isMySQL: Bool) {
+        (self.fed, self.name, self.state) = (fed, name, state)
+        rows = RowEncoder(isMySQL: isMySQL)
+    }
+
+    /// Has all rows read again, because the stream cannot tell what has become of them.
+    func copyAgain(because reason: String) {
+        guard rows.hasKey || state?.copy != nil else {
+            return rows.addRefusal(because: "\(reason). The table has no key, so it cannot be copied again")
+        }
+        copy = nil
+        state?.copy = CaptureState.Copy()
+    }
+}
+
+/// The tables of one stream, and the transaction that it is reading.
+final class CapturedTables {
+    let all: [CapturedTable]
+    /// It grows whenever a table's fields may have changed.
+    private(set) var version: Int = 0
+    private let session: any DatabaseSession
+    private unowned let stream: any ChangeStream
+    private let task: SourceTask
+    private let server: String
+    /// The most bytes of a transaction.
+    let bytesMax: Int
+    private var touched: [CapturedTable] = []
+    /// Of the transactions that were read since ``take(into:)``.
+    private var committedBytes: Int = 0
+
+    /// A stream hands over its transactions when they have so many bytes.
+    private static let batchBytes: Int = 1 << 20
+
+    init(
+        _ all: [CapturedTable], session: any DatabaseSession, stream: any ChangeStream, task: SourceTask,
+        server: String, bytesMax: Int
+    ) {
+        (self.all, self.session, self.stream, self.task) = (all, session, stream, task)
+        (self.server, self.bytesMax) = (server, bytesMax)
+    }
+
+    // MARK: Transactions
+
+    var hasRecords: Bool { committedBytes > 0 }
+    var isFull: Bool { committedBytes >= Self.batchBytes }
+
+    /// Call it before a row of a transaction is added to a table. Returns false if the table does not want it.
+    ///
+    /// - Parameter offset: one within the transaction's commit.
+    @inline(__always)
+    func touch(_ table: CapturedTable, at offset: UInt64) throws(ConnectorError) -> Bool {
+        guard offset >= table.since else { return false }
+        if table.start == nil {
+            table.start = table.rows.mark
+            touched.append(table)
+        }
+        var bytes: Int = 0
+        for table in touched { bytes &+= table.rows.size }
+        guard bytes <= bytesMax &+ committedBytes else {
+            throw ConnectorError(
+                "a transaction has more than \(bytesMax >> 20) MiB of rows, and is appended as a whole: "
+                    + "raise the connection's option transaction_memory")
+        }
+        return true
+    }
+
+    func commit(id: UInt32, end: UInt64) {
+        for table in touched {
+            guard let start: RowEncoder.Mark = table.start.take(), table.rows.size > start.size else { continue }
+            if !table.rows.hasKey, table.state?.copy != nil {
+                // Without a key, a row must not come both from the stream and from the copy.
+                let records: RecordSet = table.rows.take(from: start)
+                table.copy?.remember(records, id: id, end: end)
+            } else {
+                table.copy?.remember(table.rows.records(from: start), id: id, end: end)
+            }
+            committedBytes += table.rows.size - start.size
+        }
+        touched.removeAll(keepingCapacity: true)
+    }
+
+    /// Takes back what the open transaction has added.
+    func withdraw() -> [(table: CapturedTable, records: RecordSet)] {
+        exchange(&touched, with: []).compactMap { table in table.start.take().map { (table, table.rows.take(from: $0)) }
+        }
+    }
+
+    /// Call it between two transactions.
+    func take(into batch: inout TaskBatch) {
+        for table in all where table.rows.size > 0 { batch.add(table.rows.take(), to: table.fed) }
+        committedBytes = 0
+    }
+
+    func copyAgain(_ table: CapturedTable, because reason: String) {
+        task.note("\(table.name) \(table.rows.hasKey ? "is copied again" : "may lack changes"): \(reason)")
+        table.copyAgain(because: reason)
+    }
+
+    // MARK: Descriptions
+
+    /// Describes the database's table again, and follows what has changed. What is wrong with it stops no other table.
+    ///
+    /// - Parameter amend: may give the new columns the ids of the old ones.
+    func look(
+        at table: CapturedTable, amend: (_ new: inout RemoteTable, _ old: RemoteTable) -> Void = { $0.keepIDs(of: $1) }
+    ) throws(ConnectorError) {
+        guard table.state?.server ?? server == server else { return stop(table, Self.otherServer(table.name)) }
+        guard var found: RemoteTable = try session.describe(table.name) else {
+            return stop(table, "the database has no table \(table.name), or the user may not see it")
+        }
+        let (old, schema): (CaptureState?, TableSchema) = (table.state, table.fed.schema)
+        if let known: RemoteTable = old?.binding.table { amend(&found, known) }
+        if found == old?.binding.table, table.since != .max { return }
+        var binding: TableBinding = old?.binding ?? TableBinding(found, to: schema)
+        let differs: Bool = binding.follow(found, for: schema) && old != nil
+        let obstacle: String? = binding.obstacle(for: schema, captures: true)
+        do throws(ConnectorError) {
+            // Also a table that has lost its key: the server would refuse its users' updates.
+            if found.obstacle == nil, obstacle == nil || old != nil { try stream.include(found) }
+        } catch {
+            guard error != .cancelled else { throw error }
+            return stop(table, obstacle ?? error.message)
+        }
+        if let obstacle { return stop(table, obstacle) }
+
+        let end: UInt64 = try stream.end()
+        var state: CaptureState = old ?? CaptureState(server: server, binding: binding, since: end, described: end)
+        if old == nil, table.fed.context.options.isOn("copy") { state.copy = CaptureState.Copy() }
+        if found != old?.binding.table { state.described = end }
+        (state.binding, state.hasGap) = (binding, false)
+        (table.state, table.since, table.trouble) = (state, state.since, nil)
+        if old?.binding != binding { table.copy = nil }
+        table.rows.use(binding.fields(of: schema))
+        version += 1
+        if old?.hasGap == true {
+            copyAgain(table, because: "its changes could not be read for a while")
+        } else if differs {
+            copyAgain(table, because: "columns or partitions have changed")
+        }
+        tell(of: table, was: old?.binding.table ?? found)
+    }
+
+    static func otherServer(_ name: String) -> String {
+        "\(name) was read from another server than this one. If this is the right one, reset the source: "
+            + "it then copies the table again"
+    }
+
+    private func stop(_ table: CapturedTable, _ reason: String) {
+        (table.trouble, table.since, table.copy) = (reason, .max, nil)
+        table.state?.hasGap = true
+        version += 1
+    }
+
+    private func tell(of table: CapturedTable, was old: RemoteTable) {
+        guard let binding: TableBinding = table.state?.binding else { return }
+        let (new, own): (RemoteTable, TableSchema) = (binding.table, table.fed.schema)
+        if let caveat: String = new.caveat { task.note(caveat) }
+        for name in binding.unfed(of: own) { task.note("\(new.fullName) has no column for \"\(name)\" of \(own.name)") }
+        for column in new.columns where column.isLogged {
+            let was: RemoteColumn? = old.columns.first { $0.id == column.id }
+            let type: String = TypeModifier.describe(column.type, column.modifier)
+            guard let field: TableBinding.Field = table.rows.fields.first(where: { $0.remote.id == column.id }) else {
+                guard was == nil else { continue }
+                task.note(
+                    "\(new.fullName) has a new column. To read it, run "
+                        + "ALTER TABLE \(own.name) ADD COLUMN \"\(column.name)\" \(type)")
+                continue
+            }
+            if let was, was.name != column.name {
+                task.note("\"\(field.own.name)\" of \(own.name) is now called \"\(column.name)\" in \(new.fullName)")
+            }
+            if let was, was.declared != column.declared, field.own.typeName != type {
+                task.note(
+                    "\"\(column.name)\" of \(new.fullName) is now \(type). Rows that do not fit \(field.own.typeName) "
+                        + "become dead letters")
+            }
+        }
+    }
+}
+
+extension RemoteTable {
+    /// For a database that does not number its columns: those with the same name are the same. So is one with a new
+    /// name that has taken the place of another, unless that one may have been dropped.
+    mutating func keepIDs(of old: RemoteTable, mayHaveDropped: Bool = true) {
+        guard id == 0 else { return }
+        var next: Int = old.columns.map(\.id).max() ?? 0
+        for place in columns.indices {
+            if let same: RemoteColumn = old[columns[place].name] {
+                columns[place].id = same.id
+            } else if !mayHaveDropped, place < old.columns.count, self[old.columns[place].name] == nil {
+                columns[place].id = old.columns[place].id
+            } else {
+                next += 1
+                columns[place].id = next
+            }
+        }
+    }
+}

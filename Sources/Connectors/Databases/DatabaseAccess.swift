@@ -1,0 +1,101 @@
+internal import Actors
+internal import Dataflow
+
+/// Where a database is, and how to log in.
+struct DatabaseAccess: Sendable {
+    enum Security: String, Sendable, CaseIterable { case disable, prefer, require, verify = "verify-full" }
+
+    let kind: any (DatabaseSession & SendableMetatype).Type
+    let host: String
+    let port: Int
+    let database: String
+    let user: String
+    let security: Security
+    private let options: OptionValues
+    private let reach: Reach
+
+    static func options(port: Int) -> [ConnectorOption] {
+        [
+            ConnectorOption("host", .text, "The server's name or address.", example: "host = 'db'"),
+            ConnectorOption("port", .integer(1...65_535), "Its port.", standard: "\(port)"),
+            ConnectorOption("database", .text, "The database.", example: "database = 'shop'"),
+            ConnectorOption("user", .text, "The user to log in as.", example: "user = 'cdc'"),
+            ConnectorOption("password", .secret, "Where the password is."),
+            ConnectorOption(
+                "sslmode", .oneOf(Security.allCases.map(\.rawValue)),
+                "Whether to use TLS. Only `verify-full` checks the server's certificate. The default is `prefer`, "
+                    + "or `verify-full` if there is an `ssl_ca_pem`."),
+            ConnectorOption(
+                "ssl_ca_pem", .secret,
+                "Where the authorities are that sign the server's certificate. By default, the system's are used."),
+            ConnectorOption("ssl_certificate_pem", .secret, "Where this client's certificate is."),
+            ConnectorOption("ssl_key_pem", .secret, "Where this client's private key is."),
+        ]
+    }
+
+    init(_ kind: any (DatabaseSession & SendableMetatype).Type, _ options: OptionValues, _ reach: Reach)
+        throws(OptionError)
+    {
+        (self.kind, self.options, self.reach) = (kind, options, reach)
+        (host, database) = (try options.required("host"), try options.required("database"))
+        (user, port) = (try options.required("user"), Int(try options.integer("port") ?? Int64(kind.product.port)))
+        security =
+            options.text("sslmode").flatMap(Security.init) ?? (options.text("ssl_ca_pem") == nil ? .prefer : .verify)
+    }
+
+    /// Call it on an ``OwnThread``.
+    func connect() async throws(ConnectorError) -> any DatabaseSession { try kind.init(self, hosts: await hosts()) }
+
+    func hosts() async throws(ConnectorError) -> [String] {
+        // Libraries take other texts for lists of hosts, or for sockets of the node's own machine.
+        guard host.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || ".-_:".contains($0)) }) else {
+            throw ConnectorError("\"\(host)\" is no name or address of a host", isFinal: true)
+        }
+        return try await reach.addresses(of: host, port: port)
+    }
+
+    func secret(_ option: String) throws(ConnectorError) -> String? {
+        guard let reference: String = options.text(option) else { return nil }
+        return try reach.secrets.value(reference)
+    }
+
+    /// A secret for a library that reads only files.
+    func file(_ option: String) throws(ConnectorError) -> SecretFile? {
+        guard let text: String = try secret(option) else { return nil }
+        return try SecretFile(text)
+    }
+
+    /// An error of the server, or of the way there.
+    func failure(_ message: String) -> ConnectorError {
+        let line: String = message.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+        return Task.isCancelled ? .cancelled : ConnectorError("\(kind.product.name) at \(host):\(port): \(line)")
+    }
+
+    static let connectTimeout: Duration = .seconds(10)
+    /// How long a statement may go without a byte of its answer.
+    static let silenceMax: Duration = .seconds(600)
+    /// The same for a stream, whose server sends signs of life.
+    static let streamSilenceMax: Duration = .seconds(60)
+}
+
+/// A session with a thread of its own. It connects when it is needed, and anew after an error.
+// SAFETY: only the thread uses `session`, for one call at a time.
+final class DatabaseLink: @unchecked Sendable {
+    private let access: DatabaseAccess
+    private let thread: OwnThread = OwnThread()
+    private var session: (any DatabaseSession)?
+
+    init(_ access: DatabaseAccess) { self.access = access }
+
+    func run<Value: Sendable>(
+        _ body: @escaping @Sendable (any DatabaseSession) async throws(ConnectorError) -> Value
+    ) async throws(ConnectorError) -> Value {
+        try await thread.run { [self] () async throws(ConnectorError) in
+            let used: any DatabaseSession
+            if let open: any DatabaseSession = session.take() { used = open } else { used = try await access.connect() }
+            let value: Value = try await body(used)
+            session = used
+            return value
+        }
+    }
+}

@@ -1,0 +1,145 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// Tables of a relational database: their changes as sources, and their rows as the target of sinks.
+struct DatabaseConnector: ConnectorKind {
+    let description: ConnectorDescription
+    private let kind: any (DatabaseSession & SendableMetatype).Type
+    private let reach: Reach
+
+    init(_ kind: any (DatabaseSession & SendableMetatype).Type, reach: Reach) {
+        (self.kind, self.reach) = (kind, reach)
+        let table: ConnectorOption = ConnectorOption(
+            "table", .text, "The database's table, with or without its schema.", example: "table = 'public.orders'")
+        let memory: ConnectorOption = ConnectorOption(
+            "transaction_memory", .text, "For sources: the most bytes of rows that one transaction may have.",
+            standard: "1GB")
+        description = ConnectorDescription(
+            name: kind.product.connector,
+            source: .init(
+                help: "Copies a table of \(kind.product.name), and then [captures its changes](databases.md).",
+                options: [
+                    table,
+                    ConnectorOption(
+                        "tasks", .integer(1...64), "How many chunks of a copy are read at once.", standard: "2"),
+                    ConnectorOption(
+                        "chunk_rows", .integer(1...1_000_000), "The most rows of a chunk.", standard: "20000"),
+                    ConnectorOption(
+                        "copy", .boolean, "Whether to begin with the rows that are there.", standard: "true"),
+                    ConnectorOption(
+                        "cursor", .text, "A column that grows with each change. With it, the table is polled instead."),
+                    ConnectorOption(
+                        "interval", .interval(orNone: false), "The time between two polls.", standard: "1 second"),
+                    ConnectorOption(
+                        "overlap", .text,
+                        "How far each poll goes back: an interval or a number, as the cursor. By default, 1 minute or 1000."
+                    ),
+                ], hasFormat: false, rules: ReadingRules.origins, check: Self.check),
+            sink: .init(
+                help: "Keeps a table of \(kind.product.name) [equal to its input](databases.md#sinks), exactly once.",
+                options: [table, .interval("100 milliseconds"), .onError, .sinkTasks], hasFormat: false),
+            connection: DatabaseAccess.options(port: kind.product.port) + [memory] + kind.ownOptions)
+    }
+
+    @Sendable private static func check(_ table: TableSchema) throws(OptionProblem) {
+        if let size: String = table.options["transaction_memory"], ByteSize.bytes(size) == nil {
+            throw OptionProblem(
+                "option \"transaction_memory\" must be a size such as '2GB'", option: "transaction_memory")
+        }
+        guard table.options["cursor"] != nil else {
+            guard let name: String = ["overlap", "interval"].first(where: { table.options[$0] != nil }) else { return }
+            throw OptionProblem("option \"\(name)\" is for polling, and needs the option \"cursor\"", option: name)
+        }
+        guard table.primaryKey.isEmpty, !table.columns.isEmpty else { return }
+        throw OptionProblem(
+            "a polled table needs a primary key", hint: "Polls overlap, so a row may be read twice.", option: "cursor")
+    }
+
+    func group(of table: TableSchema) -> String? {
+        guard table.options["cursor"] == nil else { return nil }
+        return table.options[Connection.option]
+            ?? ["host", "port", "database", "user", "publication"].map { table.options[$0] ?? "" }.joined(
+                separator: "/")
+    }
+
+    func spreadsTasks(of table: TableSchema) -> Bool { false }
+
+    func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {
+        let options: OptionValues = tables[0].context.options
+        let access: DatabaseAccess = try DatabaseAccess(kind, options, reach)
+        guard let cursor: String = options.text("cursor") else {
+            return CaptureSource(access: access, options: options)
+        }
+        return PollingSource(access: access, cursor: cursor, interval: try options.interval("interval") ?? .seconds(1))
+    }
+
+    func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
+        DatabaseSink(
+            sink, try DatabaseAccess(kind, context.options, reach), table: try context.options.required("table"))
+    }
+
+    func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
+        let access: DatabaseAccess
+        do throws(OptionError) { access = try DatabaseAccess(kind, probe.options, reach) } catch {
+            throw ConnectorError(error.description)
+        }
+        let session: any DatabaseSession = try await access.connect()
+        var findings: Findings = Findings()
+        findings.notes = ["\(kind.product.name) \(session.version)"]
+        switch probe.subject {
+        case .connection:
+            findings.missing = try session.missing(toCapture: nil, probe.options).map { "to capture changes: \($0)" }
+        case .sink(let sink):
+            findings.missing = try SinkTable(sink, named: probe.options.text("table") ?? "", session).missing(session)
+        case .source(let table): try look(at: table, probe, session, &findings)
+        }
+        return findings
+    }
+
+    private func look(
+        at declared: TableSchema, _ probe: Probe, _ session: any DatabaseSession, _ findings: inout Findings
+    ) throws(ConnectorError) {
+        guard let remote: RemoteTable = try session.describe(declared.remoteName) else {
+            throw ConnectorError("the database has no table \(declared.remoteName), or the user may not see it")
+        }
+        let cursor: String? = probe.options.text("cursor")
+        // The database may allow NULL later, and leaves out large values.
+        let columns: [ColumnSchema] = remote.columns.filter { $0.isLogged || cursor != nil }.map {
+            ColumnSchema(name: $0.name, type: $0.type, modifier: $0.modifier, isNullable: !remote.key.contains($0.name))
+        }
+        findings.columns = FoundColumns(columns, key: remote.key)
+        var table: TableSchema = declared
+        if table.columns.isEmpty {
+            table.columns = columns
+            table.primaryKey = remote.key.compactMap { name in columns.firstIndex { $0.name == name } }
+        }
+        let binding: TableBinding = TableBinding(remote, to: table)
+        if cursor == nil { findings.missing = try session.missing(toCapture: remote, probe.options) }
+        if let cursor, remote[cursor] == nil {
+            findings.missing.append("\(remote.fullName) has no column \"\(cursor)\"")
+        }
+        if let obstacle: String = binding.obstacle(for: table, captures: cursor == nil) {
+            findings.missing.append(obstacle)
+        }
+        findings.missing += binding.unfed(of: table).map { "\(remote.fullName) has no column \"\($0)\"" }
+        if cursor == nil, let caveat: String = remote.caveat { findings.notes.append(caveat) }
+        let rows: RowEncoder = RowEncoder(binding.fields(of: table), isMySQL: session.isMySQL)
+        guard !rows.fields.isEmpty else { return }
+        do throws(ConnectorError) {
+            let select: String = session.select(rows.fields, from: remote, where: [])
+            _ = try session.read("\(select) LIMIT \(probe.samplesMax)", into: rows, bytesMax: .max)
+            findings.samples = rows.take().records.compactMap(\.value)
+        } catch {
+            let user: String = session.quoted(probe.options.text("user") ?? "")
+            findings.missing.append(
+                "the table cannot be read (\(error.message)). If a right is missing, run GRANT SELECT ON \(session.name(of: remote)) TO \(user)"
+            )
+        }
+    }
+}
+
+extension DatabaseSession {
+    var isMySQL: Bool { Self.spelling == .mySQL }
+}

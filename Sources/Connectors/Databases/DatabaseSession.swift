@@ -1,0 +1,154 @@
+internal import Actors
+internal import Dataflow
+
+/// A connection to a database, and what differs from one database to the next.
+///
+/// Its calls block, so it lives on an ``OwnThread``. They end soon after the task is cancelled. After an error, a
+/// transaction may still be open.
+protocol DatabaseSession: AnyObject {
+    /// The name of the connector, the name of the product, and its usual port.
+    static var product: (connector: String, name: String, port: Int) { get }
+    /// The options of a source that only this database has.
+    static var ownOptions: [ConnectorOption] { get }
+
+    /// - Parameter hosts: the addresses of the server, which are tried in turn.
+    init(_ access: DatabaseAccess, hosts: [String]) throws(ConnectorError)
+
+    var version: String { get }
+    /// Tells this server from any other.
+    func identity() throws(ConnectorError) -> String
+
+    // MARK: Statements
+
+    @discardableResult func query(_ statement: String) throws(ConnectorError) -> [[String?]]
+    /// Adds the rows of a query to `rows`, until that has more than `bytesMax`. Returns whether it has all. If not, the
+    /// session is of no more use.
+    func read(_ select: String, into rows: RowEncoder, bytesMax: Int) throws(ConnectorError) -> Bool
+    /// nil if there is no such table.
+    func describe(_ name: String) throws(ConnectorError) -> RemoteTable?
+
+    func quoted(_ name: String) -> String
+    /// An expression for the text that ``RowEncoder`` takes.
+    func value(of column: RemoteColumn) -> String
+    /// An expression whose value is a literal for the column's value.
+    func literal(of column: RemoteColumn) -> String
+    /// A condition that an index can serve: the columns come after these literals, or else not after them.
+    func condition(_ columns: [RemoteColumn], isAfter: Bool, _ literals: [String]) -> String
+    /// An expression for a time that is so much earlier.
+    func earlier(_ time: String, microseconds: Int64) -> String
+
+    // MARK: Capture
+
+    /// What the server or the user lacks for capturing changes, each with what mends it.
+    func missing(toCapture table: RemoteTable?, _ options: OptionValues) throws(ConnectorError) -> [String]
+    /// Returns when later snapshots see all transactions on the table that the log may have told, or will not tell.
+    func awaitWriters(of table: RemoteTable) async throws(ConnectorError)
+    /// Begins a transaction that reads the table at one moment.
+    ///
+    /// - Parameter isExact: the snapshot must also know all transactions that it sees. Otherwise it may know fewer.
+    func beginSnapshot(of table: RemoteTable, isExact: Bool) async throws(ConnectorError) -> DatabaseSnapshot
+    /// Ends that transaction. Returns an offset that the stream will reach, behind all that the snapshot has seen.
+    func endSnapshot() throws(ConnectorError) -> UInt64
+    /// The stream uses this session for its questions, and one of its own for the log.
+    func stream(named name: String, _ options: OptionValues) -> any ChangeStream
+
+    // MARK: Sinks
+
+    static var spelling: SQLSpelling { get }
+    /// Whether the last error blames the values of a row.
+    var hasRefusedRow: Bool { get }
+    /// The schema of a table whose name has none.
+    func standardSchema() throws(ConnectorError) -> String
+    /// The type of a new table's column.
+    ///
+    /// - Parameter keyCount: how many columns the key has, if this is one of them. Otherwise 0.
+    func typeName(for column: ColumnSchema, keyCount: Int) -> String
+    /// Whether an index keeps just these columns unique.
+    func isUnique(_ names: [String], in table: RemoteTable) throws(ConnectorError) -> Bool
+    /// What follows the rows of an `INSERT`, so that they replace those with the same key.
+    func upsertClause(key: [String], others: [String]) -> String
+    /// Deletes one of the rows for which a condition holds.
+    func deletion(ofOne condition: String, from table: String) -> String
+    /// What the user lacks for writing to a table, or for creating it if it is not there.
+    func missing(toWrite table: RemoteTable, exists: Bool) throws(ConnectorError) -> [String]
+}
+
+extension DatabaseSession {
+    /// The first row of an answer, with empty texts for NULL.
+    func row(_ statement: String, count: Int) throws(ConnectorError) -> [String] {
+        guard let row: [String?] = try query(statement).first, row.count >= count else {
+            throw ConnectorError("\(Self.product.name) has no answer to \(statement.prefix(200))")
+        }
+        return row.map { $0 ?? "" }
+    }
+
+    func name(of table: RemoteTable) -> String { quoted(table.schema) + "." + quoted(table.name) }
+
+    func source(_ table: RemoteTable) -> String { (table.excludesChildren ? "ONLY " : "") + name(of: table) }
+
+    func select(_ fields: [TableBinding.Field], from table: RemoteTable, where conditions: [String]) -> String {
+        "SELECT \(fields.map { value(of: $0.remote) }.joined(separator: ", ")) FROM \(source(table))"
+            + Self.filter(conditions)
+    }
+
+    /// The literals of the last row among the first `count` in this order. nil if there are fewer.
+    func bound(
+        of table: RemoteTable, by order: [RemoteColumn], where conditions: [String], count: Int
+    ) throws(ConnectorError) -> [String]? {
+        let names: String = order.map { quoted($0.name) }.joined(separator: ", ")
+        let last: String =
+            "SELECT \(names) FROM \(source(table))\(Self.filter(conditions)) ORDER BY \(names) LIMIT 1 OFFSET \(count - 1)"
+        let literals: String = order.map { literal(of: $0) }.joined(separator: ", ")
+        return try query("SELECT \(literals) FROM (\(last)) AS bound").first?.map { $0 ?? "NULL" }
+    }
+
+    /// The conditions for the rows after one bound, up to another.
+    func range(_ order: [RemoteColumn], after: [String]?, upTo end: [String]? = nil) -> [String] {
+        [after.map { condition(order, isAfter: true, $0) }, end.map { condition(order, isAfter: false, $0) }]
+            .compactMap { $0 }
+    }
+
+    private static func filter(_ conditions: [String]) -> String {
+        conditions.isEmpty ? "" : " WHERE " + conditions.joined(separator: " AND ")
+    }
+}
+
+/// Which transactions a read has seen.
+struct DatabaseSnapshot: Sendable {
+    /// It gets a transaction's id, and the offset of its end.
+    let sees: @Sendable (_ id: UInt32, _ end: UInt64) -> Bool
+}
+
+/// A place in a database's log, between two transactions. This is a stored format.
+struct StreamPosition: Sendable, Equatable, Codable {
+    var server: String
+    var offset: UInt64
+    /// Tells the file of the offset from an earlier one of the same name. 0 if it is not known.
+    var file: UInt64 = 0
+}
+
+/// The committed changes of a database, in order.
+protocol ChangeStream: AnyObject {
+    /// Begins at a position. Returns false if that is nil or the log no longer has it: the stream then begins at the
+    /// log's end.
+    func open(at position: StreamPosition?, server: String) async throws(ConnectorError) -> Bool
+    /// Behind the last transaction that was read.
+    var position: StreamPosition { get }
+    /// Adds whole transactions to their tables. Returns when there are some and no more are waiting, when the tables
+    /// have enough, or after about this time. Its answer is the commit time of the last one if more are waiting.
+    func read(into tables: CapturedTables, patience: Duration) async throws(ConnectorError) -> Int64?
+    /// Tells the server that all before this offset is safe.
+    func confirm(_ offset: UInt64) throws(ConnectorError)
+    /// The offset of the log's end.
+    func end() throws(ConnectorError) -> UInt64
+    /// How much of its log the server keeps for this stream.
+    func heldBytes() throws(ConnectorError) -> Int64?
+    /// Whether the stream tells when a table is altered. Otherwise the tables are looked at again and again.
+    var tellsAlterations: Bool { get }
+    /// Has the server log a table's changes. It must never make a statement of the database's users fail.
+    func include(_ table: RemoteTable) throws(ConnectorError)
+    /// Undoes that for all other tables.
+    func keepOnly(_ tables: [RemoteTable]) throws(ConnectorError)
+    /// Removes all that was made on the server.
+    func remove() async throws(ConnectorError)
+}

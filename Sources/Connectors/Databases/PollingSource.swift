@@ -1,0 +1,124 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// Reads the rows of a table or view whose cursor column has grown. Each pass begins a little before the highest value
+/// at the start of the last one, because transactions do not commit in the order of their values.
+struct PollingSource: SplitSource {
+    let access: DatabaseAccess
+    let cursor: String
+    let interval: Duration
+
+    /// Values are the database's literals. This is a stored format.
+    private struct Position: Codable {
+        var server: String
+        /// The highest value at the start of the last pass. nil in the first pass, which reads all rows.
+        var passed: String?
+        /// The same for the pass that is under way, and its last row.
+        var highest: String?
+        var after: [String]?
+        /// Where our partitions ended before the first pass.
+        var ends: [Int64]?
+    }
+
+    private static let name: String = "poll"
+    /// So many rows of the overlap are known, and not appended again.
+    private static let knownMax: Int = 1 << 20
+
+    func run(_ task: SourceTask) async throws(ConnectorError) {
+        let (fed, session): (FedTable, any DatabaseSession) = (task.tables[0], try await access.connect())
+        let server: String = try session.identity()
+        var position: Position = try StoredJSON.value(await task.positions()[Self.name]) ?? Position(server: server)
+        guard position.server == server else { throw ConnectorError(CapturedTables.otherServer(fed.schema.remoteName)) }
+        if position.passed == nil, position.ends == nil { position.ends = try await task.ends(of: fed) }
+        var known: Set<Int> = []
+        while true {
+            try await pass(session, task, &position, &known)
+            task.report(SourceLag(records: 0, microseconds: 0))
+            try await ConnectorError.sleep(for: interval)
+        }
+    }
+
+    private func pass(
+        _ session: any DatabaseSession, _ task: SourceTask, _ position: inout Position, _ known: inout Set<Int>
+    ) async throws(ConnectorError) {
+        let fed: FedTable = task.tables[0]
+        guard let table: RemoteTable = try session.describe(fed.schema.remoteName),
+            let column: RemoteColumn = table[cursor]
+        else { throw ConnectorError("the database has no table \(fed.schema.remoteName) with a column \"\(cursor)\"") }
+        let binding: TableBinding = TableBinding(table, to: fed.schema)
+        if let obstacle: String = binding.obstacle(for: fed.schema, captures: false) { throw ConnectorError(obstacle) }
+        let rows: RowEncoder = RowEncoder(binding.fields(of: fed.schema), isMySQL: session.isMySQL)
+        let name: String = session.quoted(column.name)
+        var order: [RemoteColumn] =
+            table.key.isEmpty ? rows.fields.filter(\.isKey).map(\.remote) : table.key.compactMap { table[$0] }
+        var conditions: [String] = []
+        let start: String = try start(position.passed ?? "NULL", column, fed, session)
+        if position.passed != nil {
+            order = [column] + order.filter { $0 != column }
+            conditions = ["\(name) >= \(start)"]
+        }
+        if position.after?.count != order.count {
+            let highest: String = try session.row(
+                "SELECT \(session.literal(of: column)) FROM (SELECT max(\(name)) AS \(name) FROM \(session.source(table))) AS m",
+                count: 1)[0]
+            (position.after, position.highest) = (nil, ["", "NULL"].contains(highest) ? position.passed : highest)
+        }
+        var (seen, count): (Set<Int>, Int) = ([], fed.context.options.text("chunk_rows").flatMap { Int($0) } ?? 1)
+        repeat {
+            let end: [String]? = try session.bound(
+                of: table, by: order, where: conditions + session.range(order, after: position.after), count: count)
+            let range: [String] = conditions + session.range(order, after: position.after, upTo: end)
+            _ = try session.read(session.select(rows.fields, from: table, where: range), into: rows, bytesMax: .max)
+            if rows.size > 64 << 20 { count = max(count / 4, 1) }
+            var batch: TaskBatch = TaskBatch()
+            batch.add(Self.fresh(rows.take(), known, &seen), to: fed)
+            position.after = end
+            if end == nil {
+                if let ends: [Int64] = position.ends.take() { batch.sweep(fed, below: ends) }
+                position.passed = position.highest
+            }
+            guard !batch.isEmpty else { continue }
+            batch.set(Self.name, to: try StoredJSON.bytes(position))
+            try await task.submit(batch)
+        } while position.after != nil
+        known = seen
+    }
+
+    /// An expression for the least value of a pass.
+    private func start(
+        _ passed: String, _ column: RemoteColumn, _ fed: FedTable, _ session: any DatabaseSession
+    ) throws(ConnectorError) -> String {
+        let overlap: String? = fed.context.options.text("overlap")
+        if column.type.isNumeric, let number: UInt64 = UInt64(overlap ?? "1000") {
+            let value: String = passed.filter { $0 != "'" }
+            return "\(value) - \(number)"
+        }
+        guard [.timestamp, .timestamptz, .date].contains(column.type),
+            let time: Int64 = OptionType.microseconds(overlap ?? "1 minute")
+        else {
+            throw ConnectorError(
+                "the cursor \"\(cursor)\" is \(column.declared), and the overlap is \(overlap ?? "the default"): "
+                    + "use a time with an interval, or a number with a whole number")
+        }
+        return session.earlier(passed, microseconds: time)
+    }
+
+    /// The records that the last pass did not have.
+    private static func fresh(_ records: RecordSet, _ known: Set<Int>, _ seen: inout Set<Int>) -> RecordSet {
+        var fresh: RecordSet = RecordSet()
+        records.bytes.withUnsafeBytes { bytes in
+            var start: Int = 0
+            for length in records.lengths {
+                let record = UnsafeRawBufferPointer(rebasing: bytes[start..<start + Int(length.value)])
+                start += record.count
+                var hasher: Hasher = Hasher()
+                hasher.combine(bytes: record)
+                let hash: Int = hasher.finalize()
+                if seen.count < knownMax { seen.insert(hash) }
+                if !known.contains(hash) { fresh.append(key: nil, value: record) }
+            }
+        }
+        return fresh
+    }
+}

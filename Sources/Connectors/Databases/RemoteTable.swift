@@ -1,0 +1,156 @@
+internal import Actors
+internal import Dataflow
+
+/// A column of a database's table.
+struct RemoteColumn: Sendable, Equatable, Codable {
+    var name: String
+    /// It stays when the column is renamed.
+    var id: Int
+    /// Its type as the database names it.
+    var declared: String
+    /// The type that holds its values here.
+    var type: DataType
+    var modifier: TypeModifier?
+    /// Whether the database's log has its values.
+    var isLogged: Bool = true
+    /// The character set of its values in that log, if they are not in UTF-8.
+    var charset: String?
+    /// It changes with each statement that alters the column.
+    var stamp: String?
+
+    /// The first word of ``declared``.
+    var family: Substring { declared.prefix { $0.isLetter || $0.isNumber } }
+}
+
+/// A table of a database, as its catalogue describes it.
+struct RemoteTable: Sendable, Equatable, Codable {
+    var schema: String
+    var name: String
+    /// Tells it from an earlier table of the same name. 0 if the database has no such number.
+    var id: UInt32 = 0
+    var columns: [RemoteColumn] = []
+    /// The names of the columns that identify a row. Empty if there are none.
+    var key: [String] = []
+    /// The columns that the log names for a row that is changed or deleted.
+    var identity: [String] = []
+    /// Where its rows are stored, by partition.
+    var files: [String: String] = [:]
+    /// The partitions that may have come with rows.
+    var attached: [String] = []
+    /// Whether it has children whose rows are not its own.
+    var excludesChildren: Bool = false
+    /// Why its changes cannot be captured, and what to do.
+    var obstacle: String?
+    /// Which of its changes the log lacks.
+    var caveat: String?
+
+    var fullName: String { "\(schema).\(name)" }
+
+    /// Only if no column has just this name, the case of letters does not count.
+    subscript(name: String) -> RemoteColumn? {
+        columns.first { $0.name == name } ?? columns.first { $0.name.lowercased() == name.lowercased() }
+    }
+
+    /// The parts of `schema.table`, without the quotes that they may have.
+    static func parts(of name: String) -> [String] {
+        var (parts, quote): ([String], Character?) = ([""], nil)
+        var previous: Character?
+        for letter in name {
+            if letter == quote {
+                quote = nil
+            } else if quote == nil, letter == "\"" || letter == "`" {
+                if previous == letter { parts[parts.count - 1].append(letter) }
+                quote = letter
+            } else if quote == nil, letter == "." {
+                parts.append("")
+            } else {
+                parts[parts.count - 1].append(letter)
+            }
+            previous = letter
+        }
+        return parts
+    }
+}
+
+/// Which column of a database's table feeds which column of ours. It is stored with the positions.
+struct TableBinding: Sendable, Equatable, Codable {
+    /// As it was last described.
+    private(set) var table: RemoteTable
+    /// The id of the database's column, by the name that ours has in records.
+    private var ids: [String: Int] = [:]
+
+    /// A column of ours, and where its values come from.
+    struct Field: Sendable {
+        let own: ColumnSchema
+        /// Its place in our table.
+        let place: Int
+        let remote: RemoteColumn
+        let isKey: Bool
+    }
+
+    init(_ table: RemoteTable, to schema: TableSchema) {
+        self.table = table
+        _ = follow(table, for: schema)
+    }
+
+    func fields(of schema: TableSchema) -> [Field] {
+        schema.columns.enumerated().compactMap { place, own in
+            table.columns.first { $0.id == ids[own.name] }.map {
+                Field(own: own, place: place, remote: $0, isKey: schema.primaryKey.contains(place))
+            }
+        }
+    }
+
+    /// Takes a newer description of either table. Returns whether rows may now differ in ways that the database's log
+    /// does not tell.
+    mutating func follow(_ new: RemoteTable, for schema: TableSchema) -> Bool {
+        let (old, before): (RemoteTable, [String: Int]) = (table, new.id == table.id ? ids : [:])
+        let isRewritten: Bool = old.files.contains { new.files[$0.key] != $0.value }
+        var differs: Bool = new.id != old.id || !Set(new.attached).isSubset(of: old.files.keys)
+        // Truncating or dropping a partition leaves nothing in the log.
+        if isRewritten, old.files[String(old.id)] == nil { differs = true }
+        (table, ids) = (new, [:])
+        for own in schema.columns {
+            let formerName: String? = schema.lineage?.fields.aliases.first {
+                $0.value == own.name && before[$0.key] != nil
+            }?.key
+            let known: RemoteColumn? = new.columns.first { $0.id == before[formerName ?? own.name] }
+            guard let column: RemoteColumn = known ?? new[own.name] else { continue }
+            ids[own.name] = column.id
+            guard let was: RemoteColumn = old.columns.first(where: { $0.id == known?.id }) else {
+                differs = true
+                continue
+            }
+            // Without stamps, nobody knows whether a new type has changed values.
+            let isAltered: Bool =
+                was.stamp == nil
+                ? was.declared != column.declared || was.charset != column.charset
+                : was.type != column.type || was.stamp != column.stamp && isRewritten
+            if isAltered { differs = true }
+        }
+        return differs
+    }
+
+    /// Why our table cannot be read from this one. nil if it can.
+    func obstacle(for schema: TableSchema, captures: Bool) -> String? {
+        let fields: [Field] = fields(of: schema)
+        for place in schema.primaryKey where !fields.contains(where: { $0.place == place }) {
+            return "\(table.fullName) has no column \"\(schema.columns[place].name)\", which is part of the key"
+        }
+        if fields.isEmpty { return "\(table.fullName) has none of the table's columns" }
+        guard captures else { return nil }
+        if let obstacle: String = table.obstacle { return obstacle }
+        if let field: Field = fields.first(where: { !$0.remote.isLogged }) {
+            return "the database's log has no values of the column \"\(field.remote.name)\" of \(table.fullName): "
+                + "leave it out, and compute it in a view"
+        }
+        guard let field: Field = fields.first(where: { $0.isKey && !table.identity.contains($0.remote.name) }) else {
+            return nil
+        }
+        return "the database's log does not name \"\(field.remote.name)\" when a row of \(table.fullName) changes: "
+            + "give that table this primary key, or run ALTER TABLE \(table.fullName) REPLICA IDENTITY FULL"
+    }
+
+    /// The columns of ours that get no values.
+    func unfed(of schema: TableSchema) -> [String] { schema.columns.map(\.name).filter { ids[$0] == nil } }
+}

@@ -1,0 +1,294 @@
+internal import Actors
+internal import Dataflow
+internal import Glibc
+internal import Log
+internal import Reading
+
+/// Turns the rows of a database into records of one table. Put the text of each field into ``cells``, then ``add``.
+final class RowEncoder {
+    /// A value's text, as SQL reads it. A binary value of MySQL is the bytes themselves.
+    struct Cell {
+        var start: UnsafePointer<UInt8>?
+        var count: Int
+
+        static var null: Cell { Cell(start: nil, count: -1) }
+        /// The row keeps the value that it has.
+        static var kept: Cell { Cell(start: nil, count: -2) }
+
+        var isKept: Bool { count == -2 }
+        var bytes: UnsafeBufferPointer<UInt8> { UnsafeBufferPointer(start: start, count: max(count, 0)) }
+    }
+
+    private enum Form: UInt8 { case text, number, boolean, document, bytes, calendar }
+
+    private struct Column {
+        /// Where `"name":` is among the names.
+        var (start, count): (Int, Int)
+        var form: Form
+        var isKey: Bool
+    }
+
+    private(set) var fields: [TableBinding.Field] = []
+    /// The row to add, and what it was before.
+    private(set) var (cells, former): (UnsafeMutablePointer<Cell>, UnsafeMutablePointer<Cell>) = (
+        .allocate(capacity: 1), .allocate(capacity: 1)
+    )
+    private(set) var hasKey: Bool = false
+    private var columns: [Column] = []
+    private var names: [UInt8] = []
+    private var buffer: UnsafeMutablePointer<UInt8> = .allocate(capacity: 1)
+    private var capacity: Int = 1
+    private(set) var size: Int = 0
+    private var lengths: [RecordSet.Lengths] = []
+
+    /// A place between two records.
+    typealias Mark = (count: Int, size: Int)
+    var mark: Mark { (lengths.count, size) }
+
+    /// A buffer that has grown beyond this is not kept.
+    private static let keptBytesMax: Int = 8 << 20
+
+    /// - Parameter isMySQL: binary values are not spelled out, and a date may have zeros for "none".
+    init(_ fields: [TableBinding.Field] = [], isMySQL: Bool) {
+        self.isMySQL = isMySQL
+        use(fields)
+    }
+
+    private let isMySQL: Bool
+
+    deinit {
+        cells.deallocate()
+        former.deallocate()
+        buffer.deallocate()
+    }
+
+    /// The records so far stay.
+    func use(_ fields: [TableBinding.Field]) {
+        cells.deallocate()
+        former.deallocate()
+        (cells, former) = (.allocate(capacity: fields.count + 1), .allocate(capacity: fields.count + 1))
+        cells.initialize(repeating: .null, count: fields.count)
+        former.initialize(repeating: .null, count: fields.count)
+        (self.fields, hasKey, columns, names) = (fields, fields.contains(where: \.isKey), [], [])
+        for field in fields {
+            let start: Int = names.count
+            Array(field.own.name.utf8).withUnsafeBufferPointer { JSONFormat.appendString($0, to: &names) }
+            names.append(UInt8(ascii: ":"))
+            columns.append(Column(start: start, count: names.count - start, form: form(of: field), isKey: field.isKey))
+        }
+    }
+
+    /// Only a text that the database has checked goes into a record without quotes.
+    private func form(of field: TableBinding.Field) -> Form {
+        let (own, remote): (DataType, DataType) = (field.own.type, field.remote.type)
+        return switch remote {
+        case .json, .jsonb: own == .json || own == .jsonb ? .document : .text
+        case .boolean: own == .boolean ? .boolean : .text
+        case .bytea where isMySQL: .bytes
+        case .date where isMySQL, .timestamp where isMySQL, .timestamptz where isMySQL: .calendar
+        default: remote.isNumeric && own.isNumeric ? .number : .text
+        }
+    }
+
+    // MARK: Adding
+
+    /// Adds ``cells`` as a row.
+    func add() { add(cells, onlyKey: false) }
+
+    /// Adds a row that replaces ``former``. Without a key, that is a dead letter.
+    func addUpdate(hasFormer: Bool) {
+        guard hasKey else { return refuse(cells, "a row was changed in the database, but the table has no key") }
+        if hasFormer, hasKeyChanged { add(former, onlyKey: true) }
+        add()
+    }
+
+    /// Deletes ``former``.
+    func addDeletion() {
+        guard hasKey else { return refuse(former, "a row was deleted in the database, but the table has no key") }
+        add(former, onlyKey: true)
+    }
+
+    var hasKeyChanged: Bool {
+        columns.indices.contains { index in
+            columns[index].isKey
+                && (cells[index].count != former[index].count || !cells[index].bytes.elementsEqual(former[index].bytes))
+        }
+    }
+
+    func addTruncation() { add(RecordSet(marks: [.truncate])) }
+
+    func addRefusal(_ record: [UInt8] = [], because reason: String) {
+        var bytes: [UInt8] = []
+        record.withUnsafeBytes { RefusedRecord.append($0, because: reason, to: &bytes) }
+        add(RecordSet(bytes: bytes, lengths: [.init(key: -1, value: Int32(bytes.count))]))
+    }
+
+    func add(_ records: RecordSet) {
+        reserve(records.bytes.count)
+        (buffer + size).update(from: records.bytes, count: records.bytes.count)
+        size += records.bytes.count
+        lengths += records.lengths
+    }
+
+    private func refuse(_ row: UnsafeMutablePointer<Cell>, _ reason: String) {
+        let start: Mark = mark
+        for index in columns.indices where row[index].isKept { row[index] = .null }
+        add(row, onlyKey: false)
+        addRefusal(take(from: start).bytes, because: reason)
+    }
+
+    private func add(_ row: UnsafeMutablePointer<Cell>, onlyKey: Bool) {
+        let (columns, names): ([Column], [UInt8]) = (columns, names)
+        var (values, keeps): (Int, Bool) = (0, false)
+        for index in columns.indices where !onlyKey || columns[index].isKey {
+            (values, keeps) = (values &+ max(row[index].count, 0), keeps || row[index].isKept)
+        }
+        guard values <= SourceDecoder.recordBytesMax else { return refuseLarge(row, values, onlyKey: onlyKey) }
+        let prefix: [UInt8] =
+            keeps ? KeptColumns.prefix(fields.indices.filter { row[$0].isKept }.map { fields[$0].own.name }) : []
+        reserve(prefix.count &+ names.count &+ 6 &* values &+ 8 &* columns.count &+ 32)
+        let start: UnsafeMutablePointer<UInt8> = buffer + size
+        var out: UnsafeMutablePointer<UInt8> = start
+        if keeps { Self.put(prefix, prefix.count, &out) }
+        var separator: UInt8 = UInt8(ascii: "{")
+        names.withUnsafeBufferPointer { names in
+            for index in columns.indices where !onlyKey || columns[index].isKey {
+                let column: Column = columns[index]
+                Self.put(separator, &out)
+                separator = UInt8(ascii: ",")
+                Self.put(names.baseAddress.unsafelyUnwrapped + column.start, column.count, &out)
+                Self.put(row[index], as: column.form, &out)
+            }
+        }
+        Self.put(UInt8(ascii: "}"), &out)
+        let length: Int32 = Int32(truncatingIfNeeded: out - start)
+        size &+= out - start
+        lengths.append(onlyKey ? .init(key: length, value: -1) : .init(key: -1, value: length))
+    }
+
+    /// The dead letter names the row by its key.
+    private func refuseLarge(_ row: UnsafeMutablePointer<Cell>, _ bytes: Int, onlyKey: Bool) {
+        let start: Mark = mark
+        if hasKey, !onlyKey { add(row, onlyKey: true) }
+        addRefusal(
+            take(from: start).bytes,
+            because: "the row has \(bytes) bytes; the limit is \(SourceDecoder.recordBytesMax): "
+                + "declare the table without its largest column")
+    }
+
+    private func reserve(_ count: Int) {
+        guard size &+ count > capacity else { return }
+        resize(to: max(size + count, capacity * 2, 16 << 10))
+    }
+
+    private func resize(to count: Int) {
+        let other: UnsafeMutablePointer<UInt8> = .allocate(capacity: count)
+        other.update(from: buffer, count: size)
+        buffer.deallocate()
+        (buffer, capacity) = (other, count)
+    }
+
+    // MARK: Taking
+
+    func records(from start: Mark) -> RecordSet {
+        RecordSet(
+            bytes: Array(UnsafeBufferPointer(start: buffer + start.size, count: size - start.size)),
+            lengths: Array(lengths[start.count...]))
+    }
+
+    /// Removes the records.
+    func take(from start: Mark = (0, 0)) -> RecordSet {
+        let records: RecordSet = records(from: start)
+        lengths.removeLast(lengths.count - start.count)
+        size = start.size
+        if size == 0, capacity > Self.keptBytesMax {
+            resize(to: 1)
+            lengths = []
+        }
+        return records
+    }
+
+    // MARK: Values
+
+    private typealias Out = UnsafeMutablePointer<UInt8>
+
+    @inline(__always)
+    private static func put(_ byte: UInt8, _ out: inout Out) {
+        out.pointee = byte
+        out += 1
+    }
+
+    @inline(__always)
+    private static func put(_ bytes: UnsafePointer<UInt8>, _ count: Int, _ out: inout Out) {
+        memcpy(out, bytes, count)
+        out += count
+    }
+
+    @inline(__always)
+    private static func put(_ word: StaticString, _ out: inout Out) {
+        put(word.utf8Start, word.utf8CodeUnitCount, &out)
+    }
+
+    @inline(__always)
+    private static func put(hexadecimal byte: UInt8, _ out: inout Out) {
+        let digits: UnsafePointer<UInt8> = ("0123456789abcdef" as StaticString).utf8Start
+        put(digits[Int(byte >> 4)], &out)
+        put(digits[Int(byte & 15)], &out)
+    }
+
+    @inline(__always)
+    private static func put(_ cell: Cell, as form: Form, _ out: inout Out) {
+        guard cell.count >= 0 else { return put("null", &out) }
+        guard cell.count > 0, let text: UnsafePointer<UInt8> = cell.start else { return put("\"\"", &out) }
+        switch form {
+        // NaN and Infinity need quotes.
+        case .number where text[cell.count &- 1] &- 0x30 <= 9, .document: put(text, cell.count, &out)
+        case .boolean: put(text[0] == UInt8(ascii: "t") ? "true" : "false", &out)
+        case .calendar
+        where cell.count >= 10
+            && (text[5] | text[6] == 0x30 || text[8] | text[9] == 0x30 || memcmp(text, "0000", 4) == 0):
+            put("null", &out)
+        case .bytes:
+            put("\"\\\\x", &out)
+            for index in 0..<cell.count { put(hexadecimal: text[index], &out) }
+            put(UInt8(ascii: "\""), &out)
+        default: put(quoted: text, cell.count, &out)
+        }
+    }
+
+    private static func put(quoted text: UnsafePointer<UInt8>, _ count: Int, _ out: inout Out) {
+        put(UInt8(ascii: "\""), &out)
+        var index: Int = 0
+        while index < count {
+            if count &- index >= 8 {
+                let word: UInt64 = UnsafeRawPointer(text + index).loadUnaligned(as: UInt64.self)
+                if !needsEscape(word) {
+                    UnsafeMutableRawPointer(out).storeBytes(of: word, as: UInt64.self)
+                    (out, index) = (out + 8, index &+ 8)
+                    continue
+                }
+            }
+            let byte: UInt8 = text[index]
+            index &+= 1
+            if byte >= 0x20 {
+                if byte == 0x22 || byte == 0x5C { put(0x5C, &out) }
+                put(byte, &out)
+            } else if byte == 0x0A {
+                put("\\n", &out)
+            } else {
+                put("\\u00", &out)
+                put(hexadecimal: byte, &out)
+            }
+        }
+        put(UInt8(ascii: "\""), &out)
+    }
+
+    /// Whether one of eight bytes is a control character, a quote or a backslash.
+    @inline(__always)
+    private static func needsEscape(_ word: UInt64) -> Bool {
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        let (quotes, slashes): (UInt64, UInt64) = (word ^ (ones &* 0x22), word ^ (ones &* 0x5C))
+        let borrows: UInt64 = (word &- ones &* 0x20) | (quotes &- ones) | (slashes &- ones)
+        return borrows & ~word & (ones &* 0x80) != 0
+    }
+}

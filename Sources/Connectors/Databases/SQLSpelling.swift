@@ -1,0 +1,86 @@
+internal import Dataflow
+internal import Reading
+
+/// How a database's statements spell values. As a format, it writes a row as `(a,b)`, and a key or a removed row as a
+/// condition.
+enum SQLSpelling: RecordFormat {
+    case postgres, mySQL
+
+    /// A key's condition begins with this if it has a NULL, which no unique index finds again.
+    static let nullMark: UInt8 = UInt8(ascii: " ")
+
+    var description: FormatDescription { FormatDescription(name: "sql", help: "Rows in statements.") }
+
+    func reader(_ input: FormatInput) -> any RecordReader { JSONRecordFormat().reader(input) }
+
+    func writer(_ output: FormatOutput) -> (any RowWriter)? { Writer(self, output.columns.map(\.name)) }
+
+    /// Sessions are set up so that a backslash means nothing.
+    static func quoted(_ text: String, by quote: Unicode.Scalar) -> String {
+        let mark: UInt8 = UInt8(ascii: quote)
+        return String(decoding: [mark] + text.utf8.flatMap { $0 == mark ? [$0, $0] : [$0] } + [mark], as: UTF8.self)
+    }
+
+    private final class Writer: RowWriter {
+        private let spelling: SQLSpelling
+        private let names: [String]
+        private let quoted: [String: [UInt8]]
+        private var text: [UInt8] = []
+
+        init(_ spelling: SQLSpelling, _ names: [String]) {
+            (self.spelling, self.names) = (spelling, names)
+            let quote: Unicode.Scalar = spelling == .mySQL ? "`" : "\""
+            quoted = Dictionary(names.map { ($0, Array(SQLSpelling.quoted($0, by: quote).utf8)) }) { first, _ in first }
+        }
+
+        func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
+            guard !isRemoved else { return appendKey(names, columns, row: row, to: &bytes) }
+            for index in names.indices {
+                bytes.append(UInt8(ascii: index == 0 ? "(" : ","))
+                append(columns[index], row: row, to: &bytes)
+            }
+            bytes.append(UInt8(ascii: ")"))
+        }
+
+        func appendKey(_ names: [String], _ columns: [Column], row: Int, to bytes: inout [UInt8]) {
+            if columns.contains(where: { $0.isNull(row) }) { bytes.append(SQLSpelling.nullMark) }
+            for (index, name) in names.enumerated() {
+                bytes += (index == 0 ? "" : " AND ").utf8
+                bytes += quoted[name] ?? []
+                let column: Column = columns[index]
+                // PostgreSQL cannot compare these.
+                if spelling == .postgres, column.type.element ?? column.type == .json { bytes += "::text".utf8 }
+                bytes += (column.isNull(row) ? " IS " : "=").utf8
+                append(column, row: row, to: &bytes)
+            }
+        }
+
+        private func append(_ column: Column, row: Int, to bytes: inout [UInt8]) {
+            guard !column.isNull(row) else { return bytes += "NULL".utf8 }
+            text.removeAll(keepingCapacity: true)
+            if spelling == .mySQL, column.type.element != nil {
+                JSONFormat.append(column, row: row, to: &text)
+            } else {
+                TextFormat.append(column, row: row, to: &text)
+            }
+            if spelling == .mySQL {
+                switch column.type {
+                case .boolean: return bytes.append(UInt8(ascii: text.first == UInt8(ascii: "t") ? "1" : "0"))
+                case .timestamptz where text.suffix(3).elementsEqual("+00".utf8): text.removeLast(3)
+                case .bytea:
+                    text.removeFirst(2)
+                    bytes.append(UInt8(ascii: "x"))
+                // In quotes, it would be compared as a floating-point number.
+                case _ where column.type.isNumeric && (text.last ?? 0) &- 0x30 <= 9: return bytes += text
+                default: break
+                }
+            }
+            bytes.append(0x27)
+            for byte in text {
+                if byte == 0x27 { bytes.append(byte) }
+                bytes.append(byte)
+            }
+            bytes.append(0x27)
+        }
+    }
+}

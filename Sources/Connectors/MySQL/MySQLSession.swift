@@ -1,0 +1,316 @@
+internal import Actors
+internal import CMariaDB
+internal import Dataflow
+internal import Glibc
+
+/// A connection to MySQL or MariaDB through libmariadb. The library reads no option files unless it is told to.
+final class MySQLSession: DatabaseSession {
+    static let product: (connector: String, name: String, port: Int) = ("mysql", "MySQL", 3306)
+    static let ownOptions: [ConnectorOption] = []
+    static let spelling: SQLSpelling = .mySQL
+
+    let access: DatabaseAccess
+    let handle: UnsafeMutablePointer<MYSQL>
+    private(set) var hasRefusedRow: Bool = false
+
+    /// It must run once, before any thread connects.
+    private static let isReady: Bool = mysql_server_init(0, nil, nil) == 0
+
+    /// The library waits in this function, which notices a cancellation.
+    private static let wait: @convention(c) (Int32, CChar, Int32) -> Int32 = { socket, reads, milliseconds in
+        let timeout: Duration = milliseconds > 0 ? .milliseconds(milliseconds) : DatabaseAccess.silenceMax
+        do throws(ConnectorError) {
+            if try OwnThread.wait(for: socket, toRead: reads != 0, toWrite: reads == 0, atMost: timeout) { return 1 }
+            errno = ETIMEDOUT
+        } catch { errno = ECANCELED }
+        return 0
+    }
+
+    convenience init(_ access: DatabaseAccess, hosts: [String]) throws(ConnectorError) {
+        try self.init(access, hosts: hosts, silenceMax: DatabaseAccess.silenceMax)
+    }
+
+    init(_ access: DatabaseAccess, hosts: [String], silenceMax: Duration) throws(ConnectorError) {
+        var outcome: Result<UnsafeMutablePointer<MYSQL>, ConnectorError> = .failure(.cancelled)
+        // The library checks the certificate against the name that it connects to.
+        for host in access.security == .verify ? [access.host] : hosts {
+            do throws(ConnectorError) {
+                outcome = .success(try Self.connect(access, to: host, silenceMax: silenceMax))
+                break
+            } catch { outcome = .failure(error) }
+        }
+        (self.access, handle) = (access, try outcome.get())
+        try query(
+            """
+            SET NAMES utf8mb4, time_zone = '+00:00', autocommit = 1, net_write_timeout = 600, wait_timeout = 604800,
+            sql_mode = 'STRICT_ALL_TABLES,NO_BACKSLASH_ESCAPES,NO_AUTO_VALUE_ON_ZERO', sql_select_limit = DEFAULT
+            """)
+        try query("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+    }
+
+    private static func connect(
+        _ access: DatabaseAccess, to host: String, silenceMax: Duration, usesTLS: Bool? = nil
+    ) throws(ConnectorError) -> UnsafeMutablePointer<MYSQL> {
+        let files: [SecretFile?] = [
+            try access.file("ssl_ca_pem"), try access.file("ssl_certificate_pem"), try access.file("ssl_key_pem"),
+        ]
+        defer { withExtendedLifetime(files) {} }
+        let password: String = try access.secret("password") ?? ""
+        guard isReady, let handle: UnsafeMutablePointer<MYSQL> = mysql_init(nil) else {
+            throw access.failure("no memory for a connection")
+        }
+        let numbers: [(mysql_option, Int64)] = [
+            (MYSQL_OPT_PROTOCOL, Int64(MYSQL_PROTOCOL_TCP.rawValue)), (MYSQL_OPT_LOCAL_INFILE, 0),
+            (MYSQL_OPT_CONNECT_TIMEOUT, DatabaseAccess.connectTimeout.components.seconds),
+            (MYSQL_OPT_READ_TIMEOUT, silenceMax.components.seconds),
+            (MYSQL_OPT_WRITE_TIMEOUT, silenceMax.components.seconds),
+        ]
+        for (option, number) in numbers {
+            _ = withUnsafePointer(to: UInt32(number)) { mysql_options(handle, option, $0) }
+        }
+        _ = withUnsafePointer(to: 1 << 30) { mysql_options(handle, MYSQL_OPT_MAX_ALLOWED_PACKET, $0) }
+        mysql_options(handle, MYSQL_SET_CHARSET_NAME, "utf8mb4")
+        mysql_options(handle, MARIADB_OPT_IO_WAIT, unsafeBitCast(wait, to: UnsafeRawPointer.self))
+        // Other methods send the password as it is, or ask at the node's terminal.
+        mysql_options(
+            handle, MARIADB_OPT_RESTRICTED_AUTH,
+            "mysql_native_password,caching_sha2_password,sha256_password,client_ed25519")
+        let usesTLS: Bool = usesTLS ?? (access.security != .disable)
+        if usesTLS {
+            let authorities: String? =
+                access.security == .verify ? files[0]?.path ?? BrokerAccess.systemAuthorities : nil
+            mysql_ssl_set(handle, files[2]?.path, files[1]?.path, authorities, nil, nil)
+        }
+        _ = withUnsafePointer(to: CChar(access.security == .verify ? 1 : 0)) {
+            mysql_options(handle, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, $0)
+        }
+        let isOpen: Bool =
+            mysql_real_connect(handle, host, access.user, password, access.database, UInt32(access.port), nil, 0) != nil
+        let isPlain: Bool = isOpen && mysql_get_ssl_cipher(handle) == nil
+        if isOpen, !isPlain || access.security == .prefer || access.security == .disable { return handle }
+        let (code, message): (UInt32, String) = (mysql_errno(handle), String(cString: mysql_error(handle)))
+        mysql_close(handle)
+        guard access.security == .prefer, usesTLS, code == CR_SSL_CONNECTION_ERROR else {
+            throw access.failure(
+                isPlain ? "the server has no TLS, but sslmode is \(access.security.rawValue)" : message)
+        }
+        return try connect(access, to: host, silenceMax: silenceMax, usesTLS: false)
+    }
+
+    deinit { mysql_close(handle) }
+
+    var failure: ConnectorError { access.failure(String(cString: mysql_error(handle))) }
+    var version: String { String(cString: mysql_get_server_info(handle)) }
+    var isMariaDB: Bool { mariadb_connection(handle) != 0 }
+
+    /// MariaDB has only the number that its operator gives it. The stream also knows each file by its time.
+    func identity() throws(ConnectorError) -> String {
+        try row(isMariaDB ? "SELECT @@server_id" : "SELECT @@server_uuid", count: 1)[0]
+    }
+
+    // MARK: Statements
+
+    /// Passes on each row, until `body` returns false. Returns whether that has had all.
+    private func forEachRow(
+        _ statement: String,
+        _ body: (_ values: MYSQL_ROW, _ lengths: UnsafeMutablePointer<UInt>, _ count: Int) -> Bool
+    ) throws(ConnectorError) -> Bool {
+        guard mysql_real_query(handle, statement, UInt(statement.utf8.count)) == 0 else {
+            let state: Substring = String(cString: mysql_sqlstate(handle)).prefix(2)
+            // Values that are cut or wrong, and broken checks, have no state of their own.
+            hasRefusedRow = ["22", "23", "45"].contains(state) || [1265, 1366, 3819].contains(mysql_errno(handle))
+            throw failure
+        }
+        hasRefusedRow = false
+        guard let result: UnsafeMutablePointer<MYSQL_RES> = mysql_use_result(handle) else {
+            guard mysql_field_count(handle) == 0 else { throw failure }
+            return true
+        }
+        defer { mysql_free_result(result) }
+        let count: Int = Int(mysql_num_fields(result))
+        while let values: MYSQL_ROW = mysql_fetch_row(result), let lengths = mysql_fetch_lengths(result) {
+            guard body(values, lengths, count) else {
+                // Otherwise the library would read all the other rows.
+                shutdown(mysql_get_socket(handle), Int32(SHUT_RDWR))
+                return false
+            }
+        }
+        guard mysql_errno(handle) == 0 else { throw failure }
+        return true
+    }
+
+    @discardableResult func query(_ statement: String) throws(ConnectorError) -> [[String?]] {
+        var rows: [[String?]] = []
+        _ = try forEachRow(statement) { values, lengths, count in
+            rows.append(
+                (0..<count).map { index in
+                    values[index].map {
+                        String(decoding: UnsafeRawBufferPointer(start: $0, count: Int(lengths[index])), as: UTF8.self)
+                    }
+                })
+            return true
+        }
+        return rows
+    }
+
+    func read(_ select: String, into rows: RowEncoder, bytesMax: Int) throws(ConnectorError) -> Bool {
+        let (cells, wanted): (UnsafeMutablePointer<RowEncoder.Cell>, Int) = (rows.cells, rows.fields.count)
+        let isWhole: Bool = try forEachRow(select) { values, lengths, count in
+            for index in 0..<min(count, wanted) {
+                cells[index] =
+                    values[index].map {
+                        RowEncoder.Cell(
+                            start: UnsafeRawPointer($0).assumingMemoryBound(to: UInt8.self), count: Int(lengths[index]))
+                    } ?? .null
+            }
+            rows.add()
+            return rows.size <= bytesMax
+        }
+        return isWhole
+    }
+
+    func quoted(_ name: String) -> String { SQLSpelling.quoted(name, by: "`") }
+    func literal(_ text: String) -> String { SQLSpelling.quoted(text, by: "'") }
+
+    /// A sum has no zeros in front, and a `float` with all its digits.
+    func value(of column: RemoteColumn) -> String {
+        let ending: String =
+            column.type == .real || column.type == .double ? " + 0e0" : column.type.isNumeric ? " + 0" : ""
+        return quoted(column.name) + ending
+    }
+
+    func literal(of column: RemoteColumn) -> String {
+        let name: String = quoted(column.name)
+        // These are sorted by their numbers.
+        if column.family == "enum" || column.family == "set" { return "\(name) + 0" }
+        if column.type.isNumeric { return value(of: column) }
+        return column.type == .bytea
+            ? "concat('x''', hex(\(name)), '''')" : "concat('''', replace(\(name), '''', ''''''), '''')"
+    }
+
+    /// An index does not serve a comparison of rows.
+    func condition(_ columns: [RemoteColumn], isAfter: Bool, _ literals: [String]) -> String {
+        var condition: String = ""
+        for (column, literal) in zip(columns, literals).reversed() {
+            let name: String = quoted(column.name)
+            condition =
+                condition.isEmpty
+                ? "\(name) \(isAfter ? ">" : "<=") \(literal)"
+                : "(\(name) \(isAfter ? ">" : "<") \(literal) OR \(name) = \(literal) AND \(condition))"
+        }
+        return condition
+    }
+
+    func earlier(_ time: String, microseconds: Int64) -> String {
+        "least(CAST(\(time) AS datetime(6)), now() + INTERVAL 14 HOUR) - INTERVAL \(microseconds) MICROSECOND"
+    }
+
+    // MARK: Snapshots
+
+    /// The file and the place where the binary log ends, and the databases that it has or leaves out.
+    func logStatus() throws(ConnectorError) -> [String] {
+        let isNew: Bool = !isMariaDB && mysql_get_server_version(handle) >= 80_200
+        return try row(isNew ? "SHOW BINARY LOG STATUS" : "SHOW MASTER STATUS", count: 4)
+    }
+
+    func endOfLog() throws(ConnectorError) -> UInt64 {
+        let status: [String] = try logStatus()
+        return BinlogStream.offset(file: status[0], UInt64(status[1]) ?? 0)
+    }
+
+    /// MariaDB's offset of the snapshot, or else of the last commit that queries see.
+    private func snapshotOffset() throws(ConnectorError) -> UInt64 {
+        let rows: [[String?]] = try query("SHOW STATUS LIKE 'binlog_snapshot_%'")
+        guard rows.count == 2 else { throw access.failure("the server has no binary log") }
+        return BinlogStream.offset(file: rows[0][1] ?? "", rows[1][1].flatMap { UInt64($0) } ?? 0)
+    }
+
+    /// A transaction is in the log a moment before queries see it. Returns an offset before which they see all.
+    private func awaitCommits() async throws(ConnectorError) -> UInt64 {
+        let end: UInt64 = try endOfLog()
+        let committing: String = """
+            SELECT id FROM information_schema.processlist WHERE id <> connection_id()
+            AND (state IN ('waiting for handler commit', 'Commit') OR state LIKE '%semi-sync ACK%')
+            """
+        var waiting: Set<String?> = Set(try query(committing).joined())
+        while !waiting.isEmpty {
+            try await ConnectorError.sleep(for: .milliseconds(1))
+            waiting.formIntersection(try query(committing).joined())
+        }
+        return end
+    }
+
+    func awaitWriters(of table: RemoteTable) async throws(ConnectorError) {
+        guard isMariaDB else { return }
+        let end: UInt64 = try endOfLog()
+        // The log may also end with something that is no commit.
+        for _ in 0..<200 {
+            guard try snapshotOffset() < end else { return }
+            try await ConnectorError.sleep(for: .milliseconds(10))
+        }
+        _ = try await awaitCommits()
+    }
+
+    func beginSnapshot(of table: RemoteTable, isExact: Bool) async throws(ConnectorError) -> DatabaseSnapshot {
+        // Only a lock tells which transactions a snapshot of MySQL has. It lasts for these few statements.
+        var locker: MySQLSession?
+        if isExact, !isMariaDB {
+            locker = try MySQLSession(access, hosts: await access.hosts())
+            try locker?.query("SET lock_wait_timeout = 1")
+            try locker?.query("LOCK TABLES \(name(of: table)) READ")
+        }
+        defer { withExtendedLifetime(locker) {} }
+        var seen: UInt64 = isMariaDB ? 0 : try await awaitCommits()
+        try query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        try query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+        // The answer may be that of another session which asks at the same time.
+        while isMariaDB, case let offset = try snapshotOffset(), exchange(&seen, with: offset) != offset {}
+        return DatabaseSnapshot { [seen] _, end in end <= seen }
+    }
+
+    func endSnapshot() throws(ConnectorError) -> UInt64 {
+        try query("COMMIT")
+        return try endOfLog()
+    }
+
+    func stream(named name: String, _ options: OptionValues) -> any ChangeStream { BinlogStream(self, name: name) }
+
+    // MARK: Sinks
+
+    func standardSchema() -> String { access.database }
+
+    func typeName(for column: ColumnSchema, keyCount: Int) -> String {
+        // A key has at most 3,072 bytes. Texts must be equal only if their bytes are.
+        let share: Int = 760 / max(keyCount, 1)
+        let exact: String = "CHARACTER SET utf8mb4 COLLATE " + (isMariaDB ? "utf8mb4_nopad_bin" : "utf8mb4_0900_bin")
+        switch column.type {
+        case .boolean, .smallint, .integer, .bigint, .date: return column.type.name
+        case .real, .double: return "double"
+        case .numeric:
+            guard let fixed: NumericModifier = column.numeric, fixed.precision <= 65,
+                (0...min(30, fixed.precision)).contains(fixed.scale)
+            else { return "decimal(65,20)" }
+            return "decimal(\(fixed.precision),\(fixed.scale))"
+        case .timestamp, .timestamptz: return "datetime(6)"
+        case .time: return "time(6)"
+        case .uuid: return "char(36)"
+        case .bytea: return keyCount > 0 ? "varbinary(\(share * 4))" : "longblob"
+        default: return (keyCount > 0 ? "varchar(\(share)) " : "longtext ") + exact
+        }
+    }
+
+    /// With another unique index, an upsert could overwrite a row of another key.
+    func isUnique(_ names: [String], in table: RemoteTable) throws(ConnectorError) -> Bool {
+        let indexes: [[String]] = try uniqueIndexes(of: table)
+        return indexes.count == 1 && Set(indexes[0].map { $0.lowercased() }) == Set(names.map { $0.lowercased() })
+    }
+
+    func upsertClause(key: [String], others: [String]) -> String {
+        " ON DUPLICATE KEY UPDATE "
+            + (others.isEmpty ? key : others).map { "\($0) = VALUES(\($0))" }.joined(separator: ", ")
+    }
+
+    func deletion(ofOne condition: String, from table: String) -> String {
+        "DELETE FROM \(table) WHERE \(condition) LIMIT 1"
+    }
+}

@@ -1,0 +1,207 @@
+internal import Actors
+internal import Dataflow
+internal import Glibc
+
+/// Reads the messages of PostgreSQL's plug-in `pgoutput`, version 1.
+final class PgOutput {
+    /// The server counts from 2000.
+    static let epoch: Int64 = 946_684_800_000_000
+
+    private let session: PostgresSession
+    private(set) var isInTransaction: Bool = false
+    /// Of the last transaction: when and where it was committed, and its id.
+    private(set) var time: Int64 = 0
+    private var (offset, id): (UInt64, UInt32) = (0, 0)
+    /// Whether queries are known to see it.
+    private var isVisible: Bool = false
+    /// The names of the columns that the server sends, by table.
+    private var relations: [UInt32: [String]] = [:]
+    private var routes: [UInt32: [Route]] = [:]
+    private var last: (id: UInt32, routes: [Route]) = (0, [])
+    private var version: Int = -1
+
+    private struct Route {
+        let table: CapturedTable
+        /// For each column that is sent, its field. −1 for none.
+        let fields: [Int]
+    }
+
+    init(_ session: PostgresSession) { self.session = session }
+
+    /// Returns the offset behind a transaction that the message ends.
+    func read(_ message: inout WireCursor, into tables: CapturedTables) throws(ConnectorError) -> UInt64? {
+        let kind: Unicode.Scalar = Unicode.Scalar(message.byte())
+        switch kind {
+        case "B":
+            (offset, time) = (message.big(8), Int64(bitPattern: message.big(8)) &+ Self.epoch)
+            (id, isInTransaction, isVisible) = (UInt32(message.big(4)), true, false)
+        case "C":
+            message.skip(9)
+            let end: UInt64 = message.big(8)
+            tables.commit(id: id, end: end)
+            isInTransaction = false
+            return end
+        case "R": try readRelation(&message, tables)
+        case "I", "U", "D":
+            for route in routes(of: UInt32(message.big(4)), tables) where try tables.touch(route.table, at: offset) {
+                try add(message, kind, route, tables)
+            }
+        case "T":
+            let count: UInt64 = message.big(4)
+            message.skip(1)
+            for _ in 0..<min(count, UInt64(message.remaining / 4)) {
+                for route in routes(of: UInt32(message.big(4)), tables) where try tables.touch(route.table, at: offset)
+                {
+                    route.table.rows.addTruncation()
+                }
+            }
+        default: break
+        }
+        guard !message.isBroken else { throw broken }
+        return nil
+    }
+
+    private var broken: ConnectorError { session.access.failure("a message of the stream cannot be read") }
+
+    // MARK: Columns
+
+    private func readRelation(_ message: inout WireCursor, _ tables: CapturedTables) throws(ConnectorError) {
+        let relation: UInt32 = UInt32(message.big(4))
+        _ = (message.text(), message.text(), message.byte())
+        var names: [String] = []
+        for _ in 0..<message.big(2) {
+            message.skip(1)
+            names.append(message.text())
+            message.skip(8)
+        }
+        (relations[relation], version) = (names, -1)
+        for table in tables.all where table.remote?.id == relation && table.state?.sent.map(\.name) != names {
+            try tables.look(at: table)
+        }
+    }
+
+    @inline(__always)
+    private func routes(of relation: UInt32, _ tables: CapturedTables) -> [Route] {
+        if version != tables.version { (routes, last, version) = ([:], (0, []), tables.version) }
+        if last.id == relation { return last.routes }
+        let found: [Route] =
+            routes[relation]
+            ?? tables.all.filter { $0.remote?.id == relation && $0.trouble == nil }.map {
+                route(to: $0, names: relations[relation] ?? [], tables)
+            }
+        (routes[relation], last) = (found, (relation, found))
+        return found
+    }
+
+    /// The stream names the columns as they were called then, and the catalogue may be ahead of it.
+    private func route(to table: CapturedTable, names: [String], _ tables: CapturedTables) -> Route {
+        let (now, before): ([RemoteColumn], [RemoteColumn]) = (
+            table.remote?.columns.filter(\.isLogged) ?? [], table.state?.sent ?? []
+        )
+        let known: [RemoteColumn] = before.map(\.name) == names ? before + now : now + before
+        let sent: [RemoteColumn] = names.compactMap { name in
+            known.first { $0.name == name && $0.id > 0 && now.map(\.id).contains($0.id) }
+        }
+        let fields: [Int] = names.map { name in
+            table.rows.fields.firstIndex { field in sent.contains { $0.name == name && $0.id == field.remote.id } }
+                ?? -1
+        }
+        let lacks: Bool = table.rows.fields.indices.contains { !fields.contains($0) }
+        if lacks, table.state?.copy == nil, offset >= table.state?.since ?? 0 {
+            tables.copyAgain(table, because: "its columns have changed while the source was behind")
+        }
+        table.state?.sent = sent
+        return Route(table: table, fields: fields)
+    }
+
+    // MARK: Rows
+
+    private func add(
+        _ start: WireCursor, _ kind: Unicode.Scalar, _ route: Route, _ tables: CapturedTables
+    ) throws(ConnectorError) {
+        let rows: RowEncoder = route.table.rows
+        var message: WireCursor = start
+        let hasFormer: Bool = message.byte() != UInt8(ascii: "N")
+        if hasFormer {
+            _ = Self.readTuple(&message, route.fields, into: rows.former, count: rows.fields.count)
+            if kind != "D" { message.skip(1) }
+        }
+        let keeps: Bool =
+            kind != "D" && Self.readTuple(&message, route.fields, into: rows.cells, count: rows.fields.count)
+        guard !message.isBroken else { throw broken }
+        if kind == "D" { return rows.addDeletion() }
+        // A row that moves to another partition is deleted and inserted.
+        if keeps, rows.hasKey { return try addIncomplete(to: route.table, hasFormer: hasFormer, tables) }
+        if kind == "I" { rows.add() } else { rows.addUpdate(hasFormer: hasFormer) }
+    }
+
+    /// Returns whether a large value was left out.
+    private static func readTuple(
+        _ message: inout WireCursor, _ fields: [Int], into cells: UnsafeMutablePointer<RowEncoder.Cell>, count: Int
+    ) -> Bool {
+        cells.update(repeating: .null, count: count)
+        guard message.big(2) == fields.count else {
+            message.fail()
+            return false
+        }
+        var keeps: Bool = false
+        for field in fields {
+            switch Unicode.Scalar(message.byte()) {
+            case "t":
+                let text: UnsafeBufferPointer<UInt8> = message.bytes(Int(message.big(4)))
+                if field >= 0 { cells[field] = RowEncoder.Cell(start: text.baseAddress, count: text.count) }
+            case "u" where field >= 0: (cells[field], keeps) = (.kept, true)
+            default: break
+            }
+        }
+        return keeps
+    }
+
+    /// Our table keeps the values that the server has left out. If it may not have them, the database is asked.
+    private func addIncomplete(to table: CapturedTable, hasFormer: Bool, _ tables: CapturedTables)
+        throws(ConnectorError)
+    {
+        let (rows, fields): (RowEncoder, [TableBinding.Field]) = (table.rows, table.rows.fields)
+        for index in fields.indices where hasFormer && rows.cells[index].isKept && rows.former[index].count >= 0 {
+            rows.cells[index] = rows.former[index]
+        }
+        let kept: [Int] = fields.indices.filter { rows.cells[$0].isKept }
+        let canKeep: Bool =
+            table.state?.copy == nil && !(hasFormer && rows.hasKeyChanged)
+            && kept.allSatisfy { fields[$0].own.isNullable && fields[$0].place < UpsertWeight.keptColumnsMax }
+        guard !kept.isEmpty, !canKeep, let remote: RemoteTable = table.remote else {
+            return rows.addUpdate(hasFormer: hasFormer)
+        }
+        let key: [String] = fields.indices.filter { fields[$0].isKey }.map { index in
+            session.quoted(fields[index].remote.name) + " = "
+                + session.literal(String(decoding: rows.cells[index].bytes, as: UTF8.self))
+        }
+        var values: [String?] = []
+        do throws(ConnectorError) {
+            try awaitVisibility()
+            values = try session.query(session.select(kept.map { fields[$0] }, from: remote, where: key)).first ?? []
+        } catch {
+            guard session.code != nil || !isVisible, error != .cancelled else { throw error }
+            tables.copyAgain(table, because: "a large value could not be read (\(error.message))")
+        }
+        let copies: [UnsafeMutablePointer<CChar>?] = values.map { $0.flatMap { strdup($0) } }
+        defer { for copy in copies { free(copy) } }
+        for (index, copy) in zip(kept, copies) {
+            rows.cells[index] =
+                copy.map {
+                    RowEncoder.Cell(start: UnsafeRawPointer($0).assumingMemoryBound(to: UInt8.self), count: strlen($0))
+                }
+                ?? .null
+        }
+        rows.addUpdate(hasFormer: hasFormer)
+    }
+
+    /// The stream may tell a commit a moment before queries see it.
+    private func awaitVisibility() throws(ConnectorError) {
+        let end: ContinuousClock.Instant = .now + .seconds(1)
+        while !isVisible {
+            guard .now < end else { throw ConnectorError("its transaction waits for a standby") }
+            isVisible = try session.snapshot().sees(id, offset)
+        }
+    }
+}

@@ -1,0 +1,195 @@
+internal import Actors
+internal import CPQ
+internal import Dataflow
+
+/// What the server's catalogue says. None of these queries waits for a table's lock.
+extension PostgresSession {
+    func describe(_ name: String) throws(ConnectorError) -> RemoteTable? {
+        let parts: [String] = RemoteTable.parts(of: name)
+        guard parts.count <= 2 else { return nil }
+        let (exact, folded): (String, String) = (
+            literal(parts.map(quoted).joined(separator: ".")),
+            literal(parts.map { quoted($0.lowercased()) }.joined(separator: "."))
+        )
+        let found: [[String?]] = try query(
+            """
+            SELECT c.oid, nspname, relname, relkind, relpersistence, relreplident
+            FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+            WHERE c.oid = coalesce(to_regclass(\(exact)), to_regclass(\(folded)))
+            """)
+        guard let head: [String] = found.first?.map({ $0 ?? "" }), let id: UInt32 = UInt32(head[0]) else { return nil }
+        var table: RemoteTable = RemoteTable(schema: head[1], name: head[2], id: id)
+        table.excludesChildren = head[3] == "r"
+        table.columns = try columns(of: id)
+        let key: (names: [String], isPrimary: Bool, isDeferred: Bool) = try key(of: id)
+        table.key = key.names
+        try addPartitions(to: &table, isPartitioned: head[3] == "p")
+        // A later partition would have no identity, and the server would refuse to update it.
+        if head[3] == "p", !key.isPrimary { table.identity = [] }
+        if !["r", "p"].contains(head[3]) || head[4] != "p" {
+            table.obstacle = "\(table.fullName) is no table with a log: poll it, with the option cursor"
+        } else if key.isDeferred {
+            table.obstacle =
+                "the key of \(table.fullName) is deferrable, so the log does not tell its rows apart: poll it"
+        } else if table.identity.isEmpty {
+            table.caveat =
+                "\(table.fullName) has no key, so only inserted rows come. Updates and deletions are not seen"
+        }
+        return table
+    }
+
+    private func columns(of id: UInt32) throws(ConnectorError) -> [RemoteColumn] {
+        // Follows domains and one array down to a plain type.
+        try query(
+            """
+            WITH RECURSIVE steps AS (
+                SELECT attnum, atttypid AS type, atttypmod AS modifier, false AS is_array, 0 AS depth
+                FROM pg_attribute WHERE attrelid = \(id) AND attnum > 0 AND NOT attisdropped
+                UNION ALL
+                SELECT attnum, CASE WHEN typtype = 'd' THEN typbasetype ELSE typelem END,
+                    CASE WHEN typtype = 'd' THEN typtypmod ELSE modifier END, is_array OR typtype <> 'd', depth + 1
+                FROM steps JOIN pg_type t ON t.oid = type
+                WHERE typtype = 'd' OR typinput = 'array_in'::regproc AND typdelim = ',' AND NOT is_array)
+            SELECT DISTINCT ON (attnum) attnum, attname, format_type(atttypid, atttypmod), format_type(type, NULL),
+                modifier, is_array, attgenerated = '', a.xmin
+            FROM steps JOIN pg_attribute a USING (attnum) WHERE attrelid = \(id) ORDER BY attnum, depth DESC
+            """
+        ).map { row in
+            let row: [String] = row.map { $0 ?? "" }
+            let plain: DataType =
+                row[3] == "oid" ? .bigint : DataType(name: row[3]).flatMap { $0.element == nil ? $0 : nil } ?? .text
+            return RemoteColumn(
+                name: row[1], id: Int(row[0]) ?? 0, declared: row[2], type: row[5] == "t" ? .array(of: plain) : plain,
+                modifier: Self.modifier(Int(row[4]) ?? -1, of: row[3]), isLogged: row[6] == "t", stamp: row[7])
+        }
+    }
+
+    private static func modifier(_ number: Int, of type: String) -> TypeModifier? {
+        guard number >= 0 else { return nil }
+        return switch type {
+        case "character varying", "character": .length(number - 4)
+        case "numeric":
+            .numeric(NumericModifier(precision: (number - 4) >> 16, scale: (((number - 4) & 0x7FF) ^ 1024) - 1024))
+        case DataType.timestamp.name, DataType.timestamptz.name, DataType.time.name: .fraction(number)
+        default: nil
+        }
+    }
+
+    /// The replica identity's index, or the primary key, or a unique index without NULLs.
+    private func key(of id: UInt32) throws(ConnectorError) -> (names: [String], isPrimary: Bool, isDeferred: Bool) {
+        let rows: [[String?]] = try query(
+            """
+            SELECT attname, indisprimary, indimmediate FROM (
+                SELECT * FROM pg_index i WHERE indrelid = \(id) AND indisunique AND indisvalid AND indpred IS NULL
+                AND indexprs IS NULL AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = indrelid
+                    AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]) AND NOT attnotnull)
+                ORDER BY indisreplident DESC, indisprimary DESC, indexrelid LIMIT 1) i,
+                unnest(indkey::int2[]) WITH ORDINALITY k (number, place), pg_attribute
+            WHERE attrelid = indrelid AND attnum = number AND place <= indnkeyatts ORDER BY place
+            """)
+        return (rows.compactMap { $0[0] }, rows.first?[1] == "t", rows.first?[2] == "f")
+    }
+
+    /// Its identity has the columns that all partitions name.
+    private func addPartitions(to table: inout RemoteTable, isPartitioned: Bool) throws(ConnectorError) {
+        let rows: [[String?]] = try query(
+            """
+            WITH RECURSIVE tree AS (SELECT \(table.id)::oid AS id, false AS attached UNION ALL
+                SELECT inhrelid, attached OR NOT i.xmin = t.xmin FROM tree JOIN pg_inherits i ON inhparent = id
+                JOIN pg_class c ON c.oid = inhrelid JOIN pg_type t ON t.oid = reltype WHERE \(isPartitioned))
+            SELECT id, relfilenode, attached, (
+                SELECT string_agg(attname, E'\\x01') FROM pg_attribute WHERE attrelid = id AND attnum > 0
+                AND NOT attisdropped AND (relreplident = 'f' OR EXISTS (
+                    SELECT FROM pg_index WHERE indrelid = id AND indimmediate AND indisvalid
+                    AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
+                    AND (relreplident = 'd' AND indisprimary OR relreplident = 'i' AND indisreplident))))
+            FROM tree JOIN pg_class c ON c.oid = id WHERE relkind <> 'p' ORDER BY id
+            """)
+        table.identity = rows.isEmpty ? table.key : table.columns.map(\.name)
+        for row in rows {
+            table.files[row[0] ?? ""] = row[1] ?? ""
+            if row[2] == "t" { table.attached.append(row[0] ?? "") }
+            let named: [Substring] = row[3]?.split(separator: "\u{1}") ?? []
+            table.identity.removeAll { !named.contains($0[...]) }
+        }
+    }
+
+    func missing(toCapture table: RemoteTable?, _ options: OptionValues) throws(ConnectorError) -> [String] {
+        guard PQserverVersion(handle) >= 130_000 else { return ["capturing changes needs PostgreSQL 13 or later"] }
+        let user: String = quoted(access.user)
+        let facts: [String] = try row(
+            """
+            SELECT current_setting('wal_level'), current_setting('max_replication_slots'),
+                current_setting('max_wal_senders'), rolsuper OR rolreplication OR EXISTS (
+                    SELECT FROM pg_roles r WHERE rolname = 'rds_replication' AND pg_has_role(r.oid, 'member')),
+                has_database_privilege(current_database(), 'CREATE')
+            FROM pg_roles WHERE rolname = current_user
+            """, count: 5)
+        var missing: [String] = []
+        if facts[0] != "logical" {
+            missing.append("wal_level is \(facts[0]): run ALTER SYSTEM SET wal_level = logical, and restart the server")
+        }
+        for (name, value) in [("max_replication_slots", facts[1]), ("max_wal_senders", facts[2])] where value == "0" {
+            missing.append("\(name) is 0: run ALTER SYSTEM SET \(name) = 10, and restart the server")
+        }
+        if facts[3] != "t" { missing.append("the user may not replicate: run ALTER ROLE \(user) REPLICATION") }
+        let publication: String? = options.text("publication")
+        if publication == nil, facts[4] != "t" {
+            missing.append(
+                "the user may not create publications: run GRANT CREATE ON DATABASE \(quoted(access.database)) TO \(user), "
+                    + "or name one in the option publication")
+        }
+        guard let table else { return missing }
+        if let publication { return missing + (try lacks(table, in: publication).map { [$0] } ?? []) }
+        let owner: [String] = try row(
+            "SELECT pg_has_role(relowner, 'USAGE'), relowner::regrole FROM pg_class WHERE oid = \(table.id)", count: 2)
+        guard owner[0] != "t" else { return missing }
+        return missing + [
+            "only the owner may publish \(table.fullName): run GRANT \(owner[1]) TO \(user), "
+                + "or name a publication in the option publication"
+        ]
+    }
+
+    /// What is wrong with a publication of the database's owner. nil if it has all changes of the table.
+    func lacks(_ table: RemoteTable, in publication: String) throws(ConnectorError) -> String? {
+        let found: [String?]? = try query(
+            """
+            SELECT pubinsert AND (pubupdate AND pubdelete AND pubtruncate OR \(table.identity.isEmpty)), EXISTS (
+                SELECT FROM pg_publication_tables t WHERE t.pubname = p.pubname
+                AND schemaname = \(literal(table.schema)) AND tablename = \(literal(table.name)))
+            FROM pg_publication p WHERE pubname = \(literal(publication))
+            """
+        ).first
+        let (own, full): (String, String) = (quoted(publication), name(of: table))
+        guard let found else {
+            return
+                "there is no publication \(own): run CREATE PUBLICATION \(own) FOR TABLE \(full) WITH (publish_via_partition_root)"
+        }
+        guard found[0] == "t" else {
+            return
+                "\(own) leaves out changes: run ALTER PUBLICATION \(own) SET (publish = 'insert, update, delete, truncate')"
+        }
+        guard found[1] != "t" else { return nil }
+        return "\(own) lacks \(table.fullName): run ALTER PUBLICATION \(own) ADD TABLE \(full)"
+            + (table.excludesChildren ? "" : ", and ALTER PUBLICATION \(own) SET (publish_via_partition_root)")
+    }
+
+    func missing(toWrite table: RemoteTable, exists: Bool) throws(ConnectorError) -> [String] {
+        let (user, schema): (String, String) = (quoted(access.user), quoted(table.schema))
+        guard exists else {
+            let allowed: String?? = try query(
+                "SELECT has_schema_privilege(oid, 'CREATE') FROM pg_namespace WHERE nspname = \(literal(table.schema))"
+            ).first?[0]
+            guard let allowed else {
+                return ["there is no schema \(schema): run CREATE SCHEMA \(schema) AUTHORIZATION \(user)"]
+            }
+            return allowed == "t"
+                ? [] : ["the user may not create \(table.fullName): run GRANT CREATE ON SCHEMA \(schema) TO \(user)"]
+        }
+        let rights: [String] = try query(
+            "SELECT r FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) r WHERE NOT has_table_privilege(\(table.id)::oid, r)"
+        ).compactMap { $0[0] }
+        guard !rights.isEmpty else { return [] }
+        return ["the user may not write: run GRANT \(rights.joined(separator: ", ")) ON \(name(of: table)) TO \(user)"]
+    }
+}

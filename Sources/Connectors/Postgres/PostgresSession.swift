@@ -1,0 +1,312 @@
+internal import Actors
+internal import CPQ
+internal import Dataflow
+internal import Glibc
+
+/// A connection through libpq. It never blocks in the library, so that it notices a cancellation.
+final class PostgresSession: DatabaseSession {
+    static let product: (connector: String, name: String, port: Int) = ("postgres", "PostgreSQL", 5432)
+    static let ownOptions: [ConnectorOption] = [
+        ConnectorOption(
+            "publication", .text,
+            "For sources: a publication that has all their tables. By default, Dataprism keeps its own.")
+    ]
+    static let spelling: SQLSpelling = .postgres
+
+    let access: DatabaseAccess
+    let handle: OpaquePointer
+    /// The SQLSTATE of the last error.
+    private(set) var code: SQLState?
+
+    /// The place of files that libpq must not look for in the node's home.
+    private static let nowhere: String = "/dev/null/none"
+
+    convenience init(_ access: DatabaseAccess, hosts: [String]) throws(ConnectorError) {
+        try self.init(access, hosts: hosts, replicates: false)
+    }
+
+    init(_ access: DatabaseAccess, hosts: [String], replicates: Bool) throws(ConnectorError) {
+        let files: [SecretFile?] = [
+            try access.file("ssl_ca_pem"), try access.file("ssl_certificate_pem"), try access.file("ssl_key_pem"),
+        ]
+        defer { withExtendedLifetime(files) {} }
+        let password: String = try access.secret("password") ?? ""
+        let authorities: String = access.security == .verify ? BrokerAccess.systemAuthorities : Self.nowhere
+        let settings: [(String, String)] = [
+            ("host", hosts.map { _ in access.host }.joined(separator: ",")),
+            ("hostaddr", hosts == [access.host] ? "" : hosts.joined(separator: ",")),
+            ("port", "\(access.port)"), ("dbname", access.database), ("user", access.user),
+            // Without one, libpq would take the node's own.
+            ("password", password.isEmpty ? " " : password), ("passfile", Self.nowhere),
+            ("sslmode", access.security.rawValue), ("gssencmode", "disable"),
+            ("sslrootcert", files[0]?.path ?? authorities), ("sslcert", files[1]?.path ?? Self.nowhere),
+            ("sslkey", files[2]?.path ?? Self.nowhere), ("sslpassword", " "),
+            ("application_name", "dataprism"), ("client_encoding", "UTF8"),
+            ("replication", replicates ? "database" : "false"),
+            ("keepalives_idle", "15"), ("keepalives_interval", "5"), ("keepalives_count", "4"),
+        ]
+        let copies: [[UnsafeMutablePointer<CChar>?]] = [settings.map { strdup($0.0) }, settings.map { strdup($0.1) }]
+        defer { for text in copies.joined() { free(text) } }
+        let lists: [[UnsafePointer<CChar>?]] = copies.map { $0.map { UnsafePointer($0) } + [nil] }
+        guard let handle: OpaquePointer = PQconnectStartParams(lists[0], lists[1], 0) else {
+            throw access.failure("no memory for a connection")
+        }
+        (self.access, self.handle) = (access, handle)
+        PQsetNoticeProcessor(handle, { _, _ in }, nil)
+        var state: PostgresPollingStatusType = PGRES_POLLING_WRITING
+        while state != PGRES_POLLING_OK {
+            guard state != PGRES_POLLING_FAILED, PQstatus(handle) != CONNECTION_BAD else { throw failure }
+            let reads: Bool = state == PGRES_POLLING_READING
+            guard
+                try OwnThread.wait(
+                    for: PQsocket(handle), toRead: reads, toWrite: !reads, atMost: DatabaseAccess.connectTimeout)
+            else { throw access.failure("no answer in \(DatabaseAccess.connectTimeout)") }
+            state = PQconnectPoll(handle)
+        }
+        PQsetnonblocking(handle, 1)
+        try query(
+            """
+            SET DateStyle = 'ISO, YMD'; SET IntervalStyle = postgres; SET TimeZone = 'UTC'; SET extra_float_digits = 3;
+            SET bytea_output = hex; SET standard_conforming_strings = on; SET statement_timeout = 0;
+            SET default_transaction_isolation = 'read committed'
+            """)
+    }
+
+    deinit { PQfinish(handle) }
+
+    var failure: ConnectorError { access.failure(String(cString: PQerrorMessage(handle))) }
+    var version: String { PQparameterStatus(handle, "server_version").map { String(cString: $0) } ?? "" }
+
+    func identity() throws(ConnectorError) -> String {
+        try row(
+            "SELECT system_identifier || '/' || oid FROM pg_control_system(), pg_database WHERE datname = current_database()",
+            count: 1)[0]
+    }
+
+    // MARK: Statements
+
+    /// Waits for more bytes of the server. Returns false if none have come in this time.
+    func receive(atMost timeout: Duration) throws(ConnectorError) -> Bool {
+        guard try OwnThread.wait(for: PQsocket(handle), atMost: timeout) else { return false }
+        guard PQconsumeInput(handle) == 1 else { throw failure }
+        return true
+    }
+
+    private func receive() throws(ConnectorError) {
+        guard try receive(atMost: DatabaseAccess.silenceMax) else {
+            throw access.failure("no answer in \(DatabaseAccess.silenceMax)")
+        }
+    }
+
+    func flush() throws(ConnectorError) {
+        while case let state = PQflush(handle), state != 0 {
+            guard state == 1,
+                try OwnThread.wait(for: PQsocket(handle), toWrite: true, atMost: DatabaseAccess.silenceMax),
+                PQconsumeInput(handle) == 1
+            else { throw failure }
+        }
+    }
+
+    /// The rows of the last statement. A `COPY` has only begun when it returns.
+    @discardableResult func query(_ statement: String) throws(ConnectorError) -> [[String?]] {
+        code = nil
+        guard !statement.utf8.contains(0) else { throw access.failure("a text has a zero byte") }
+        guard PQsendQuery(handle, statement) == 1 else { throw failure }
+        try flush()
+        return try results()
+    }
+
+    func results() throws(ConnectorError) -> [[String?]] {
+        var (rows, refusal): ([[String?]], ConnectorError?) = ([], nil)
+        while true {
+            do throws(ConnectorError) {
+                while PQisBusy(handle) == 1 { try receive() }
+            } catch { throw refusal ?? error }
+            guard let result: OpaquePointer = PQgetResult(handle) else { break }
+            defer { PQclear(result) }
+            func field(_ letter: Unicode.Scalar) -> String? {
+                PQresultErrorField(result, Int32(letter.value)).map { String(cString: $0) }
+            }
+            switch PQresultStatus(result) {
+            case PGRES_COPY_OUT, PGRES_COPY_BOTH: return []
+            case PGRES_FATAL_ERROR, PGRES_BAD_RESPONSE:
+                guard refusal == nil else { break }
+                code = field("C").map { SQLState($0) }
+                let message: String = field("M") ?? String(cString: PQresultErrorMessage(result))
+                refusal = access.failure([message, field("D"), field("H")].compactMap { $0 }.joined(separator: ". "))
+            case PGRES_TUPLES_OK:
+                rows = (0..<PQntuples(result)).map { row in
+                    (0..<PQnfields(result)).map {
+                        PQgetisnull(result, row, $0) == 1 ? nil : String(cString: PQgetvalue(result, row, $0))
+                    }
+                }
+            default: break
+            }
+        }
+        if let refusal { throw refusal }
+        return rows
+    }
+
+    func read(_ select: String, into rows: RowEncoder, bytesMax: Int) throws(ConnectorError) -> Bool {
+        // With row security off, the server refuses the query rather than hide rows.
+        try query("SET row_security = off; COPY (\(select)) TO STDOUT")
+        let (cells, count): (UnsafeMutablePointer<RowEncoder.Cell>, Int) = (rows.cells, rows.fields.count)
+        while true {
+            var line: UnsafeMutablePointer<CChar>?
+            let length: Int = Int(PQgetCopyData(handle, &line, 1))
+            guard length > 0, let line else {
+                guard length == 0 else { break }
+                try receive()
+                continue
+            }
+            Self.split(UnsafeMutableRawPointer(line).assumingMemoryBound(to: UInt8.self), length - 1, cells, count)
+            rows.add()
+            PQfreemem(line)
+            guard rows.size <= bytesMax else { return false }
+        }
+        _ = try results()
+        return true
+    }
+
+    /// Cuts a line of `COPY` at its tabs, and undoes its escapes in place.
+    private static func split(
+        _ line: UnsafeMutablePointer<UInt8>, _ length: Int, _ cells: UnsafeMutablePointer<RowEncoder.Cell>, _ count: Int
+    ) {
+        let hasEscapes: Bool = memchr(line, 0x5C, length) != nil
+        var start: Int = 0
+        for index in 0..<count {
+            let text: UnsafeMutablePointer<UInt8> = line + min(start, length)
+            let left: Int = max(length - start, 0)
+            var size: Int = memchr(text, 9, left).map { $0 - UnsafeMutableRawPointer(text) } ?? left
+            start += size + 1
+            if hasEscapes, size == 2, text[0] == 0x5C, text[1] == UInt8(ascii: "N") {
+                cells[index] = .null
+                continue
+            }
+            if hasEscapes, memchr(text, 0x5C, size) != nil { size = unescape(text, size) }
+            cells[index] = RowEncoder.Cell(start: text, count: size)
+        }
+    }
+
+    private static func unescape(_ text: UnsafeMutablePointer<UInt8>, _ size: Int) -> Int {
+        var (from, to): (Int, Int) = (0, 0)
+        while from < size {
+            var byte: UInt8 = text[from]
+            if byte == 0x5C, from + 1 < size {
+                from += 1
+                byte =
+                    switch Unicode.Scalar(text[from]) {
+                    case "b": 8
+                    case "t": 9
+                    case "n": 10
+                    case "v": 11
+                    case "f": 12
+                    case "r": 13
+                    default: text[from]
+                    }
+            }
+            text[to] = byte
+            (from, to) = (from + 1, to + 1)
+        }
+        return to
+    }
+
+    func quoted(_ name: String) -> String { SQLSpelling.quoted(name, by: "\"") }
+    func literal(_ text: String) -> String { SQLSpelling.quoted(text, by: "'") }
+    func value(of column: RemoteColumn) -> String { quoted(column.name) }
+    func literal(of column: RemoteColumn) -> String { "quote_nullable(\(quoted(column.name)))" }
+
+    func condition(_ columns: [RemoteColumn], isAfter: Bool, _ literals: [String]) -> String {
+        let names: String = columns.map { quoted($0.name) }.joined(separator: ", ")
+        return "(\(names)) \(isAfter ? ">" : "<=") (\(literals.joined(separator: ", ")))"
+    }
+
+    func earlier(_ time: String, microseconds: Int64) -> String {
+        "least(timestamptz \(time), now() + interval '14 hours') - interval '\(microseconds) microseconds'"
+    }
+
+    // MARK: Snapshots
+
+    func awaitWriters(of table: RemoteTable) async throws(ConnectorError) {
+        let ids: String = ([String(table.id)] + table.files.keys).joined(separator: ", ")
+        let holders: String = """
+            SELECT virtualtransaction FROM pg_locks WHERE granted AND relation IN (\(ids))
+            AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+            AND mode IN ('RowExclusiveLock', 'AccessExclusiveLock')
+            """
+        var waiting: Set<String?> = Set(try query(holders).joined())
+        while !waiting.isEmpty {
+            try await ConnectorError.sleep(for: .milliseconds(10))
+            waiting.formIntersection(try query(holders).joined())
+        }
+    }
+
+    func beginSnapshot(of table: RemoteTable, isExact: Bool) throws(ConnectorError) -> DatabaseSnapshot {
+        // A snapshot that is older than the lock could find a rewritten table empty.
+        try query("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; LOCK \(source(table)) IN ACCESS SHARE MODE")
+        return try snapshot()
+    }
+
+    func snapshot() throws(ConnectorError) -> DatabaseSnapshot {
+        let text: String = try row("SELECT txid_current_snapshot()", count: 1)[0]
+        let ids: [UInt32] = text.split { $0 == ":" || $0 == "," }.compactMap {
+            UInt64($0).map { UInt32(truncatingIfNeeded: $0) }
+        }
+        guard ids.count >= 2 else { throw access.failure("\(text) is no snapshot") }
+        let (next, running): (UInt32, Set<UInt32>) = (ids[1], Set(ids.dropFirst(2)))
+        return DatabaseSnapshot { id, _ in Int32(bitPattern: id &- next) < 0 && !running.contains(id) }
+    }
+
+    /// The message makes the server flush its log, and wakes the stream.
+    func endSnapshot() throws(ConnectorError) -> UInt64 {
+        try query("COMMIT")
+        return try offset(
+            """
+            SET LOCAL synchronous_commit = local;
+            SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
+            ELSE pg_logical_emit_message(true, 'dataprism', '') END - '0/0'
+            """)
+    }
+
+    func offset(_ statement: String) throws(ConnectorError) -> UInt64 {
+        UInt64(try row(statement, count: 1)[0]) ?? 0
+    }
+
+    func stream(named name: String, _ options: OptionValues) -> any ChangeStream {
+        PostgresStream(self, slot: name, publication: options.text("publication"))
+    }
+
+    // MARK: Sinks
+
+    /// Bad values, broken constraints, limits, and what a trigger raises.
+    var hasRefusedRow: Bool { ["22", "23", "54", "P0"].contains { code?.text.hasPrefix($0) == true } }
+
+    func standardSchema() throws(ConnectorError) -> String {
+        try row("SELECT coalesce(current_schema(), 'public')", count: 1)[0]
+    }
+
+    func typeName(for column: ColumnSchema, keyCount: Int) -> String {
+        guard column.modifier == nil, column.type.element ?? column.type == .character else { return column.typeName }
+        return column.type == .character ? "bpchar" : "bpchar[]"
+    }
+
+    func isUnique(_ names: [String], in table: RemoteTable) throws(ConnectorError) -> Bool {
+        let ids: String = names.compactMap { table[$0]?.id }.map { "\($0)" }.joined(separator: ",")
+        return try !query(
+            """
+            SELECT FROM pg_index, LATERAL (SELECT (indkey::int2[])[0:indnkeyatts - 1] AS key) k WHERE indrelid = \(table.id)
+            AND indisunique AND indimmediate AND indisvalid AND indpred IS NULL AND key @> '{\(ids)}' AND key <@ '{\(ids)}'
+            """
+        ).isEmpty
+    }
+
+    func upsertClause(key: [String], others: [String]) -> String {
+        let action: String = others.map { "\($0) = excluded.\($0)" }.joined(separator: ", ")
+        return " ON CONFLICT (\(key.joined(separator: ", "))) DO "
+            + (others.isEmpty ? "NOTHING" : "UPDATE SET " + action)
+    }
+
+    func deletion(ofOne condition: String, from table: String) -> String {
+        "DELETE FROM \(table) WHERE (tableoid, ctid) = (SELECT tableoid, ctid FROM \(table) WHERE \(condition) LIMIT 1)"
+    }
+}
