@@ -151,10 +151,10 @@ def installed(package: str, *options: str) -> Path:
     return programs
 
 
-def compiled(source: Path) -> str:
+def compiled(source: Path, *libraries: str) -> str:
     program = TOOLS / "programs" / source.stem
     program.parent.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["cc", "-O3", "-march=native", "-o", program, source], check=True)
+    subprocess.run(["cc", "-O3", "-march=native", "-o", program, source, *libraries], check=True)
     return str(program)
 
 
