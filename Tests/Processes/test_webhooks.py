@@ -15,8 +15,8 @@ SECRET = "whsec_" + base64.b64encode(b"0123456789abcdef").decode()
 def signed(scheme, body, name, age=0):
     now = int(time.time()) - age
 
-    def code(prefix="", key=SECRET.encode()):
-        return hmac.digest(key, prefix.encode() + body, "sha256")
+    def code(prefix="", key=None):
+        return hmac.digest(key or SECRET.encode(), prefix.encode() + body, "sha256")
 
     return {
         "github": {"X-Hub-Signature-256": "sha256=" + code().hex(), "X-GitHub-Delivery": name},
