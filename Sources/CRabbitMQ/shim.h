@@ -1,5 +1,6 @@
 #pragma once
 #include <sys/time.h>
+#include <openssl/ssl.h>
 #include <amqp.h>
 #include <amqp_tcp_socket.h>
 #include <amqp_ssl_socket.h>
@@ -10,4 +11,11 @@ static inline amqp_rpc_reply_t amqp_log_in(
     const char *password) {
     amqp_sasl_method_enum method = password ? AMQP_SASL_METHOD_PLAIN : AMQP_SASL_METHOD_EXTERNAL;
     return amqp_login_with_properties(state, vhost, 0, AMQP_DEFAULT_FRAME_SIZE, heartbeat, properties, method, user, password);
+}
+
+/// The library compares a certificate only with names. If the host is an address, OpenSSL compares it instead.
+static inline void amqp_ssl_socket_expect(amqp_socket_t *socket, const char *host) {
+    if (X509_VERIFY_PARAM_set1_ip_asc(SSL_CTX_get0_param(amqp_ssl_socket_get_context(socket)), host)) {
+        amqp_ssl_socket_set_verify_hostname(socket, 0);
+    }
 }

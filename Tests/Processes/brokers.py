@@ -8,6 +8,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import warnings
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import Self
@@ -147,7 +148,9 @@ class Rabbit(Broker):
         return False
 
     def connect(self) -> pika.BlockingConnection:
-        return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", self.port))
+        # Its successor is not in older releases of pika.
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+            return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", self.port))
 
     def declare(self, queue: str, passive: bool = False) -> int:
         """How many messages wait in the queue."""

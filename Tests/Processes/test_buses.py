@@ -132,6 +132,37 @@ def test_mqtt_loses_and_repeats_nothing(bare, folder, version):
     assert "forgotten" in json.dumps(rows(bare, 'SELECT * FROM "events.dead"', 1))
 
 
+@pytest.mark.seconds(30)
+@pytest.mark.parametrize("count", [4000, pytest.param(100_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("kind", [Rabbit, Mosquitto, Nats])
+def test_kills_in_the_middle_of_a_backlog(bare, folder, kind, count):
+    broker = kind(folder).start()
+    if kind is Rabbit:
+        broker.declare("e")
+    if kind is Nats:
+        broker.do(lambda stream: stream.add_stream(name="E", subjects=["e"]))
+    options = {Rabbit: "queue = 'e', id_field = 'id'", Mosquitto: "topics = 'e', id_field = 'id'", Nats: "stream = 'E'"}[kind]
+    bare.start().sql(f"CREATE SOURCE events (id bigint) WITH ({broker.options}, {options}, prefetch = 4)")
+    runs(bare, "events")
+    bare.kill()
+    for start in range(0, count, 1000):
+        broker.publish(("e", record(number), "")[:3 if kind is Rabbit else 2] for number in range(start, start + 1000))
+    if kind is Mosquitto:
+        broker.save()
+    for turn in range(count.bit_length() // 3):
+        bare.start()
+        before = conformance.counts(bare)[0]
+        until("more records", lambda before=before: (found := conformance.counts(bare)[0]) > before or found >= count)
+        if turn == 1:
+            broker.restart()
+        bare.kill()
+    bare.start()
+    until("all records", lambda: conformance.counts(bare)[1] == count)
+    broker.publish([("e", record(count), "")[:3 if kind is Rabbit else 2]])
+    until("the last record", lambda: conformance.counts(bare)[1] > count)
+    assert conformance.counts(bare) == (count + 1, count + 1)
+
+
 def test_mqtt_tasks_share_a_subscription(bare, folder):
     broker = Mosquitto(folder).start()
     bare.start().sql(f"CREATE SOURCE events (id bigint, note text) WITH ({broker.options}, topics = 's', tasks = 3)")
@@ -203,7 +234,8 @@ def test_tls(bare, folder):
     bare.start()
     for broker in [*brokers, rabbit]:
         broker.start()
-        for name, path, result in (("good", trusted, "ok"), ("bad", other, "failed")):
-            bare.sql(f"CREATE CONNECTION {name}_{broker.connector} WITH ({broker.options}, tls = 'true', ssl_ca_pem = 'file:{path}')")
+        for name, path, result in (("good", trusted, "ok"), ("bad", other, "failed"), ("misnamed", trusted, "failed")):
+            options = broker.options.replace("127.0.0.1", "localhost") if name == "misnamed" else broker.options
+            bare.sql(f"CREATE CONNECTION {name}_{broker.connector} WITH ({options}, tls = 'true', ssl_ca_pem = 'file:{path}')")
             until(f"{result} for {broker.connector}",
                   lambda name=f"{name}_{broker.connector}", result=result: bare.sql(f"CHECK CONNECTOR {name}")[-1]["text"] == result)
