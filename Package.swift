@@ -54,7 +54,7 @@ let package = Package(
         .systemLibrary(name: "CMosquitto", providers: [.apt(["libmosquitto-dev"])]),
         .systemLibrary(name: "CNats", providers: [.apt(["libnats-dev"])]),
         .systemLibrary(name: "CHiredis", providers: [.apt(["libhiredis-dev"])]),
-        .systemLibrary(name: "CAvro", providers: [.apt(["libavro-dev"])]),
+        .systemLibrary(name: "CSnappy", providers: [.apt(["libsnappy-dev"])]),
         .systemLibrary(name: "CParquet"),
         .target(
             name: "CProtobuf",
@@ -110,7 +110,7 @@ let package = Package(
             name: "Connectors",
             dependencies: [
                 "Log", "Dataflow", "Reading", "Cluster", "Actors", "CCrypto", "CZstd", "CZlib", "CPQ", "CMariaDB",
-                "CRabbitMQ", "CMosquitto", "CNats", "CHiredis", "CAvro", "CProtobuf", "CParquet",
+                "CRabbitMQ", "CMosquitto", "CNats", "CHiredis", "CSnappy", "CProtobuf", "CParquet", "CXXHash",
                 .product(name: "AsyncHTTPClient", package: "async-http-client"),
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOCore", package: "swift-nio"),
