@@ -326,7 +326,9 @@ struct dp_parquet_writer {
     }
 };
 
-extern "C" __attribute__((visibility("default"))) const dp_parquet dp_parquet_1 = {
+extern "C" __attribute__((visibility("default"))) const dp_parquet dp_parquet_1;
+
+const dp_parquet dp_parquet_1 = {
     .new_reader = [] { return new dp_parquet_reader; },
     .open =
         [](dp_parquet_reader *reader, int descriptor, dp_parquet_bytes memory, dp_parquet_bytes *columns) {
