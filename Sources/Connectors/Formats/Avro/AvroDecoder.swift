@@ -1,0 +1,158 @@
+internal import CCrypto
+internal import Dataflow
+internal import Reading
+
+/// Writes Avro's binary values as JSON, without building them first. No record can make it use more than
+/// ``SourceDecoder/recordBytesMax`` or nest deeper than ``AvroSchema/depthMax``.
+final class AvroDecoder: MessageDecoder {
+    let schema: AvroSchema
+    /// Whether values are written as Kafka Connect's JSON has them: times as numbers, and bytes in Base64.
+    private let isConnect: Bool
+    private var limit: Int = 0
+    private var digits: [UInt8] = []
+
+    init(_ schema: AvroSchema, isConnect: Bool = false) { (self.schema, self.isConnect) = (schema, isConnect) }
+
+    var columns: [ColumnSchema] {
+        schema.fields(of: schema.root).map { ColumnSchema(name: $0.name, type: schema.type(of: $0.node)) }
+    }
+
+    func append(_ message: UnsafeRawBufferPointer, to text: inout [UInt8]) throws(RecordRefusal) {
+        var cursor: BinaryCursor = BinaryCursor(message)
+        try append(next: &cursor, to: &text)
+        guard cursor.rest.isEmpty else { throw RecordRefusal("\(cursor.rest.count) bytes are left over") }
+    }
+
+    func append(next cursor: inout BinaryCursor, to text: inout [UInt8]) throws(RecordRefusal) {
+        limit = text.count + SourceDecoder.recordBytesMax
+        try append(schema.root, &cursor, to: &text, depth: 0)
+    }
+
+    private func append(
+        _ place: Int, _ cursor: inout BinaryCursor, to text: inout [UInt8], depth: Int
+    ) throws(RecordRefusal) {
+        guard text.count <= limit, depth <= AvroSchema.depthMax else {
+            throw RecordRefusal("it is nested too deeply, or grows to more than \(SourceDecoder.recordBytesMax) bytes")
+        }
+        let node: AvroSchema.Node = schema.nodes[place]
+        switch node.kind {
+        case .null: text.append(contentsOf: "null".utf8)
+        case .boolean: text.append(contentsOf: (try cursor.take(1)[0] == 0 ? "false" : "true").utf8)
+        case .int, .long: try append(cursor.signed(), isConnect ? .plain : node.meaning, to: &text)
+        case .float, .double:
+            let raw: UnsafeRawBufferPointer = try cursor.take(node.kind == .float ? 4 : 8)
+            let start: Int = text.count
+            if raw.count == 4 {
+                RealText.append(raw.loadUnaligned(as: Float.self), to: &text)
+            } else {
+                DoubleText.append(raw.loadUnaligned(as: Double.self), to: &text)
+            }
+            // NaN and Infinity.
+            guard text[text.count - 1] > UInt8(ascii: "9") else { return }
+            text.insert(UInt8(ascii: "\""), at: start)
+            text.append(UInt8(ascii: "\""))
+        case .string: JSONFormat.appendString(try cursor.counted().assumingMemoryBound(to: UInt8.self), to: &text)
+        case .bytes: try append(bytes: cursor.counted(), node.meaning, to: &text)
+        case .fixed: try append(bytes: cursor.take(node.size), node.meaning, to: &text)
+        case .symbols: append(name: try choice(of: node, &cursor), to: &text)
+        case .union: try append(choice(of: node, &cursor).node, &cursor, to: &text, depth: depth + 1)
+        case .record:
+            text.append(UInt8(ascii: "{"))
+            for index in node.members {
+                if index > node.members.lowerBound { text.append(UInt8(ascii: ",")) }
+                append(name: schema.members[index], to: &text)
+                text.append(UInt8(ascii: ":"))
+                try append(schema.members[index].node, &cursor, to: &text, depth: depth + 1)
+            }
+            text.append(UInt8(ascii: "}"))
+        case .array, .map:
+            text.append(UInt8(ascii: node.kind == .map ? "{" : "["))
+            let start: Int = text.count
+            while case let count: Int = try cursor.signed(), count != 0 {
+                // A negative count is followed by the block's size.
+                if count < 0 { _ = try cursor.signed() }
+                for _ in 0..<count.magnitude {
+                    if text.count > start { text.append(UInt8(ascii: ",")) }
+                    if node.kind == .map {
+                        JSONFormat.appendString(try cursor.counted().assumingMemoryBound(to: UInt8.self), to: &text)
+                        text.append(UInt8(ascii: ":"))
+                    }
+                    try append(schema.members[node.members.lowerBound].node, &cursor, to: &text, depth: depth + 1)
+                }
+            }
+            text.append(UInt8(ascii: node.kind == .map ? "}" : "]"))
+        }
+    }
+
+    private func choice(of node: AvroSchema.Node, _ cursor: inout BinaryCursor) throws(RecordRefusal) -> AvroSchema.Member {
+        let number: Int = try cursor.signed()
+        guard number >= 0, number < node.members.count else {
+            throw RecordRefusal("it chooses number \(number) of \(node.members.count) in a type \(node.kind.rawValue)")
+        }
+        return schema.members[node.members.lowerBound + number]
+    }
+
+    private func append(name member: AvroSchema.Member, to text: inout [UInt8]) {
+        schema.texts.withUnsafeBufferPointer { text.append(contentsOf: UnsafeBufferPointer(rebasing: $0[member.name])) }
+    }
+
+    private func append(_ number: Int, _ meaning: AvroSchema.Meaning, to text: inout [UInt8]) throws(RecordRefusal) {
+        func microseconds(_ unit: Int) -> Int64? {
+            Int64(exactly: (Int128(number) * Int128(unit) + (number < 0 ? -500 : 500)) / 1000)
+        }
+        switch meaning {
+        case .date:
+            let days: Int32? = Int32(exactly: number).flatMap {
+                (DateValue.earliest...DateValue.latest).contains($0) || $0 == .min || $0 == .max ? $0 : nil
+            }
+            try Self.append(days, .date, to: &text)
+        case .time(let unit):
+            try Self.append(microseconds(unit).flatMap { (0...86_400_000_000).contains($0) ? $0 : nil }, .time, to: &text)
+        case .timestamp(let unit, let isUTC):
+            let time: Int64? = microseconds(unit).flatMap { $0 >= Calendar.earliest || $0 == .min ? $0 : nil }
+            try Self.append(time, isUTC ? .timestamptz : .timestamp, to: &text)
+        default: IntegerText.append(Int64(number), to: &text)
+        }
+    }
+
+    private static func append(_ value: (some BitwiseCopyable)?, _ type: DataType, to text: inout [UInt8])
+        throws(RecordRefusal)
+    {
+        guard let value else { throw RecordRefusal("a value is out of range for type \(type.name)") }
+        text.append(UInt8(ascii: "\""))
+        withUnsafeBytes(of: value) { TextFormat.append(type, $0, to: &text) }
+        text.append(UInt8(ascii: "\""))
+    }
+
+    private func append(bytes: UnsafeRawBufferPointer, _ meaning: AvroSchema.Meaning, to text: inout [UInt8])
+        throws(RecordRefusal)
+    {
+        func decimal(_ number: UnsafeRawBufferPointer, scale: Int) throws(RecordRefusal) {
+            digits.replaceSubrange(digits.indices, with: number)
+            try DebeziumValues.append(decimal: &digits, scale: scale, to: &text)
+        }
+        guard !isConnect else {
+            digits = [UInt8](repeating: 0, count: bytes.count / 3 * 4 + 5)
+            let start: UnsafePointer<UInt8>? = bytes.assumingMemoryBound(to: UInt8.self).baseAddress
+            let count: Int32 = EVP_EncodeBlock(&digits, start, Int32(bytes.count))
+            return digits.prefix(Int(count)).withUnsafeBufferPointer { JSONFormat.appendString($0, to: &text) }
+        }
+        switch meaning {
+        case .decimal(let scale): try decimal(bytes, scale: scale)
+        case .bigDecimal:
+            var inner: BinaryCursor = BinaryCursor(bytes)
+            try decimal(inner.counted(), scale: inner.signed())
+        case .uuid:
+            text.append(UInt8(ascii: "\""))
+            for (index, byte) in bytes.enumerated() {
+                if index >= 4, index <= 10, index.isMultiple(of: 2) { text.append(UInt8(ascii: "-")) }
+                for digit in [byte >> 4, byte & 15] { text.append(digit + (digit < 10 ? 0x30 : 0x57)) }
+            }
+            text.append(UInt8(ascii: "\""))
+        case .duration:
+            let parts: [UInt32] = [0, 4, 8].map { bytes.loadUnaligned(fromByteOffset: $0, as: UInt32.self) }
+            text += "\"\(parts[0]) months \(parts[1]) days \(parts[2]) milliseconds\"".utf8
+        default: RecordBuilder.appendBytea(bytes, to: &text)
+        }
+    }
+}

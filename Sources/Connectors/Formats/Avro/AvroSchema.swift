@@ -1,0 +1,190 @@
+internal import Actors
+internal import Dataflow
+
+/// An Avro schema, as a table of its types. Types name each other by their places, so they may be recursive.
+struct AvroSchema {
+    enum Kind: String {
+        case null, boolean, int, long, float, double, bytes, string, record, array, map, fixed, union
+        case symbols = "enum"
+    }
+
+    /// What a value stands for.
+    enum Meaning: Equatable {
+        case plain, date, uuid, duration, bigDecimal
+        case decimal(scale: Int)
+        /// The unit is in nanoseconds.
+        case time(unit: Int), timestamp(unit: Int, isUTC: Bool)
+    }
+
+    struct Node {
+        var kind: Kind
+        var meaning: Meaning = .plain
+        /// Of a `fixed`.
+        var size: Int = 0
+        /// Its fields, branches or symbols, or the one type of its items.
+        var members: Range<Int> = 0..<0
+    }
+
+    struct Member {
+        var node: Int
+        /// Where ``AvroSchema/texts`` has its name as a JSON string.
+        var name: Range<Int>
+    }
+
+    private(set) var nodes: [Node] = []
+    private(set) var members: [Member] = []
+    private(set) var texts: [UInt8] = []
+    private(set) var root: Int = 0
+    /// By node: what Kafka Connect has noted about it, as members of a JSON object.
+    private(set) var connectNotes: [Int: String] = [:]
+    /// The nodes of strings that are documents.
+    private var documents: Set<Int> = []
+    private var named: [String: Int] = [:]
+    private let wanted: Set<String>
+
+    static let depthMax: Int = 100
+
+    private static let meanings: [String: Meaning] = [
+        "int date": .date, "int time-millis": .time(unit: 1_000_000), "long time-micros": .time(unit: 1000),
+        "long timestamp-millis": .timestamp(unit: 1_000_000, isUTC: true),
+        "long timestamp-micros": .timestamp(unit: 1000, isUTC: true),
+        "long timestamp-nanos": .timestamp(unit: 1, isUTC: true),
+        "long local-timestamp-millis": .timestamp(unit: 1_000_000, isUTC: false),
+        "long local-timestamp-micros": .timestamp(unit: 1000, isUTC: false),
+        "long local-timestamp-nanos": .timestamp(unit: 1, isUTC: false),
+        "string uuid": .uuid, "fixed uuid": .uuid, "fixed duration": .duration, "bytes big-decimal": .bigDecimal,
+    ]
+
+    /// - Parameter columns: the table's. A field that has none goes by an alias that has one.
+    init(_ schema: SchemaText, columns: [String] = []) throws(ConnectorError) {
+        wanted = Set(columns.map { $0.lowercased() })
+        for text in schema.references.map(\.text) + [schema.text] {
+            let found: Result<Int, RecordRefusal>? = JSONB.reading(Array(text.utf8)) { json in
+                Result { () throws(RecordRefusal) in try add(json, in: "", depth: 0) }
+            }
+            switch found {
+            case .success(let node): root = node
+            case .failure(let refusal): throw ConnectorError("the Avro schema \(refusal.message)", isFinal: true)
+            case nil: throw ConnectorError("the Avro schema is not JSON", isFinal: true)
+            }
+        }
+    }
+
+    private mutating func add(_ json: JSONB, in space: String, depth: Int) throws(RecordRefusal) -> Int {
+        guard depth < Self.depthMax else { throw RecordRefusal("is nested too deeply") }
+        if let branches: [JSONB] = json.elements {
+            var list: [(name: String, node: Int)] = []
+            for branch in branches { list.append(("", try add(branch, in: space, depth: depth + 1))) }
+            nodes.append(Node(kind: .union, members: add(list)))
+            return nodes.count - 1
+        }
+        guard let word: String = json.string ?? json["type"]?.string else {
+            guard let inner: JSONB = json["type"] else { throw RecordRefusal("has a part without a type") }
+            return try add(inner, in: space, depth: depth + 1)
+        }
+        guard let kind: Kind = word == "error" ? .record : Kind(rawValue: word), kind != .union else {
+            guard let known: Int = named[space + "." + word] ?? named[word] ?? named["." + word] else {
+                throw RecordRefusal("names the type \"\(word)\", which it does not have")
+            }
+            return known
+        }
+        let node: Int = nodes.count
+        nodes.append(Node(kind: kind, size: json["size"]?.integer ?? -1))
+        var space: String = json["namespace"]?.string ?? space
+        if [.record, .symbols, .fixed].contains(kind), let name: String = json["name"]?.string {
+            if let dot: String.Index = name.lastIndex(of: ".") { space = String(name[..<dot]) }
+            named[name.contains(".") ? name : space + "." + name] = node
+        }
+        note(json, of: node)
+        func needed(_ name: String) throws(RecordRefusal) -> JSONB {
+            guard let part: JSONB = json[name] else { throw RecordRefusal("has a type \(word) without \"\(name)\"") }
+            return part
+        }
+        var list: [(name: String, node: Int)] = []
+        switch kind {
+        case .array, .map:
+            list = [("", try add(needed(kind == .map ? "values" : "items"), in: space, depth: depth + 1))]
+        case .symbols: list = (try needed("symbols").elements ?? []).map { ($0.string ?? "", node) }
+        case .fixed where nodes[node].size < 0: throw RecordRefusal("has a type fixed without a size")
+        case .record:
+            for field in try needed("fields").elements ?? [] {
+                guard let name: String = field["name"]?.string, let type: JSONB = field["type"] else {
+                    throw RecordRefusal("has a field without a name or a type")
+                }
+                let names: [String] = [name] + (depth == 0 ? field["aliases"]?.elements ?? [] : []).compactMap(\.string)
+                let used: String = names.first { wanted.contains($0.lowercased()) } ?? name
+                list.append((used, try add(type, in: space, depth: depth + 1)))
+            }
+        default: break
+        }
+        nodes[node].members = add(list)
+        return node
+    }
+
+    private mutating func add(_ list: [(name: String, node: Int)]) -> Range<Int> {
+        for (name, node) in list {
+            let start: Int = texts.count
+            texts += name.asJSON.utf8
+            members.append(Member(node: node, name: start..<texts.count))
+        }
+        return members.count - list.count..<members.count
+    }
+
+    /// A logical type that does not fit its base is ignored, as Avro demands.
+    private mutating func note(_ json: JSONB, of node: Int) {
+        let name: String = "\(nodes[node].kind.rawValue) \(json["logicalType"]?.string ?? "")"
+        var meaning: Meaning = Self.meanings[name] ?? .plain
+        if name == "bytes decimal" || name == "fixed decimal" { meaning = .decimal(scale: json["scale"]?.integer ?? 0) }
+        if name == "fixed uuid" && nodes[node].size != 16 || meaning == .duration && nodes[node].size != 12 { return }
+        nodes[node].meaning = meaning
+        if json["sqlType"]?.string == "JSON" { documents.insert(node) }
+        guard let connect: String = json["connect.name"]?.string else { return }
+        var parameters: [UInt8] = []
+        json["connect.parameters"]?.append(to: &parameters)
+        connectNotes[node] =
+            #","name":\#(connect.asJSON)"#
+            + (parameters.isEmpty ? "" : #","parameters":"# + String(decoding: parameters, as: UTF8.self))
+    }
+
+    // MARK: Columns
+
+    /// The type itself, or the only one of a union that is not null.
+    func bare(_ node: Int) -> Int {
+        let branches: [Member] = members[nodes[node].members].filter { nodes[$0.node].kind != .null }
+        return nodes[node].kind == .union && branches.count == 1 ? branches[0].node : node
+    }
+
+    /// None unless it is a record.
+    func fields(of node: Int) -> [(name: String, node: Int)] {
+        let record: Node = nodes[bare(node)]
+        return (record.kind == .record ? members[record.members] : []).map { member in
+            (JSONB.reading(Array(texts[member.name])) { $0.string ?? "" } ?? "", bare(member.node))
+        }
+    }
+
+    func type(of place: Int) -> DataType {
+        let node: Node = nodes[place]
+        switch node.meaning {
+        case .plain: break
+        case .date: return .date
+        case .uuid: return .uuid
+        case .duration: return .interval
+        case .decimal, .bigDecimal: return .numeric
+        case .time: return .time
+        case .timestamp(_, let isUTC): return isUTC ? .timestamptz : .timestamp
+        }
+        switch node.kind {
+        case .boolean: return .boolean
+        case .int: return .integer
+        case .long: return .bigint
+        case .float: return .real
+        case .double: return .double
+        case .bytes, .fixed: return .bytea
+        case .null, .string, .symbols: return documents.contains(place) ? .jsonb : .text
+        case .record, .map, .union: return .jsonb
+        case .array:
+            let element: DataType = type(of: bare(members[node.members.lowerBound].node))
+            return element == .jsonb || element.element != nil ? .jsonb : .array(of: element)
+        }
+    }
+}

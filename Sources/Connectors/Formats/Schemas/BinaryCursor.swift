@@ -1,0 +1,73 @@
+/// Why a record becomes a dead letter.
+struct RecordRefusal: Error {
+    let message: String
+    /// Whether only its end is missing.
+    var isCut: Bool = false
+
+    init(_ message: String) { self.message = message }
+
+    static var cut: RecordRefusal {
+        var refusal: RecordRefusal = RecordRefusal("it ends too early")
+        refusal.isCut = true
+        return refusal
+    }
+}
+
+/// Reads the numbers and bytes that Avro and Protobuf are made of.
+struct BinaryCursor {
+    let bytes: UnsafeRawBufferPointer
+    private(set) var position: Int = 0
+
+    init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
+
+    var rest: UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: bytes[position...]) }
+
+    mutating func take(_ count: Int) throws(RecordRefusal) -> UnsafeRawBufferPointer {
+        guard count >= 0 else { throw RecordRefusal("it has a length of \(count)") }
+        guard count <= bytes.count - position else { throw .cut }
+        position += count
+        return UnsafeRawBufferPointer(rebasing: bytes[(position - count)..<position])
+    }
+
+    /// Seven bits in each byte, the lowest first.
+    mutating func unsigned() throws(RecordRefusal) -> UInt64 {
+        var (value, shift): (UInt64, UInt64) = (0, 0)
+        while shift < 64 {
+            guard position < bytes.count else { throw .cut }
+            let byte: UInt8 = bytes[position]
+            position += 1
+            value |= UInt64(byte & 0x7F) &<< shift
+            if byte < 0x80 { return value }
+            shift += 7
+        }
+        throw RecordRefusal("it has a number of more than 64 bits")
+    }
+
+    /// The same, with the sign in the lowest bit.
+    mutating func signed() throws(RecordRefusal) -> Int {
+        let value: UInt64 = try unsigned()
+        return Int(truncatingIfNeeded: value >> 1 ^ (0 &- (value & 1)))
+    }
+
+    /// Bytes behind their signed length.
+    mutating func counted() throws(RecordRefusal) -> UnsafeRawBufferPointer { try take(signed()) }
+}
+
+extension [UInt8] {
+    /// What ``BinaryCursor/unsigned()`` reads.
+    mutating func append(unsigned number: UInt64) {
+        var rest: UInt64 = number
+        while rest >= 0x80 {
+            append(UInt8(truncatingIfNeeded: rest) | 0x80)
+            rest >>= 7
+        }
+        append(UInt8(rest))
+    }
+
+    mutating func append(signed number: Int) { append(unsigned: UInt64(truncatingIfNeeded: number << 1 ^ number >> 63)) }
+
+    mutating func append(counted bytes: some Collection<UInt8>) {
+        append(signed: bytes.count)
+        append(contentsOf: bytes)
+    }
+}

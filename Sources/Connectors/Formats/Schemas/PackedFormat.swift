@@ -1,0 +1,104 @@
+package import Actors
+package import Dataflow
+package import Reading
+
+/// A format whose records cannot be cut from the bytes of a file or request. These are unpacked to JSON lines first, as
+/// compressed text is. So its reader gets such lines whenever its input has a layout.
+package protocol PackedFormat: RecordFormat {
+    /// - Parameter options: those of the table.
+    func unpacker(of input: PackedInput, options: [String: String]) throws(ConnectorError) -> any Unpacker
+}
+
+/// The bytes of a file or request.
+package struct PackedInput {
+    enum Whole {
+        case file(descriptor: Int32)
+        case memory([UInt8])
+    }
+
+    /// For formats that must jump around.
+    let whole: Whole
+    /// For the others: fills a buffer with the next bytes, decompressed. Returns 0 at their present end.
+    let read: (UnsafeMutableRawBufferPointer) throws(ConnectorError) -> Int
+}
+
+/// Makes JSON lines of one file or request. An error's message follows the name of that input.
+package protocol Unpacker: AnyObject {
+    /// Appends some whole lines. Returns false at the present end of the input.
+    func unpack(to lines: inout [UInt8]) throws(ConnectorError) -> Bool
+
+    /// Whether the input may end here.
+    var isWhole: Bool { get }
+
+    /// By the schema. Empty before the first lines.
+    var columns: [ColumnSchema] { get }
+}
+
+extension PackedFormat {
+    /// The lines of a whole body. `hold` is told now and then how many bytes they have.
+    package func unpack(_ body: [UInt8], options: [String: String], hold: (Int) throws -> Void) throws -> [UInt8] {
+        var position: Int = 0
+        let input: PackedInput = PackedInput(whole: .memory(body)) { buffer in
+            let count: Int = min(buffer.count, body.count - position)
+            buffer.copyBytes(from: body[position..<position + count])
+            position += count
+            return count
+        }
+        let unpacker: any Unpacker = try unpacker(of: input, options: options)
+        var lines: [UInt8] = []
+        while try unpacker.unpack(to: &lines) { try hold(lines.count) }
+        guard unpacker.isWhole else { throw ConnectorError("is cut: its end is missing") }
+        return lines
+    }
+}
+
+/// The next bytes of a ``PackedInput``, as many as a format needs at once.
+struct PackedWindow {
+    private let input: PackedInput
+    private var bytes: [UInt8] = []
+    private var used: Int = 0
+
+    /// No block or message may be larger.
+    static let bytesMax: Int = 64 << 20
+    /// About how many bytes of lines are made at once.
+    static let linesBytes: Int = 256 << 10
+
+    init(_ input: PackedInput) { self.input = input }
+
+    var isEmpty: Bool { used == bytes.count }
+
+    /// What `parse` makes of the next bytes, which are then used up. nil if the input does not have enough yet.
+    ///
+    /// - Parameter parse: if it needs more, it throws a refusal that `isCut`.
+    mutating func take<Value>(_ parse: (inout BinaryCursor) throws -> Value) throws(ConnectorError) -> Value? {
+        while true {
+            do {
+                let (value, count): (Value, Int) = try bytes.withUnsafeBytes { [used] all in
+                    var cursor: BinaryCursor = BinaryCursor(UnsafeRawBufferPointer(rebasing: all[used...]))
+                    return (try parse(&cursor), cursor.position)
+                }
+                used += count
+                return value
+            } catch let refusal as RecordRefusal where !refusal.isCut {
+                throw ConnectorError("cannot be read: \(refusal.message)", isFinal: true)
+            } catch let error as ConnectorError {
+                throw error
+            } catch {
+                guard try fill() else { return nil }
+            }
+        }
+    }
+
+    private mutating func fill() throws(ConnectorError) -> Bool {
+        bytes.removeFirst(exchange(&used, with: 0))
+        guard bytes.count <= Self.bytesMax else {
+            throw ConnectorError("is damaged, or has a block of more than \(Self.bytesMax >> 20) MiB", isFinal: true)
+        }
+        var more: [UInt8] = [UInt8](repeating: 0, count: max(Self.linesBytes, bytes.count))
+        let count: Int = try more.withUnsafeMutableBytes { buffer in
+            Result { () throws(ConnectorError) in try input.read(buffer) }
+        }.get()
+        bytes += more[..<count]
+        return count > 0
+    }
+}

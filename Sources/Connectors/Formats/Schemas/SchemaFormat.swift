@@ -1,0 +1,241 @@
+package import Actors
+package import Dataflow
+internal import Log
+internal import Reading
+
+/// A format whose messages can be read only with their schema: the table's own, or the one that each names in a registry.
+protocol SchemaFormat: DescribedFormat {
+    var reach: Reach { get }
+    var language: SchemaText.Language { get }
+
+    /// - Parameter isRegistered: whether its messages come from behind the registry's prefix.
+    func decoder(_ schema: SchemaText, isRegistered: Bool, options: [String: String]) throws(ConnectorError)
+        -> any MessageDecoder
+}
+
+/// Makes JSON of the messages of one schema.
+protocol MessageDecoder: AnyObject {
+    func append(_ message: UnsafeRawBufferPointer, to text: inout [UInt8]) throws(RecordRefusal)
+
+    /// Those of the last message. Empty if it was no row, but a single value.
+    var columns: [ColumnSchema] { get }
+}
+
+extension ConnectorOption {
+    static let schema: ConnectorOption = ConnectorOption(
+        "schema", .text, "The schema of messages without a registry: its text, or `file:PATH`.")
+
+    /// For sinks.
+    static let subject: ConnectorOption = ConnectorOption(
+        "subject", .text, "The registry's subject.", standard: "the topic or the sink's name, and `-value`")
+}
+
+extension SchemaFormat {
+    /// The schema that the option `schema` has or names.
+    func ownSchema(_ options: [String: String]) throws(ConnectorError) -> SchemaText? {
+        guard let text: String = options["schema"] else { return nil }
+        return SchemaText(language: language, text: text.hasPrefix("file:") ? try reach.secrets.value(text) : text)
+    }
+
+    static func check(_ table: TableSchema) throws(OptionProblem) {
+        try SchemaRegistry.check(table.options)
+        let count: Int = ["schema", "schema_registry"].count { table.options[$0] != nil }
+        guard count == 2 || count == 0 && !SchemaSink.filing.contains(table.connector) else { return }
+        throw OptionProblem(
+            "format \"\(table.formatName)\" needs either the option \"schema_registry\" or \"schema\"",
+            hint: "Add schema_registry = 'http://HOST:8081' if the producers use one.", option: "format")
+    }
+
+    func columns(of table: TableSchema, in findings: Findings) async throws(ConnectorError) -> FoundColumns? {
+        let registry: SchemaRegistry? = SchemaRegistry(table.options, reach)
+        func columns(_ schema: SchemaText?) throws(ConnectorError) -> [ColumnSchema] {
+            guard let schema, schema.language == language else { return [] }
+            return try decoder(schema, isRegistered: true, options: table.options).columns
+        }
+        var found: [ColumnSchema] = try columns(ownSchema(table.options))
+        if found.isEmpty { found = try columns(await registry?.newest(of: table.topic + "-value")) }
+        for sample in findings.samples.reversed() where found.isEmpty {
+            guard let id: Int32 = sample.withUnsafeBytes(SchemaRegistry.id) else { continue }
+            found = try columns(await registry?.schema(id))
+        }
+        guard !found.isEmpty else { return nil }
+        // Only Debezium promises that a message's key tells its row from all others.
+        let hasKey: Bool = table.formatName.hasPrefix("debezium")
+        let key: [ColumnSchema] = hasKey ? try columns(await registry?.newest(of: table.topic + "-key")) : []
+        return FoundColumns(found, key: key.map(\.name))
+    }
+}
+
+/// Reads a row that has become a JSON object. Binary formats keep documents in strings.
+final class UnpackedReader: RecordReader {
+    private let documents: Set<[UInt8]>
+    private var fields: JSONFields = JSONFields()
+    private var text: [UInt8] = []
+    let keepsObjectLines: Bool
+
+    init(_ input: FormatInput) {
+        let names: [String] = input.columns.filter { [.json, .jsonb].contains($0.type) }.map(\.name)
+        documents = Set(names.map { Array($0.lowercased().utf8) })
+        keepsObjectLines = documents.isEmpty && input.table.primaryKey.isEmpty
+    }
+
+    func read(
+        _ record: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer?, into builder: inout RecordBuilder
+    ) -> RecordBuilder.Outcome {
+        guard !documents.isEmpty, fields.read(record), let base: UnsafeRawPointer = record.baseAddress else {
+            return builder.addObject(record)
+        }
+        text.removeAll(keepingCapacity: true)
+        var copied: Int = 0
+        for field in fields.fields where field.value.first == UInt8(ascii: "\"") {
+            guard documents.contains(where: { $0.elementsEqual(field.name) { $0 | 0x20 == $1 | 0x20 } }),
+                let start: UnsafeRawPointer = field.value.baseAddress,
+                let document: [UInt8] = JSONB.reading(Array(field.value), { Array($0.text) }),
+                JSONB.reading(document, { _ in true }) != nil
+            else { continue }
+            text += record[copied..<start - base]
+            text += document
+            copied = start - base + field.value.count
+        }
+        text += record[copied...]
+        return text.withUnsafeBytes { builder.addObject($0) }
+    }
+}
+
+/// Decodes messages and their keys to JSON, and hands that to another reader.
+final class SchemaReader: RecordReader {
+    private let format: any SchemaFormat
+    private let options: [String: String]
+    private let registry: SchemaRegistry?
+    private let rows: any RecordReader
+    /// The place of the key's column among the given ones.
+    private let keyPlace: Int?
+    private let readsKeys: Bool
+    /// By the registry's id, or nil for the table's own schema.
+    private var decoders: [Int32?: Result<any MessageDecoder, RecordRefusal>] = [:]
+    private var last: (id: Int32?, decoder: any MessageDecoder)?
+    private var (value, key): ([UInt8], [UInt8]) = ([], [])
+
+    private static let decodersMax: Int = 256
+
+    init(_ format: any SchemaFormat, _ input: FormatInput, rows: any RecordReader) {
+        (self.format, options, self.rows) = (format, input.table.options, rows)
+        registry = SchemaRegistry(options, format.reach)
+        keyPlace = input.given.firstIndex { $0.name == input.table.options["key_column"] }
+        readsKeys = registry != nil && (keyPlace != nil || !input.table.primaryKey.isEmpty)
+    }
+
+    /// A failure here is none of a record, so the task tries again.
+    fileprivate func fetch(for messages: RecordSet) async throws(ConnectorError) {
+        guard let registry else {
+            guard decoders.isEmpty, let schema: SchemaText = try format.ownSchema(options) else { return }
+            decoders[nil] = .success(try format.decoder(schema, isRegistered: false, options: options))
+            return
+        }
+        var (ids, previous): (Set<Int32>, (key: Int32?, value: Int32?)) = ([], (nil, nil))
+        messages.forEachRecord { key, value in
+            let next: (Int32?, Int32?) = (readsKeys ? key.flatMap(SchemaRegistry.id) : nil, value.flatMap(SchemaRegistry.id))
+            if next != previous { ids.formUnion([next.0, next.1].compactMap(\.self)) }
+            previous = next
+        }
+        if decoders.count > Self.decodersMax { decoders = [:] }
+        for id in ids {
+            // One that was missing may be there by now.
+            if case .success = decoders[id] { continue }
+            guard let schema: SchemaText = try await registry.schema(id) else {
+                decoders[id] = .failure(RecordRefusal("the schema registry has no schema \(id)"))
+                continue
+            }
+            do throws(ConnectorError) {
+                guard schema.language == format.language else {
+                    throw ConnectorError("it is of type \(schema.language.rawValue): set the option format to that")
+                }
+                decoders[id] = .success(try format.decoder(schema, isRegistered: true, options: options))
+            } catch {
+                decoders[id] = .failure(RecordRefusal("schema \(id) cannot be used: \(error.message)"))
+            }
+        }
+    }
+
+    private func decode(_ message: UnsafeRawBufferPointer, to text: inout [UInt8]) throws(RecordRefusal) {
+        let id: Int32? = registry == nil ? nil : SchemaRegistry.id(of: message)
+        if last == nil || last?.id != id {
+            guard let decoder: any MessageDecoder = try decoders[id]?.get() else {
+                throw RecordRefusal(
+                    registry == nil
+                        ? "the table has neither the option schema nor schema_registry"
+                        : "it does not begin with the prefix of a schema registry")
+            }
+            last = (id, decoder)
+        }
+        text.removeAll(keepingCapacity: true)
+        do throws(RecordRefusal) {
+            try last?.decoder.append(UnsafeRawBufferPointer(rebasing: message.dropFirst(id == nil ? 0 : 5)), to: &text)
+        } catch {
+            let hint: String =
+                id == nil && SchemaRegistry.id(of: message) != nil ? ". If it names a schema, set schema_registry" : ""
+            throw RecordRefusal("it does not fit \(id.map { "schema \($0)" } ?? "the schema"): \(error.message)\(hint)")
+        }
+    }
+
+    /// Sets ``key``. Returns false if the message's key names no schema, such as a plain text.
+    private func decode(key raw: UnsafeRawBufferPointer?, _ builder: inout RecordBuilder) throws(RecordRefusal) -> Bool {
+        guard readsKeys, let raw, let id: Int32 = SchemaRegistry.id(of: raw), case .success(let decoder) = decoders[id]
+        else { return false }
+        key.removeAll(keepingCapacity: true)
+        try decoder.append(UnsafeRawBufferPointer(rebasing: raw[5...]), to: &key)
+        guard let keyPlace else { return true }
+        if key.first == UInt8(ascii: "\""), let text: [UInt8] = JSONB.reading(key, { Array($0.text) }) { key = text }
+        builder.given[keyPlace].value = key
+        return true
+    }
+
+    func read(
+        _ record: UnsafeRawBufferPointer, key raw: UnsafeRawBufferPointer?, into builder: inout RecordBuilder
+    ) -> RecordBuilder.Outcome {
+        do throws(RecordRefusal) {
+            try decode(record, to: &value)
+            if value.first != UInt8(ascii: "{") { value = Array(#"{"value":"#.utf8) + value + [UInt8(ascii: "}")] }
+            let isDecoded: Bool = try decode(key: raw, &builder)
+            return value.withUnsafeBytes { value in
+                key.withUnsafeBytes { rows.read(value, key: isDecoded ? $0 : raw, into: &builder) }
+            }
+        } catch {
+            return builder.addRefusal(record, because: error.message)
+        }
+    }
+
+    func read(onlyKey raw: UnsafeRawBufferPointer?, into builder: inout RecordBuilder) -> RecordBuilder.Outcome {
+        do throws(RecordRefusal) {
+            let isDecoded: Bool = try decode(key: raw, &builder)
+            return key.withUnsafeBytes { rows.read(onlyKey: isDecoded ? $0 : raw, into: &builder) }
+        } catch {
+            return builder.addRefusal(raw ?? .init(start: nil, count: 0), because: "its key: \(error.message)")
+        }
+    }
+}
+
+extension RecordReader {
+    /// Fetches the schemas that these messages need. Call it before they are read.
+    func prepare(for messages: RecordSet) async throws(ConnectorError) {
+        try await (self as? SchemaReader)?.fetch(for: messages)
+    }
+}
+
+extension PackedFormat {
+    /// The line for a request that is one message. nil if it is a whole file.
+    package func line(ofMessage body: [UInt8], mediaType: String?, for table: TableSchema) async throws(ConnectorError)
+        -> [UInt8]?
+    {
+        guard self is any SchemaFormat, !body.starts(with: AvroFile.mark), mediaType?.contains("delimited") != true
+        else { return nil }
+        var messages: RecordSet = RecordSet()
+        messages.append(value: body)
+        let input: FormatInput = FormatInput(messagesOf: table)
+        let reader: any RecordReader = reader(input)
+        try await reader.prepare(for: messages)
+        var builder: RecordBuilder = RecordBuilder(input)
+        _ = body.withUnsafeBytes { reader.read($0, key: nil, into: &builder) }
+        return builder.bytes.map { $0 == 0x0A ? 0x20 : $0 }
+    }
+}

@@ -1,0 +1,185 @@
+internal import Actors
+internal import AsyncHTTPClient
+internal import Dataflow
+internal import Foundation
+internal import NIOCore
+internal import NIOHTTP1
+internal import Synchronization
+
+/// A schema as its author wrote it.
+struct SchemaText: Sendable {
+    /// By the registry's names.
+    enum Language: String, Sendable { case avro = "AVRO", protobuf = "PROTOBUF", json = "JSON" }
+
+    var language: Language
+    var text: String
+    /// The schemas that it names, each before those that need it.
+    var references: [(name: String, text: String)] = []
+}
+
+/// A schema registry with Confluent's interface.
+struct SchemaRegistry: Sendable {
+    private let url: String
+    private let user: String?
+    private let password: String?
+    private let reach: Reach
+
+    static let options: [ConnectorOption] = [
+        ConnectorOption("schema_registry", .text, "The URL of a [schema registry](formats.md#the-schema-registry)."),
+        ConnectorOption("schema_registry_user", .text, "The user, or the API key."),
+        ConnectorOption("schema_registry_password", .secret, "Where that user's password is."),
+    ]
+
+    private static let (answerBytesMax, referencesMax): (Int, Int) = (4 << 20, 200)
+    /// Ids never change their meaning, so readers share what was fetched, up to so many bytes.
+    private static let known: Mutex<(schemas: [String: SchemaText], bytes: Int)> = Mutex(([:], 0))
+    private static let knownBytesMax: Int = 16 << 20
+
+    /// nil if the options name none.
+    init?(_ options: [String: String], _ reach: Reach) {
+        guard let url: String = options["schema_registry"] else { return nil }
+        self.url = url.hasSuffix("/") ? String(url.dropLast()) : url
+        (user, password, self.reach) = (options["schema_registry_user"], options["schema_registry_password"], reach)
+    }
+
+    static func check(_ options: [String: String]) throws(OptionProblem) {
+        guard let url: String = options["schema_registry"] else { return }
+        guard let parts: URLComponents = URLComponents(string: url), ["http", "https"].contains(parts.scheme),
+            parts.host?.isEmpty == false, parts.user == nil, parts.query == nil
+        else {
+            throw OptionProblem(
+                "option \"schema_registry\" must be like https://HOST:PORT",
+                hint: "To log in, set schema_registry_user and schema_registry_password.", option: "schema_registry")
+        }
+    }
+
+    /// The id behind the zero byte with which a registered message begins.
+    static func id(of message: UnsafeRawBufferPointer) -> Int32? {
+        message.count >= 5 && message[0] == 0 ? message.loadUnaligned(fromByteOffset: 1, as: Int32.self).bigEndian : nil
+    }
+
+    static func prefix(_ id: Int32) -> [UInt8] { [0] + withUnsafeBytes(of: id.bigEndian) { Array($0) } }
+
+    private struct Answer: Decodable {
+        struct Reference: Decodable {
+            let name: String
+            let subject: String
+            let version: Int
+        }
+
+        let id: Int32?
+        let schema: String?
+        let schemaType: String?
+        let references: [Reference]?
+        let errorCode: Int?
+        let message: String?
+    }
+
+    /// nil if the registry says that there is none.
+    func schema(_ id: Int32) async throws(ConnectorError) -> SchemaText? {
+        let name: String = "\(id) \(user ?? "") \(password ?? "") \(url)"
+        if let schema: SchemaText = Self.known.withLock({ $0.schemas[name] }) { return schema }
+        guard let schema: SchemaText = try await schema(at: "schemas/ids/\(id)") else { return nil }
+        Self.known.withLock { known in
+            if known.bytes > Self.knownBytesMax { known = ([:], 0) }
+            known.schemas[name] = schema
+            known.bytes += schema.references.reduce(schema.text.utf8.count) { $0 + $1.text.utf8.count }
+        }
+        return schema
+    }
+
+    func newest(of subject: String) async throws(ConnectorError) -> SchemaText? {
+        try await schema(at: "subjects/\(Self.escaped(subject))/versions/latest")
+    }
+
+    /// Returns the schema's id. A schema that the subject has already keeps its own.
+    func register(_ schema: SchemaText, as subject: String) async throws(ConnectorError) -> Int32 {
+        let body: [String: String] = ["schema": schema.text, "schemaType": schema.language.rawValue]
+        let path: String = "subjects/\(Self.escaped(subject))"
+        // Looking it up needs fewer rights.
+        if let id: Int32 = try await ask(path, posting: body)?.id { return id }
+        guard let id: Int32 = try await ask(path + "/versions", posting: body)?.id else {
+            throw ConnectorError("the schema registry \(url) gives no id for the subject \"\(subject)\"")
+        }
+        return id
+    }
+
+    private func schema(at path: String) async throws(ConnectorError) -> SchemaText? {
+        guard let answer: Answer = try await ask(path) else { return nil }
+        guard let text: String = answer.schema, let language = SchemaText.Language(rawValue: answer.schemaType ?? "AVRO")
+        else { throw ConnectorError("\(url)/\(path) answers without a schema; is it a schema registry?") }
+        var schema: SchemaText = SchemaText(language: language, text: text)
+        var seen: Set<String> = []
+        try await add(answer.references ?? [], to: &schema, &seen)
+        return schema
+    }
+
+    private func add(
+        _ references: [Answer.Reference], to schema: inout SchemaText, _ seen: inout Set<String>
+    ) async throws(ConnectorError) {
+        for reference in references where seen.insert(reference.name).inserted {
+            let path: String = "subjects/\(Self.escaped(reference.subject))/versions/\(reference.version)?deleted=true"
+            guard seen.count <= Self.referencesMax, let answer: Answer = try await ask(path), let text = answer.schema
+            else {
+                throw ConnectorError(
+                    "the schema registry \(url) lacks version \(reference.version) of \"\(reference.subject)\", or a "
+                        + "schema has more than \(Self.referencesMax) references")
+            }
+            try await add(answer.references ?? [], to: &schema, &seen)
+            schema.references.append((reference.name, text))
+        }
+    }
+
+    /// nil if the registry has no such subject, version or schema. Any other 404 may come from the wrong server.
+    private func ask(_ path: String, posting body: [String: String]? = nil) async throws(ConnectorError) -> Answer? {
+        var request: HTTPClientRequest = HTTPClientRequest(url: "\(url)/\(path)")
+        if let user {
+            request.setBasicAuth(username: user, password: try password.map(reach.secrets.value) ?? "")
+        }
+        var problem: String = "it has no address"
+        for client in try await reach.clients(for: url) {
+            do {
+                if let body {
+                    request.method = .POST
+                    request.headers.replaceOrAdd(name: "Content-Type", value: "application/vnd.schemaregistry.v1+json")
+                    request.body = .bytes(ByteBuffer(bytes: try JSONEncoder().encode(body)))
+                }
+                let response: HTTPClientResponse = try await client.execute(request, timeout: .seconds(15))
+                problem = "it answers \(response.status.code)"
+                let text: Data = Data(try await response.body.collect(upTo: Self.answerBytesMax).readableBytesView)
+                let decoder: JSONDecoder = JSONDecoder()
+                decoder.keyDecodingStrategy = .convertFromSnakeCase
+                let answer: Answer = try decoder.decode(Answer.self, from: text)
+                if response.status == .ok { return answer }
+                if (40401...40403).contains(answer.errorCode ?? 0) { return nil }
+                problem += ": \((answer.message ?? "").prefix(500))"
+                break
+            } catch is DecodingError {
+                problem += ", and not as a schema registry does"
+                break
+            } catch {
+                problem = RequestFailure.reason(error)
+            }
+        }
+        throw ConnectorError("cannot use the schema registry \(url) for \(path): \(problem)")
+    }
+
+    private static func escaped(_ subject: String) -> String {
+        subject.addingPercentEncoding(withAllowedCharacters: .alphanumerics.union(["-", "_", "."])) ?? subject
+    }
+}
+
+extension Reach {
+    /// One client for each address that the URL's host has and that may be used.
+    func clients(for url: String) async throws(ConnectorError) -> [HTTPClient] {
+        guard let parts: URL = URL(string: url), let named: String = parts.host else {
+            throw ConnectorError("\(url) is no address")
+        }
+        let host: String = named.trimmingCharacters(in: ["[", "]"])
+        var clients: [HTTPClient] = []
+        for address in try await addresses(of: host, port: parts.port ?? (parts.scheme == "https" ? 443 : 80)) {
+            clients.append(await PostClients.shared.client(for: host, at: address))
+        }
+        return clients
+    }
+}
