@@ -4,6 +4,7 @@ PORT ?= 7070
 BIN = .build/release
 QUIET = 2>&1 | { grep -v 'unhandled; explicitly declare\|/CMakeLists.txt$$' || true; }
 OLD_KAFKA = echo "make: the command uses the system's librdkafka, which may be too old for your brokers" >&2
+NO_PARQUET = echo "make: the command cannot read or write Parquet" >&2
 
 .DEFAULT_GOAL := help
 .PHONY: help setup build debug package install demo quick test test-all oracle check format simulate mutants chaos bench bench-peers clean
@@ -14,15 +15,17 @@ help: ## lists the targets
 setup: ## installs the system packages that building and testing need
 	@scripts/setup build test
 
-build: ## builds the command, as .build/release/dataprism, with a current librdkafka beside it; LIBRDKAFKA=system: without
+build: ## builds the command, as .build/release/dataprism, with a current librdkafka and Arrow beside it; LIBRDKAFKA=system, PARQUET=none: without
 	@scripts/setup build
 	@set -o pipefail; scripts/swift build -c release --product dataprism $(QUIET)
 	@scripts/librdkafka $(BIN) || $(OLD_KAFKA)
+	@scripts/parquet $(BIN) || $(NO_PARQUET)
 
 debug: ## builds the command without optimisation, as .build-quick/debug/dataprism
 	@scripts/setup build
 	@set -o pipefail; scripts/swift build --scratch-path .build-quick --product dataprism $(QUIET)
 	@scripts/librdkafka .build-quick/debug || $(OLD_KAFKA)
+	@scripts/parquet .build-quick/debug || $(NO_PARQUET)
 
 package: build ## makes a Debian package that needs no Swift: apt install ./dataprism_*.deb
 	@scripts/setup package

@@ -24,6 +24,7 @@ extension ConnectorRegistry {
                 APIConnector(reach: reach),
                 DatabaseConnector(PostgresSession.self, reach: reach),
                 DatabaseConnector(MySQLSession.self, reach: reach),
+                BucketConnector(reach: reach),
                 BlackholeConnector(),
             ],
             formats: [
@@ -31,6 +32,11 @@ extension ConnectorRegistry {
                 CSVRecordFormat(),
                 RawRecordFormat(),
                 DebeziumRecordFormat(),
+                AvroFormat(reach: reach),
+                ProtobufFormat(reach: reach),
+                ParquetFormat(),
+                JSONSchemaFormat(reach: reach),
+                DebeziumAvroFormat(reach: reach),
             ])
     }
 

@@ -53,7 +53,7 @@ import Testing
         let record = SinkRecord(writer: 0, from: nil, to: SinkPoint(epoch: 1, frontier: "f1", clock: nil))
         let text = SinkText(
             SinkBatch(record: record, changes: [changes]), of: sink, format, slices: 3, isMessages: isMessages)
-        var (bytes, messages): ([UInt8], [(key: [UInt8]?, value: [UInt8]?)]) = (text.header, [])
+        var (bytes, messages): ([UInt8], [(key: [UInt8]?, value: [UInt8]?)]) = (text.file().header, [])
         for slice in 0..<text.sliceCount {
             text.rows(ofSlice: slice).forEach { key, line, isRemoved in
                 bytes += line

@@ -110,7 +110,7 @@ import Testing
         let record = SinkRecord(writer: 0, from: nil, to: SinkPoint(epoch: 1, frontier: "f1", clock: nil))
         let text = SinkText(
             SinkBatch(record: record, changes: [changes]), of: Self.sink("", key: []), CSVRecordFormat(), rowsMax: 100)
-        var bytes = text.header
+        var bytes = text.file().header
         #expect(text.rows(ofSlice: 0).append(to: &bytes) == 5)
         #expect(
             String(decoding: bytes, as: UTF8.self)

@@ -150,6 +150,10 @@ package struct ConnectorRegistry: Sendable {
         guard let format = formats[name], format.description.output != nil else {
             throw OptionError(table: sink.name, option: "format", "is \"\(name)\", which cannot be written")
         }
-        return try kinds[index].target(sink, SinkContext(options: options(of: sink), format: format))
+        func target(_ format: any RecordFormat) throws(OptionError) -> any SinkTarget {
+            try kinds[index].target(sink, SinkContext(options: options(of: sink), format: format))
+        }
+        guard let prepared = format as? any PreparedFormat else { return try target(format) }
+        return try prepared.prepared(for: sink, target)
     }
 }

@@ -10,11 +10,38 @@ extension RecordSet.Lengths {
     }
 }
 
+/// A reader that needs something from outside, such as the schemas that messages name.
+package protocol FetchingReader: RecordReader {
+    func fetch(for messages: RecordSet) async throws(ConnectorError)
+}
+
+extension RecordReader {
+    /// Fetches what these messages need. Call it before they are read.
+    package func prepare(for messages: RecordSet) async throws(ConnectorError) {
+        try await (self as? any FetchingReader)?.fetch(for: messages)
+    }
+}
+
 extension RecordSet {
+    /// Like ``init(reading:as:for:)``, also for formats that must fetch something.
+    package init(fetchingFor messages: [[UInt8]], as format: any RecordFormat, for table: TableSchema)
+        async throws(ConnectorError)
+    {
+        let input: FormatInput = FormatInput(messagesOf: table)
+        let reader: any RecordReader = format.reader(input)
+        var all: RecordSet = RecordSet()
+        for message in messages { all.append(value: message) }
+        try await reader.prepare(for: all)
+        self.init(reading: messages, input, reader)
+    }
+
     /// The log's records for messages of a table, one for each.
     package init(reading messages: [[UInt8]], as format: any RecordFormat, for table: TableSchema) {
         let input = FormatInput(messagesOf: table)
-        let reader = format.reader(input)
+        self.init(reading: messages, input, format.reader(input))
+    }
+
+    private init(reading messages: [[UInt8]], _ input: FormatInput, _ reader: any RecordReader) {
         var builder = RecordBuilder(input)
         let lengths = messages.map { message in
             message.withUnsafeBytes { Lengths(reading: $0, key: nil, with: reader, into: &builder) }

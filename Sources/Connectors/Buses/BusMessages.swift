@@ -100,6 +100,11 @@ final class BusMessages {
     /// Of the next message.
     private var id: UInt64?
 
+    private let schemas: SchemaReader?
+    /// Copies of the messages from the first whose schema must be fetched: their routes and bodies, and all else.
+    private var waiting: RecordSet = RecordSet()
+    private var details: [(time: Int64?, sequence: Int64?, headers: [UInt8], id: UInt64?)] = []
+
     private static let bytesMax: Int = 4 << 20
 
     init(_ schema: TableSchema, _ format: any RecordFormat) {
@@ -109,13 +114,14 @@ final class BusMessages {
         input = FormatInput(
             messagesOf: schema, given: named.map(\.column), keyColumn: named.first { $0.part.isRoute }?.column.name)
         (reader, builder, parts) = (format.reader(input), RecordBuilder(input), named.map(\.part))
+        schemas = reader as? SchemaReader
         idField = schema.options["id_field"].map(JSONPath.init)
         idHeader = schema.options["id_header"].map { Array($0.utf8) }
         keepsHeaders = parts.contains(.headers)
         wantsHeaders = keepsHeaders || idHeader != nil
     }
 
-    var isFull: Bool { builder.bytes.count >= Self.bytesMax }
+    var isFull: Bool { builder.bytes.count + waiting.bytes.count >= Self.bytesMax }
 
     /// A header of the next message. A value that is no text is written as `bytea` is.
     func header(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
@@ -153,6 +159,27 @@ final class BusMessages {
             count += 1
             return samples?.append(Array(message.body)) ?? ()
         }
+        guard let schemas, waiting.count > 0 || !schemas.isReady(for: message.body) else { return read(message) }
+        waiting.append(key: Array(message.route), value: Array(message.body))
+        details.append((message.time, message.sequence, exchange(&headers, with: []), id.take()))
+        count += 1
+    }
+
+    /// Reads the messages that wait for their schemas. Call it before ``take()``.
+    func settle() async throws(ConnectorError) {
+        guard waiting.count > 0 else { return }
+        try await reader.prepare(for: waiting)
+        count -= waiting.count
+        let none: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
+        var rest = exchange(&details, with: [])[...]
+        exchange(&waiting, with: RecordSet()).forEachRecord { route, body in
+            guard let next = rest.popFirst() else { return }
+            (headers, id) = (next.headers, next.id)
+            read(BusMessage(body: body ?? none, route: route ?? none, time: next.time, sequence: next.sequence))
+        }
+    }
+
+    private func read(_ message: BusMessage) {
         for index in parts.indices { set(&builder.given[index], to: parts[index], of: message) }
         let start: Int = builder.bytes.count
         let key: UnsafeRawBufferPointer? = input.isKeyedByMessage ? message.route : nil

@@ -116,6 +116,7 @@ struct BusSource: SplitSource {
         while !Task.isCancelled {
             try consumer.receive()
             var batch: TaskBatch = TaskBatch()
+            try await messages.settle()
             let isBusy: Bool = messages.count > 0
             if isBusy {
                 silentSince = .now

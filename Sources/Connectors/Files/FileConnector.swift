@@ -58,22 +58,7 @@ struct FileConnector: TopicOpener {
             return findings
         }
         findings.notes = [paths.count == 1 ? "one file matches" : "\(paths.count) files match; the first is \(path)"]
-        let files: TableFiles = TableFiles(table, format: probe.format, in: folders)
-        guard table.columns.isEmpty else {
-            guard let layout: InputLayout = try files.layout(of: path, isFollowed: false) else { return findings }
-            findings.records = try FileCursor(path: path, of: files, layout, isFollowed: false, isHashing: false)
-                .read(bytesMax: 2 << 20, recordsMax: Int64(probe.samplesMax), collecting: true)
-            return findings
-        }
-        guard probe.format is any DescribedFormat || table.options["format"] != nil else {
-            // This tries the columns on the file.
-            let options: [String: String] = table.options.merging(["format": table.formatName]) { $1 }
-            findings.columns = try FileLook.describe(path, in: folders, options: options).map {
-                FoundColumns($0.schema.columns)
-            }
-            return findings
-        }
-        findings.beginning = try FileLook.beginning(of: path, in: folders, files.reading).text
+        try TableFiles(table, format: probe.format, in: folders).look(at: path, samplesMax: probe.samplesMax, &findings)
         return findings
     }
 

@@ -131,8 +131,9 @@ final class FileCursor {
             if !isMore {
                 isAtEnd = true
                 guard isFollowed || stream.isWhole else {
+                    let place: String = stream.unpacker == nil ? "within its compressed data" : "too early"
                     throw ConnectorError(
-                        "\"\(stream.path)\" ends within its compressed data, after \(mark.records) records",
+                        "\"\(stream.path)\" ends \(place), after \(mark.records) records",
                         isFinal: true)
                 }
                 if !isFollowed { _ = take(limit, isLast: true, collecting, &builder, &lengths) }

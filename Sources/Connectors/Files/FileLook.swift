@@ -8,6 +8,7 @@ package enum FileLook {
     package static func describe(
         _ path: String, in folders: FileFolders = .all, options: [String: String] = [:]
     ) throws(ConnectorError) -> InputDescription? {
+        if let described: InputDescription = try describe(packed: path, in: folders, options) { return described }
         var options = options
         var (text, isWhole) = try beginning(of: path, in: folders, .text(named: options["encoding"]))
         let isGuessed = options["encoding"] == nil && !isUTF8(text, isWhole: isWhole)
@@ -29,6 +30,21 @@ package enum FileLook {
             description?.findings.append("the text is not UTF-8, so windows-1252 is assumed: check the letters below")
         }
         return description
+    }
+
+    /// nil unless the file has a schema of its own.
+    private static func describe(
+        packed path: String, in folders: FileFolders, _ options: [String: String]
+    ) throws(ConnectorError) -> InputDescription? {
+        let formats: FormatRegistry = ConnectorRegistry.shared.formats
+        let format: (any RecordFormat)? =
+            options["format"].map { formats[$0] } ?? formats.all.first { $0.description.matches(path: path) }
+        guard let format else { return nil }
+        let options: [String: String] = options.merging(["format": format.description.name]) { $1 }
+        let draft: TableSchema = InputDescription([], options: options).schema
+        return try TableFiles(draft, format: format, in: folders).columns(of: path).map {
+            InputDescription($0, options: options)
+        }
     }
 
     /// - Parameter isWhole: whether the text ends here, and not within a character.
@@ -57,7 +73,7 @@ package enum FileLook {
                 if case .success(let read) = outcome { count = read }
             }
             if case .text = reading, let other = others.first(where: { text.starts(with: $0.mark) }) {
-                throw ConnectorError("\"\(path)\" is \(other.kind), not text: save it as CSV", isFinal: true)
+                throw ConnectorError("\"\(path)\" is \(other.kind), not text: \(other.remedy)", isFinal: true)
             }
             if try outcome.get() == 0 { return (text, true) }
         }
@@ -65,11 +81,12 @@ package enum FileLook {
     }
 
     /// Tables that are not text, by their first bytes.
-    private static let others: [(mark: [UInt8], kind: String)] = [
-        ([0x50, 0x4B, 0x03, 0x04], "a spreadsheet or another zip archive"),
-        ([0xD0, 0xCF, 0x11, 0xE0], "an old spreadsheet"),
-        ([0x50, 0x41, 0x52, 0x31], "a Parquet file"),
-        ([0xFD, 0x37, 0x7A, 0x58], "an xz archive"),
-        (Array("BZh91AY".utf8), "a bzip2 archive"),
+    private static let others: [(mark: [UInt8], kind: String, remedy: String)] = [
+        ([0x50, 0x4B, 0x03, 0x04], "a spreadsheet or another zip archive", "save it as CSV"),
+        ([0xD0, 0xCF, 0x11, 0xE0], "an old spreadsheet", "save it as CSV"),
+        ([0x50, 0x41, 0x52, 0x31], "a Parquet file", "set format = 'parquet'"),
+        (AvroFile.mark, "an Avro file", "set format = 'avro'"),
+        ([0xFD, 0x37, 0x7A, 0x58], "an xz archive", "save it as CSV"),
+        (Array("BZh91AY".utf8), "a bzip2 archive", "save it as CSV"),
     ]
 }

@@ -102,12 +102,9 @@ actor FileSink: SinkTarget {
         defer { close(descriptor) }
         do throws(ConnectorError) {
             let text = SinkText(batch, of: sink, format, rowsMax: Self.sliceRowsMax)
-            var bytes = text.header
-            for slice in 0..<text.sliceCount {
-                _ = text.rows(ofSlice: slice).append(to: &bytes)
-                try write(bytes, to: descriptor, hidden)
-                bytes.removeAll(keepingCapacity: true)
-            }
+            var file: SinkFile = text.file()
+            for slice in 0..<text.sliceCount { try write(file.add(text.rows(ofSlice: slice)), to: descriptor, hidden) }
+            try write(file.finish(), to: descriptor, hidden)
             guard fsync(descriptor) == 0 else { throw failure("sync", hidden) }
             try syncFolder()
             return nil

@@ -28,6 +28,8 @@ final class FileStream {
     private var headRest: [UInt8] = []
     private var tail: [UInt8] = []
     private let isWatched: Bool
+    /// It is made at the first read.
+    private(set) var unpacker: (any Unpacker)?
     private var lastLook: (size: Int64, seconds: Int, nanoseconds: Int)?
     private var input: [UInt8] = []
     private var inputUsed = 0
@@ -42,6 +44,8 @@ final class FileStream {
         case bytes
         /// Text in the encoding that its first bytes show, or else in the given one.
         case text(TextEncoding?)
+        /// The JSON lines that the format makes of the bytes.
+        case packed(any PackedFormat, TableSchema)
 
         static func text(named encoding: String?) -> Reading { .text(encoding.flatMap { TextEncoding($0) }) }
     }
@@ -59,13 +63,14 @@ final class FileStream {
     deinit { close(descriptor) }
 
     /// Whether reading may begin at any record. This is known once something was read.
-    var isSeekable: Bool { inflater == nil && transcoder == nil }
+    var isSeekable: Bool { inflater == nil && transcoder == nil && unpacker == nil }
 
     /// Whether the compressed data may end here.
-    var isWhole: Bool { inflater?.isAtEnd ?? true }
+    var isWhole: Bool { inflater?.isAtEnd != false && unpacker?.isWhole != false }
 
     /// Fills `buffer` with the next bytes. Returns 0 at the file's present end.
     func read(into buffer: UnsafeMutableRawBufferPointer) throws(ConnectorError) -> Int {
+        if case .packed(let format, let table) = reading { return try unpack(format, table, into: buffer) }
         guard case .text(let option) = reading else { return try readBytes(into: buffer) }
         while converted.isEmpty {
             let count = try readBytes(into: buffer)
@@ -89,6 +94,28 @@ final class FileStream {
                 throw ConnectorError("\"\(path)\" \(error)", isFinal: true)
             }
         }
+        return takeConverted(into: buffer)
+    }
+
+    private func unpack(
+        _ format: any PackedFormat, _ table: TableSchema, into buffer: UnsafeMutableRawBufferPointer
+    ) throws(ConnectorError) -> Int {
+        do throws(ConnectorError) {
+            if unpacker == nil {
+                let input: PackedInput = PackedInput(whole: .file(descriptor: descriptor)) {
+                    [unowned self] (buffer) throws(ConnectorError) in try readBytes(into: buffer)
+                }
+                unpacker = try format.unpacker(of: input, for: table)
+            }
+            if converted.isEmpty { _ = try unpacker?.unpack(to: &converted) }
+        } catch {
+            guard !error.message.contains(path) else { throw error }
+            throw ConnectorError("\"\(path)\" \(error.message)", isFinal: error.isFinal)
+        }
+        return takeConverted(into: buffer)
+    }
+
+    private func takeConverted(into buffer: UnsafeMutableRawBufferPointer) -> Int {
         let count = min(buffer.count, converted.count)
         converted.withUnsafeBytes { buffer.copyMemory(from: UnsafeRawBufferPointer(rebasing: $0[..<count])) }
         converted.removeFirst(count)

@@ -46,15 +46,23 @@ package enum BodyEncoding: String, CaseIterable, Sendable {
         self = found
     }
 
-    /// How many bytes are decompressed between two checks of the limit.
-    private static let stepBytes = 256 << 10
-
-    /// The decompressed bytes. Work and memory stop at `bytesMax` bytes, whatever the input claims. They also stop when
-    /// `mayGrow` has no room for so many bytes.
+    /// See ``Inflater/inflate(_:named:bytesMax:mayGrow:)``.
     package func inflate(
         _ bytes: [UInt8], bytesMax: Int, mayGrow: (_ to: Int) -> Bool = { _ in true }
     ) throws(InflateError) -> [UInt8] {
-        let inflater = inflater
+        try inflater.inflate(bytes, named: rawValue, bytesMax: bytesMax, mayGrow: mayGrow)
+    }
+}
+
+extension Inflater {
+    /// How many bytes are decompressed between two checks of the limit.
+    private static var stepBytes: Int { 256 << 10 }
+
+    /// The decompressed bytes. Work and memory stop at `bytesMax` bytes, whatever the input claims. They also stop when
+    /// `mayGrow` has no room for so many bytes.
+    func inflate(
+        _ bytes: [UInt8], named name: String, bytesMax: Int, mayGrow: (_ to: Int) -> Bool = { _ in true }
+    ) throws(InflateError) -> [UInt8] {
         var output: [UInt8] = []
         var used = 0
         while true {
@@ -62,7 +70,7 @@ package enum BodyEncoding: String, CaseIterable, Sendable {
             let step = [UInt8](unsafeUninitializedCapacity: Self.stepBytes) { target, count in
                 progress = bytes.withUnsafeBytes { all in
                     Result { () throws(InflateError) in
-                        try inflater.inflate(
+                        try inflate(
                             UnsafeRawBufferPointer(rebasing: all[used...]), into: UnsafeMutableRawBufferPointer(target))
                     }
                 }
@@ -79,9 +87,9 @@ package enum BodyEncoding: String, CaseIterable, Sendable {
             output += step
             // Without more input, a full output buffer may mean that there is more to come.
             if used == bytes.count, done.made < Self.stepBytes { break }
-            if done.used == 0, done.made == 0 { throw InflateError(message: "is not valid \(rawValue)") }
+            if done.used == 0, done.made == 0 { throw InflateError(message: "is not valid \(name)") }
         }
-        guard inflater.isAtEnd else { throw InflateError(message: "ends within its \(rawValue) data") }
+        guard isAtEnd else { throw InflateError(message: "ends within its \(name) data") }
         return output
     }
 }
@@ -103,11 +111,16 @@ final class GzipInflater: Inflater {
     private let stream: UnsafeMutablePointer<z_stream>
     private(set) var isAtEnd = true
 
-    init() {
+    private let isBare: Bool
+    private var hasEnded: Bool = false
+
+    /// - Parameter isBare: whether it is one stream of deflate, without gzip's wrapper. What follows that is ignored.
+    init(isBare: Bool = false) {
+        self.isBare = isBare
         stream = .allocate(capacity: 1)
         stream.initialize(to: z_stream())
         // 15 bits of window, plus 16 for the gzip wrapper.
-        let result = inflateInit2_(stream, 15 + 16, ZLIB_VERSION, Int32(MemoryLayout<z_stream>.size))
+        let result = inflateInit2_(stream, isBare ? -15 : 15 + 16, ZLIB_VERSION, Int32(MemoryLayout<z_stream>.size))
         precondition(result == Z_OK, "zlib cannot start: \(result)")
     }
 
@@ -120,8 +133,9 @@ final class GzipInflater: Inflater {
         _ input: UnsafeRawBufferPointer, into output: UnsafeMutableRawBufferPointer
     ) throws(InflateError) -> (used: Int, made: Int) {
         guard !input.isEmpty || !isAtEnd else { return (0, 0) }
+        if isBare, hasEnded { return (input.count, 0) }
         // Tapes and some programs fill the last block with zeros.
-        if isAtEnd, input[0] == 0 { return (input.prefix { $0 == 0 }.count, 0) }
+        if isAtEnd, !isBare, input[0] == 0 { return (input.prefix { $0 == 0 }.count, 0) }
         let bytes = input.bindMemory(to: UInt8.self)
         stream.pointee.next_in = UnsafeMutablePointer(mutating: bytes.baseAddress)
         stream.pointee.avail_in = UInt32(bytes.count)
@@ -132,6 +146,7 @@ final class GzipInflater: Inflater {
         let made = output.count - Int(stream.pointee.avail_out)
         switch result {
         case Z_STREAM_END:
+            hasEnded = true
             inflateReset(stream)
             isAtEnd = true
         case Z_OK, Z_BUF_ERROR: isAtEnd = false

@@ -14,8 +14,43 @@ package struct TableFiles: Sendable {
 
     /// With the first reading rules, files are UTF-8, whatever byte order mark they have.
     var reading: FileStream.Reading {
-        schema.rules >= ReadingRules.lenient && format.description.isText
+        if let packed = format as? any PackedFormat { return .packed(packed, schema) }
+        return schema.rules >= ReadingRules.lenient && format.description.isText
             ? .text(named: schema.options["encoding"]) : .bytes
+    }
+
+    /// The columns of a file that has a schema. nil for other formats.
+    func columns(of path: String) throws(ConnectorError) -> [ColumnSchema]? {
+        guard format is any PackedFormat else { return nil }
+        let stream: FileStream = try FileStream(path: path, in: folders, reading)
+        var first: UInt8 = 0
+        _ = try withUnsafeMutableBytes(of: &first) { buffer in
+            Result { () throws(ConnectorError) in try stream.read(into: buffer) }
+        }.get()
+        return stream.unpacker?.columns.filter { $0.name != TombstoneMark.name }
+    }
+
+    /// Reads a whole file once.
+    func cursor(_ path: String) throws(ConnectorError) -> FileCursor {
+        let layout: InputLayout = try layout(of: path, isFollowed: false) ?? format.assumedLayout(for: schema)
+        return try FileCursor(path: path, of: self, layout, isFollowed: false, isHashing: false)
+    }
+
+    /// Finds a file's first records, or its columns if the table has none.
+    func look(at path: String, samplesMax: Int, _ findings: inout Findings) throws(ConnectorError) {
+        if !schema.columns.isEmpty {
+            findings.records = try cursor(path).read(bytesMax: 2 << 20, recordsMax: Int64(samplesMax), collecting: true)
+        } else if let columns: [ColumnSchema] = try columns(of: path) {
+            findings.columns = FoundColumns(columns)
+        } else if schema.options["format"] == nil {
+            // This tries the columns on the file.
+            let options: [String: String] = schema.options.merging(["format": schema.formatName]) { $1 }
+            findings.columns = try FileLook.describe(path, in: folders, options: options).map {
+                FoundColumns($0.schema.columns)
+            }
+        } else {
+            findings.beginning = try FileLook.beginning(of: path, in: folders, reading).text
+        }
     }
 
     /// The layout of all files of a table with the first reading rules. nil for other tables.

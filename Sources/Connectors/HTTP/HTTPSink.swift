@@ -78,8 +78,9 @@ actor HTTPSink: SinkTarget {
     private func post(_ slice: Int, _ part: SinkPart?, _ kept: KeptText, name: String) async throws(ConnectorError) {
         let range: Range<Int>? = part?.rows
         let rows: SinkRows = kept.rows(ofSlice: slice)
-        var body: [UInt8] = kept.text.header
-        let count: Int = rows.append(range, to: &body)
+        var file: SinkFile = kept.text.file()
+        let body: [UInt8] = try file.add(rows, range) + file.finish()
+        let count: Int = file.count
         guard count > 0 else { return }
         var key: String = "\(name)-\(slice)"
         if part?.slice == slice { key += "-\(range?.lowerBound ?? 0)-\(count)" }

@@ -53,7 +53,14 @@ extension KafkaConnector {
             await consumer.end(cursor)
             findings.samples += found.records.records.compactMap(\.value)
             if !table.columns.isEmpty {
-                records.append(KafkaMessages(table, probe.format).records(found, partition: partition.partition))
+                let messages: KafkaMessages = KafkaMessages(table, probe.format)
+                do throws(ConnectorError) {
+                    try await messages.prepare(for: found)
+                } catch {
+                    findings.missing.append(error.message)
+                    break
+                }
+                records.append(messages.records(found, partition: partition.partition))
             }
             if findings.samples.count >= probe.samplesMax { break }
         }

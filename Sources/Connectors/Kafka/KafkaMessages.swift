@@ -54,6 +54,9 @@ package final class KafkaMessages {
 
     var hasHeaders: Bool { parts.contains(.headers) }
 
+    /// Fetches the schemas that these records need.
+    func prepare(for found: KafkaRecords) async throws(ConnectorError) { try await reader.prepare(for: found.records) }
+
     /// - Parameter partition: the records' in Kafka.
     /// - Parameter isOnly: whether the topic has no other partition.
     package func records(_ found: KafkaRecords, partition: Int, isOnly: Bool = false) -> RecordSet {

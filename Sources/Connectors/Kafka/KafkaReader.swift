@@ -23,14 +23,16 @@ final class KafkaReader: TopicReader {
                 "nobody knows where partition \(partition) of \(topic.table.topic) begins", isFinal: true)
         }
         let (messages, start) = (KafkaMessages(topic.table, topic.format), topic.starts[partition])
+        let (found, end): (KafkaRecords, Int64)
         do throws(LogError) {
-            let (found, end) = try await connected().read(
+            (found, end) = try await connected().read(
                 partition, from: start + offset, bytesMax: bytesMax, withHeaders: messages.hasHeaders)
-            return messages.batches(found, partition: partition, from: start, to: end)
         } catch {
             let passing: [LogError.Code] = [.busy, .storage, .diskFull, .indefinite, .recordTooLarge, .fenced]
             throw ConnectorError(error.description, isFinal: !passing.contains(error.code))
         }
+        try await messages.prepare(for: found)
+        return messages.batches(found, partition: partition, from: start, to: end)
     }
 
     private func connected() throws(LogError) -> KafkaTopicReader {

@@ -118,6 +118,7 @@ struct KafkaSource: DividedSource {
                     silentSince[cursor.partition] = .now
                     gauge.note(records, of: cursor.partition)
                     if let broker = cursor.broker { senders.insert(broker) }
+                    try await messages.prepare(for: records)
                     let records = messages.records(records, partition: cursor.partition, isOnly: seen == 1)
                     if let placement {
                         let placed = placement.place(records, from: count)

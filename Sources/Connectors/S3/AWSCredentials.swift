@@ -34,6 +34,8 @@ actor AWSCredentials {
     private static let keptSecondsMax = 43_200.0
     private static let requestLimit = TimeAmount.seconds(10)
 
+    init(_ key: Key, route: S3Route) { (source, self.route) = (.fixed(key), route) }
+
     /// - Parameter settings: those of the profile.
     init(
         _ variables: [String: String], _ profile: AWSProfile, settings: [String: String], region: String,

@@ -20,7 +20,14 @@ package struct S3Bucket: SnapshotBucket {
     private static let idlePagesMax = 1_000
     private static let requestLimit = TimeAmount.seconds(60)
 
-    package init(_ location: S3Location) { (self.location, prefix) = (location, location.prefix) }
+    /// It reaches only a checked address. nil for the route's.
+    private let client: HTTPClient?
+
+    package init(_ location: S3Location) { self.init(location, client: nil) }
+
+    init(_ location: S3Location, client: HTTPClient?) {
+        (self.location, prefix, self.client) = (location, location.prefix, client)
+    }
 
     package var address: String { "s3://\(location.bucket)/\(prefix)" }
 
@@ -59,6 +66,11 @@ package struct S3Bucket: SnapshotBucket {
     }
 
     package func get(_ name: String, to path: String) async throws(SnapshotError) {
+        try await get(name, to: path, tag: nil)
+    }
+
+    /// - Parameter tag: it fails if the object no longer has this ETag.
+    func get(_ name: String, to path: String, tag: String?) async throws(SnapshotError) {
         let file = try await onDisk(path) {
             _ = FileManager.default.createFile(atPath: path, contents: nil, attributes: [.posixPermissions: 0o600])
             return try FileHandle(forWritingTo: URL(filePath: path))
@@ -66,6 +78,9 @@ package struct S3Bucket: SnapshotBucket {
         var (done, size) = (0, Int.max)
         while done < size {
             let answer = try await send(.GET, name, range: "bytes=\(done)-\(done + Self.partBytes - 1)")
+            if let tag, let present: String = answer.headers["etag"].first, present != tag {
+                throw SnapshotError("\(address)\(name) was replaced while it was read", isTemporary: true)
+            }
             guard answer.body.readableBytes > 0 else { throw SnapshotError("\(address)\(name) is cut") }
             try await onDisk(path) { try answer.body.withUnsafeReadableBytes { try file.write(contentsOf: $0) } }
             done += answer.body.readableBytes
@@ -75,7 +90,28 @@ package struct S3Bucket: SnapshotBucket {
 
     package func sizes(prefix start: String) async throws(SnapshotError) -> [String: Int] {
         var sizes: [String: Int] = [:]
-        var query = ["list-type": "2", "prefix": prefix + start, "delimiter": "/"]
+        try await list(prefix: start, isDeep: false) { page in
+            let count: Int = sizes.count
+            for object in page { sizes[object.name] = object.size }
+            return sizes.count > count
+        }
+        return sizes
+    }
+
+    /// An entry of a list. The name of a folder ends with a slash.
+    struct Object: Sendable {
+        let name: String
+        let size: Int
+        let tag: String?
+        /// When it was written, as the bucket says it.
+        let time: String?
+    }
+
+    /// - Parameter isDeep: whether it lists what is in folders, instead of these.
+    /// - Parameter take: gets each page, and says whether it had anything new.
+    func list(prefix start: String, isDeep: Bool, _ take: ([Object]) -> Bool) async throws(SnapshotError) {
+        var query = ["list-type": "2", "prefix": prefix + start]
+        if !isDeep { query["delimiter"] = "/" }
         var (tokens, idlePages): (Set<String>, Int) = ([], 0)
         func failure(_ problem: String) -> SnapshotError {
             SnapshotError("the bucket's list of \"\(prefix + start)\" \(problem); check the server", isTemporary: true)
@@ -84,18 +120,21 @@ package struct S3Bucket: SnapshotBucket {
             guard let page = try await send(.GET, nil, query).xml, page.name == "ListBucketResult" else {
                 throw failure("is no list")
             }
-            let count = sizes.count
+            var objects: [Object] = []
             for entry in page.children {
                 guard let key = entry["Key"] ?? entry["Prefix"], key.utf8.starts(with: prefix.utf8) else { continue }
-                sizes[String(decoding: key.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)] =
-                    entry["Size"].flatMap { Int($0) } ?? 0
+                objects.append(
+                    Object(
+                        name: String(decoding: key.utf8.dropFirst(prefix.utf8.count), as: UTF8.self),
+                        size: entry["Size"].flatMap { Int($0) } ?? 0, tag: entry["ETag"], time: entry["LastModified"]))
             }
+            let isNew: Bool = take(objects)
             let token = page["NextContinuationToken"].flatMap { $0.isEmpty ? nil : $0 }
-            guard page["IsTruncated"].map({ $0.lowercased().contains("true") }) ?? (token != nil) else { return sizes }
+            guard page["IsTruncated"].map({ $0.lowercased().contains("true") }) ?? (token != nil) else { return }
             guard let token, tokens.insert(token).inserted else {
                 throw failure("goes on, but has no new continuation token")
             }
-            idlePages = sizes.count > count ? 0 : idlePages + 1
+            idlePages = isNew ? 0 : idlePages + 1
             guard idlePages < Self.idlePagesMax else { throw failure("goes on, but has no new names") }
             query["continuation-token"] = token
         }
@@ -131,7 +170,7 @@ package struct S3Bucket: SnapshotBucket {
                 (request.method, request.headers) = (method, HTTPHeaders(signed.headers))
                 if let range { request.headers.add(name: "range", value: range) }
                 if body.readableBytes > 0 { request.body = .bytes(body) }
-                let response = try await location.route.client.execute(request, timeout: Self.requestLimit)
+                let response = try await (client ?? location.route.client).execute(request, timeout: Self.requestLimit)
                 let answer = Answer(
                     headers: response.headers, body: try await response.body.collect(upTo: Self.partBytes))
                 let status = response.status.code

@@ -19,7 +19,8 @@ package struct S3Location: Sendable {
     let route: S3Route
     let credentials: AWSCredentials
 
-    package init(_ address: String, environment: [String: String]) throws(ConnectorError) {
+    /// - Parameter key: if it is given, no profile is read. With an empty id, requests are not signed.
+    init(_ address: String, environment: [String: String], key: AWSCredentials.Key?) throws(ConnectorError) {
         let parts = address.dropFirst("s3://".count).split(separator: "/")
         // The message leaves the address out, because it may have a password.
         guard address.hasPrefix("s3://"), let name = parts.first, Self.escaped(name) == name,
@@ -30,11 +31,14 @@ package struct S3Location: Sendable {
         prefix = parts.dropFirst().map { $0 + "/" }.joined()
         let profile = AWSProfile(variables)
         // A key in the variables does not go with the settings of a profile that nobody has named.
-        let settings = profile.isNamed || variables["AWS_ACCESS_KEY_ID"] == nil ? profile.read() : [:]
+        let settings = key == nil && (profile.isNamed || variables["AWS_ACCESS_KEY_ID"] == nil) ? profile.read() : [:]
         region = variables["AWS_REGION"] ?? variables["AWS_DEFAULT_REGION"] ?? settings["region"] ?? "us-east-1"
         let endpoint = variables["AWS_ENDPOINT_URL_S3"] ?? variables["AWS_ENDPOINT_URL"] ?? settings["endpoint_url"]
         route = try S3Route(variables, bundle: settings["ca_bundle"], usesTLS: endpoint?.hasPrefix("http:") != true)
-        credentials = try AWSCredentials(variables, profile, settings: settings, region: region, route: route)
+        credentials =
+            if let key { AWSCredentials(key, route: route) } else {
+                try AWSCredentials(variables, profile, settings: settings, region: region, route: route)
+            }
         guard let endpoint else {
             let service = "s3.\(region).amazonaws.com"
             scheme = "https"
@@ -50,6 +54,10 @@ package struct S3Location: Sendable {
         root = (url.path.split(separator: "/") + [name]).map { "/" + Self.escaped($0) }.joined()
     }
 
+    package init(_ address: String, environment: [String: String]) throws(ConnectorError) {
+        try self.init(address, environment: environment, key: nil)
+    }
+
     package var server: String { "\(scheme)://\(host)" }
 
     /// The URL and the headers of a request. Without an object, it is about the bucket.
@@ -57,7 +65,11 @@ package struct S3Location: Sendable {
         _ method: String, object: String?, query: [String: String], body: UnsafeRawBufferPointer,
         key: AWSCredentials.Key, at date: Date
     ) -> (url: String, headers: [(String, String)]) {
-        let path = root + "/" + (object ?? "").split(separator: "/").map(Self.escaped).joined(separator: "/")
+        let path =
+            root + "/"
+            + (object ?? "").utf8.split(separator: 0x2F, omittingEmptySubsequences: false).map {
+                Self.escaped(Substring($0))
+            }.joined(separator: "/")
         let query = Self.query(query)
         let time = date.ISO8601Format(.init(dateSeparator: .omitted, timeSeparator: .omitted))
         let content = Self.hexadecimal(SHA256.hash(body))
@@ -74,7 +86,7 @@ package struct S3Location: Sendable {
             SHA256.code(of: Array($1.utf8), key: $0)
         }
         let fields = "Credential=\(key.id)/\(scope), SignedHeaders=\(names), Signature=\(Self.hexadecimal(signature))"
-        headers.append(("authorization", "AWS4-HMAC-SHA256 " + fields))
+        if !key.id.isEmpty { headers.append(("authorization", "AWS4-HMAC-SHA256 " + fields)) }
         return ("\(scheme)://\(host)\(path)" + (query.isEmpty ? "" : "?" + query), headers)
     }
 

@@ -11,7 +11,7 @@ struct DescribeCommand: AsyncParsableCommand {
         commandName: "describe",
         abstract: "Writes the CREATE TABLE statement for a file and shows how the file is read.",
         discussion: """
-            Works for CSV, JSON and log files, plain or compressed. It tries the statement on the file. The findings
+            Works for CSV, JSON, Avro, Parquet and log files, plain or compressed. It tries the statement on the file. The findings
             and the first rows are printed as SQL comments, so you can save the output as a pipeline file. Use --option
             to set what cannot be detected, as in WITH (…): format, delimiter, quote, escape, null, encoding, decimal,
             date_order, header. With --connection, or --option connector=NAME, a node looks at that source instead.
@@ -56,7 +56,8 @@ struct DescribeCommand: AsyncParsableCommand {
     }
 
     static func parse(_ option: String) throws(ValidationError) -> (name: String, value: String) {
-        let format = ConnectorOption("format", .oneOf(["csv", "json", "raw"]), "The format of the records.")
+        let format = ConnectorOption(
+            "format", .oneOf(["csv", "json", "raw", "avro", "parquet"]), "The format of the records.")
         let known = [format] + ConnectorOption.reading + CSVRecordFormat().description.options
         let parts = option.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
         guard parts.count == 2, let found = known.first(where: { $0.name == parts[0] }) else {

@@ -91,7 +91,9 @@ final class SmallPushes: Sendable {
 
     /// nil unless the body is plain text with records, each of which goes to one partition.
     private func ingest(_ push: Push, _ tables: [TableSchema]) -> Ingest? {
-        guard !tables.isEmpty, BodyEncoding(firstBytesOf: push.body) == nil else { return nil }
+        guard let table: TableSchema = tables.first, BodyEncoding(firstBytesOf: push.body) == nil,
+            table.options["format"] == nil || coordinator.connectors.formats.format(of: table).description.isText
+        else { return nil }
         do {
             if let name: String = push.origin { _ = try Ingest.origin(named: name, tables) }
             let ingest: Ingest = try Ingest(push.body, tables: tables, formats: coordinator.connectors.formats)

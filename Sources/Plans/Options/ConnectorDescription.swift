@@ -19,6 +19,10 @@ package struct ConnectorDescription: Sendable {
     /// The connector with these formats, as far as it has any.
     package func with(_ formats: [FormatDescription]) -> ConnectorDescription {
         var description = self
+        if source?.hasFormat == true, !connection.isEmpty {
+            description.connection +=
+                formats.flatMap(\.options).filter { $0.name.hasPrefix("schema_registry") }.eachOnce
+        }
         for option in connection + (connection.isEmpty ? [] : [.connection]) {
             let isIt: (ConnectorOption) -> Bool = { $0.name == option.name }
             if source?.options.contains(where: isIt) == false { description.source?.options.append(option) }
@@ -27,7 +31,7 @@ package struct ConnectorDescription: Sendable {
         if source?.hasFormat == true { description.source?.formats = formats }
         if sink?.hasFormat == true {
             description.sink?.options.append(.format(among: formats.filter { $0.output != nil }))
-            description.sink?.options += formats.flatMap { $0.output?.options ?? [] }
+            description.sink?.options += formats.flatMap { $0.output?.options ?? [] }.eachOnce
             description.sink?.formats = formats
         }
         return description
@@ -90,7 +94,7 @@ package struct ConnectorDescription: Sendable {
 
         /// The options that say how its records are read.
         package var formatOptions: [ConnectorOption] {
-            hasFormat ? [.format(among: formats)] + ConnectorOption.reading + formats.flatMap(\.options) : []
+            hasFormat ? [.format(among: formats)] + ConnectorOption.reading + formats.flatMap(\.options).eachOnce : []
         }
     }
 
@@ -143,6 +147,14 @@ package struct ConnectorDescription: Sendable {
             self.owner = owner
             self.columns = columns
         }
+    }
+}
+
+extension [ConnectorOption] {
+    /// Formats may share options.
+    fileprivate var eachOnce: [ConnectorOption] {
+        var names: Set<String> = []
+        return filter { names.insert($0.name).inserted }
     }
 }
 

@@ -28,8 +28,14 @@ package struct FormatDescription: Sendable {
         package var ending: String
         /// The options that only sinks of this format have.
         package var options: [ConnectorOption]
+        /// Refuses a sink that cannot have this format.
+        package var check: (@Sendable (_ connector: String, _ options: [String: String]) throws(OptionProblem) -> Void)?
 
-        package init(mediaType: String, ending: String, options: [ConnectorOption] = []) {
+        package init(
+            mediaType: String, ending: String, options: [ConnectorOption] = [],
+            check: (@Sendable (String, [String: String]) throws(OptionProblem) -> Void)? = nil
+        ) {
+            self.check = check
             self.options = options
             self.mediaType = mediaType
             self.ending = ending

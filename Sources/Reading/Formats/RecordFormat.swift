@@ -146,6 +146,23 @@ package protocol RowWriter: AnyObject {
 
     /// What follows each row in a file or request. By default, a line end.
     var rowEnd: [UInt8] { get }
+
+    /// What makes one file or request of the rows, if that is more than putting them behind the header. By default, nil.
+    func packer() -> (any RowPacker)?
+}
+
+/// Makes one file or request. Each call returns its next bytes.
+package protocol RowPacker: AnyObject {
+    /// - Parameter rows: as the ``RowWriter`` has written them, at least one.
+    func pack(_ rows: [UInt8], count: Int) throws(PackingError) -> [UInt8]
+
+    func finish() throws(PackingError) -> [UInt8]
+}
+
+package struct PackingError: Error {
+    package let message: String
+
+    package init(_ message: String) { self.message = message }
 }
 
 extension RowWriter {
@@ -155,4 +172,5 @@ extension RowWriter {
 
     package var header: [UInt8] { [] }
     package var rowEnd: [UInt8] { [0x0A] }
+    package func packer() -> (any RowPacker)? { nil }
 }

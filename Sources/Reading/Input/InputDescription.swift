@@ -34,6 +34,15 @@ package struct InputDescription: Sendable {
         if layout.lineEnd == 0x0D { findings.insert("lines end with a carriage return alone", at: 0) }
     }
 
+    /// For input whose schema has these columns.
+    package init(_ known: [ColumnSchema], options: [String: String]) {
+        schema = TableSchema(
+            name: "", topic: "", columns: [], format: .json, connector: "file", options: options,
+            rules: ReadingRules.newest)
+        layout = InputLayout(linesOf: schema)
+        for column in known { add(column.name, written: ColumnName.written(column.name), column.type, nil) }
+    }
+
     /// Describes the text as lines, each of which is one value.
     package mutating func readLines() {
         (columns, schema.columns, schema.format) = ([], [], .json)

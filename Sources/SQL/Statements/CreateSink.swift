@@ -134,14 +134,20 @@ struct CreateSink: OwnStatement {
                     hint: example)
             }
         }
-        for format in sink.formats where format.name != options["format"] ?? FormatDescription.standardName {
-            guard let option = format.output?.options.lazy.compactMap({ given[$0.name] }).first else { continue }
+        let own: FormatDescription.Output? =
+            sink.formats.first { $0.name == options["format"] ?? FormatDescription.standardName }?.output
+        for format in sink.formats {
+            let others: [String] = (format.output?.options ?? []).map(\.name).filter { name in
+                own?.options.contains { $0.name == name } != true
+            }
+            guard let option = others.lazy.compactMap({ given[$0] }).first else { continue }
             throw Failure(
                 .invalidParameterValue, "option \"\(option.name)\" is only for \(format.title)", at: option.location,
                 hint: "Add format = '\(format.name)'.")
         }
         do throws(OptionProblem) {
             try sink.check?(options)
+            try own?.check?(connector.value, options)
         } catch {
             throw OptionCheck.failure(error, given)
         }

@@ -101,8 +101,8 @@ package struct SinkText {
         func hash(into hasher: inout Hasher) { hasher.combine(bytes: UnsafeRawBufferPointer(bytes)) }
     }
 
-    /// What a file or request begins with.
-    package var header: [UInt8] { writer.header }
+    /// Begins a file or request.
+    package func file() -> SinkFile { SinkFile(header: writer.header, packer: writer.packer()) }
 
     /// The rows of a slice, sorted by key. Unless they are messages, each has the format's line end.
     ///

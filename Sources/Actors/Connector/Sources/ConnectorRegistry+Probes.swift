@@ -118,11 +118,10 @@ extension ConnectorRegistry {
             }
             if let notice: String = description(of: connector)?.source?.notice?(table) { result.notes.append(notice) }
             let samples: [[UInt8]] = Array(findings.samples.prefix(Self.shownMax))
-            let (known, found): (TableSchema, RecordSet?) = (table, findings.records)
-            // A format may ask a registry, and wait for it.
-            let records: RecordSet = try await OwnThread().run {
-                found ?? RecordSet(reading: samples, as: formats.format(of: known), for: known)
-            }
+            let records: RecordSet =
+                if let found: RecordSet = findings.records { found } else {
+                    try await RecordSet(fetchingFor: samples, as: formats.format(of: table), for: table)
+                }
             Self.show(records, of: table, in: &result)
         } catch {
             result.missing.append(error.message)

@@ -68,7 +68,7 @@ final class AvroDecoder: MessageDecoder {
         case .array, .map:
             text.append(UInt8(ascii: node.kind == .map ? "{" : "["))
             let start: Int = text.count
-            while case let count: Int = try cursor.signed(), count != 0 {
+            while case let count:Int = try cursor.signed(), count != 0 {
                 // A negative count is followed by the block's size.
                 if count < 0 { _ = try cursor.signed() }
                 for _ in 0..<count.magnitude {
@@ -84,7 +84,9 @@ final class AvroDecoder: MessageDecoder {
         }
     }
 
-    private func choice(of node: AvroSchema.Node, _ cursor: inout BinaryCursor) throws(RecordRefusal) -> AvroSchema.Member {
+    private func choice(of node: AvroSchema.Node, _ cursor: inout BinaryCursor) throws(RecordRefusal)
+        -> AvroSchema.Member
+    {
         let number: Int = try cursor.signed()
         guard number >= 0, number < node.members.count else {
             throw RecordRefusal("it chooses number \(number) of \(node.members.count) in a type \(node.kind.rawValue)")
@@ -107,7 +109,8 @@ final class AvroDecoder: MessageDecoder {
             }
             try Self.append(days, .date, to: &text)
         case .time(let unit):
-            try Self.append(microseconds(unit).flatMap { (0...86_400_000_000).contains($0) ? $0 : nil }, .time, to: &text)
+            try Self.append(
+                microseconds(unit).flatMap { (0...86_400_000_000).contains($0) ? $0 : nil }, .time, to: &text)
         case .timestamp(let unit, let isUTC):
             let time: Int64? = microseconds(unit).flatMap { $0 >= Calendar.earliest || $0 == .min ? $0 : nil }
             try Self.append(time, isUTC ? .timestamptz : .timestamp, to: &text)

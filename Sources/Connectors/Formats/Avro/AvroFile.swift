@@ -25,7 +25,8 @@ final class AvroFile: Unpacker {
         guard let (decoder, codec, marker) = header else { return false }
         while left == 0 {
             guard position == block.count else { throw Self.damage("a block has more bytes than its records") }
-            guard let next: (count: Int, bytes: [UInt8]) = try window.take({ try Self.block(&$0, codec, marker) }) else {
+            guard let next: (count: Int, bytes: [UInt8]) = try window.take({ try Self.block(&$0, codec, marker) })
+            else {
                 return false
             }
             (block, position, left) = (next.bytes, 0, next.count)
@@ -52,12 +53,14 @@ final class AvroFile: Unpacker {
         ConnectorError("cannot be read: \(problem)", isFinal: true)
     }
 
-    private static func header(_ cursor: inout BinaryCursor, _ wanted: [String]) throws -> (AvroDecoder, String, [UInt8]) {
+    private static func header(_ cursor: inout BinaryCursor, _ wanted: [String]) throws -> (
+        AvroDecoder, String, [UInt8]
+    ) {
         guard try cursor.take(mark.count).elementsEqual(mark) else {
             throw RecordRefusal("it is no Avro file, which would begin with \"Obj\"")
         }
         var entries: [String: String] = [:]
-        while case let count: Int = try cursor.signed(), count != 0 {
+        while case let count:Int = try cursor.signed(), count != 0 {
             if count < 0 { _ = try cursor.signed() }
             for _ in 0..<count.magnitude {
                 let name: String = String(decoding: try cursor.counted(), as: UTF8.self)
@@ -73,7 +76,8 @@ final class AvroFile: Unpacker {
         }
     }
 
-    private static func block(_ cursor: inout BinaryCursor, _ codec: String, _ marker: [UInt8]) throws -> (Int, [UInt8]) {
+    private static func block(_ cursor: inout BinaryCursor, _ codec: String, _ marker: [UInt8]) throws -> (Int, [UInt8])
+    {
         let count: Int = try cursor.signed()
         let stored: [UInt8] = Array(try cursor.counted())
         guard try cursor.take(markerBytes).elementsEqual(marker) else { throw RecordRefusal("a block is damaged") }
@@ -81,7 +85,8 @@ final class AvroFile: Unpacker {
         do throws(InflateError) {
             switch codec {
             case "null": bytes = stored
-            case "deflate": bytes = try GzipInflater(isBare: true).inflate(stored, bytesMax: PackedWindow.bytesMax)
+            case "deflate":
+                bytes = try GzipInflater(isBare: true).inflate(stored, named: codec, bytesMax: PackedWindow.bytesMax)
             case "zstandard": bytes = try BodyEncoding.zstd.inflate(stored, bytesMax: PackedWindow.bytesMax)
             case "snappy": bytes = try unsnapped(stored)
             default: throw InflateError(message: "has the codec \(codec): write it with deflate, snappy or zstandard")
@@ -90,7 +95,9 @@ final class AvroFile: Unpacker {
             throw RecordRefusal("a block \(error.message)")
         }
         // Only records without any value take no bytes.
-        guard (0...max(bytes.count, 1 << 16)).contains(count) else { throw RecordRefusal("a block has \(count) records") }
+        guard (0...max(bytes.count, 1 << 16)).contains(count) else {
+            throw RecordRefusal("a block has \(count) records")
+        }
         return (count, bytes)
     }
 

@@ -42,13 +42,16 @@ private final class ChangeDecoder: MessageDecoder {
         let fields: [(name: String, node: Int)] = after.map(schema.fields(of:)) ?? top
         let texts: [String] = fields.map { #"{"field":\#($0.name.asJSON)\#(Self.notes($0.node, schema))}"# }
         let row: String = #""fields":[\#(texts.joined(separator: ","))]"#
-        let encodings: [String: DebeziumEncoding] = DebeziumEncoding.fields(of: Array("{\(row)}".utf8), isEnvelope: false)
+        let encodings: [String: DebeziumEncoding] = DebeziumEncoding.fields(
+            of: Array("{\(row)}".utf8), isEnvelope: false)
         let whole: String = after == nil ? row : #""fields":[{"field":"after",\#(row)}]"#
         front = Array(#"{"schema":{\#(whole)},"payload":"#.utf8)
         columns = fields.map { name, node in
             let plain: DataType = schema.type(of: node)
             let notes: String = Self.notes(node, schema)
-            guard let type: DataType = Self.type(encodings[name], notes) else { return ColumnSchema(name: name, type: plain) }
+            guard let type: DataType = Self.type(encodings[name], notes) else {
+                return ColumnSchema(name: name, type: plain)
+            }
             return ColumnSchema(name: name, type: schema.nodes[node].kind == .array ? .array(of: type) : type)
         }
     }

@@ -75,10 +75,12 @@ extension JSONB {
         }
     }
 
-    fileprivate subscript(name: String) -> JSONB? {
+    subscript(name: String) -> JSONB? {
         var name = name
         return kind == .object ? name.withUTF8 { member($0) } : nil
     }
 
-    fileprivate var string: String? { kind == .string ? String(decoding: text, as: UTF8.self) : nil }
+    var string: String? { kind == .string ? String(decoding: text, as: UTF8.self) : nil }
+    var integer: Int? { kind == .number ? Int(String(decoding: text, as: UTF8.self)) : nil }
+    var elements: [JSONB]? { kind == .array ? (0..<count).map(element) : nil }
 }

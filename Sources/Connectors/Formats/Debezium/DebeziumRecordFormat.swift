@@ -59,10 +59,10 @@ private final class DebeziumReader: RecordReader {
     func read(
         _ record: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer?, into builder: inout RecordBuilder
     ) -> RecordBuilder.Outcome {
-        do throws(DebeziumRefusal) {
+        do throws(RecordRefusal) {
             let change = rows == nil ? record : RegistryPrefix.json(in: record)
             if rows != nil, let reason = RegistryPrefix.refusal(of: change, as: "JSON") {
-                throw DebeziumRefusal(reason)
+                throw RecordRefusal(reason)
             }
             return try add(change, key, to: &builder)
         } catch {
@@ -72,7 +72,7 @@ private final class DebeziumReader: RecordReader {
 
     func read(onlyKey key: UnsafeRawBufferPointer?, into builder: inout RecordBuilder) -> RecordBuilder.Outcome {
         guard let key else { return .nothing }
-        do throws(DebeziumRefusal) {
+        do throws(RecordRefusal) {
             return try delete(key, in: &builder)
         } catch {
             return builder.addRefusal(key, because: error.message)
@@ -90,11 +90,11 @@ private final class DebeziumReader: RecordReader {
 
     private func add(
         _ record: Bytes, _ key: Bytes?, to builder: inout RecordBuilder
-    ) throws(DebeziumRefusal) -> RecordBuilder.Outcome {
-        if truncates, record.first == 1 { throw DebeziumRefusal("not a JSON object") }
+    ) throws(RecordRefusal) -> RecordBuilder.Outcome {
+        if truncates, record.first == 1 { throw RecordRefusal("not a JSON object") }
         guard fields.read(record) else { return builder.addObject(record) }
         let wrapped = wrapped
-        if let wrapped, !fields.read(wrapped.payload) { throw DebeziumRefusal("its payload is no JSON object") }
+        if let wrapped, !fields.read(wrapped.payload) { throw RecordRefusal("its payload is no JSON object") }
         guard let operation = fields["op"] else {
             // A row without its change, as ExtractNewRecordState makes it.
             rows?.use(wrapped?.schema, isEnvelope: false)
@@ -106,7 +106,7 @@ private final class DebeziumReader: RecordReader {
         case "c", "r",
             "u" where hasKey:
             guard let after = fields["after"], after.first == UInt8(ascii: "{") else {
-                throw DebeziumRefusal("it has no row in \"after\"")
+                throw RecordRefusal("it has no row in \"after\"")
             }
             return try add(
                 row: after, before: before, isUpdate: operation[1] == UInt8(ascii: "u"), isRow: hasMarkColumn,
@@ -119,26 +119,26 @@ private final class DebeziumReader: RecordReader {
             guard let rows else { return try delete(before, in: &builder) }
             try rows.decode(before, before: nil, onlyKey: true)
             return rows.text.withUnsafeBytes { builder.addDeletion(key: $0) }
-        case "u", "d": throw DebeziumRefusal("the record changes a row, but the table has no primary key")
+        case "u", "d": throw RecordRefusal("the record changes a row, but the table has no primary key")
         case "t" where truncates:
             guard hasKey else {
-                throw DebeziumRefusal("the record truncates the table, but the table has no primary key")
+                throw RecordRefusal("the record truncates the table, but the table has no primary key")
             }
             guard builder.isInOneOrder else {
-                throw DebeziumRefusal(
+                throw RecordRefusal(
                     "the database's table was truncated, but this one keeps its rows, because Kafka has no order across "
                         + "partitions. Give the topic one partition, and use storage = 'stored'")
             }
             return builder.addTruncation()
         default:
             let name = String(decoding: operation, as: UTF8.self)
-            throw DebeziumRefusal("Debezium's operation \(name) is not known here")
+            throw RecordRefusal("Debezium's operation \(name) is not known here")
         }
     }
 
     private func add(
         row: Bytes, before: Bytes?, isUpdate: Bool, isRow: Bool, to builder: inout RecordBuilder
-    ) throws(DebeziumRefusal) -> RecordBuilder.Outcome {
+    ) throws(RecordRefusal) -> RecordBuilder.Outcome {
         guard let rows else { return builder.addObject(row) }
         try rows.decode(row, before: before, onlyKey: false, isUpdate: isUpdate)
         let start: Int = builder.bytes.count
@@ -152,7 +152,7 @@ private final class DebeziumReader: RecordReader {
 
     private func delete(
         _ key: Bytes, in builder: inout RecordBuilder
-    ) throws(DebeziumRefusal) -> RecordBuilder.Outcome {
+    ) throws(RecordRefusal) -> RecordBuilder.Outcome {
         let key = keys == nil ? key : builder.withoutRegistryPrefix(key) ?? key
         guard !isKeyedByMessage, fields.read(key) else { return builder.addDeletion(key: key) }
         let wrapped = wrapped
@@ -162,13 +162,6 @@ private final class DebeziumReader: RecordReader {
         try keys.decode(row, before: nil, onlyKey: true)
         return keys.text.withUnsafeBytes { builder.addDeletion(key: $0) }
     }
-}
-
-/// Why a change becomes a dead letter.
-struct DebeziumRefusal: Error {
-    let message: String
-
-    init(_ message: String) { self.message = message }
 }
 
 /// Writes changes without a schema. A row that replaces the one with its key is a creation, too.

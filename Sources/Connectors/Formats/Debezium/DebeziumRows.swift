@@ -51,7 +51,7 @@ final class DebeziumRows {
     /// Sets ``text``. `before` is the row as it was, for values that Debezium has left out.
     func decode(
         _ row: UnsafeRawBufferPointer, before: UnsafeRawBufferPointer?, onlyKey: Bool, isUpdate: Bool = false
-    ) throws(DebeziumRefusal) {
+    ) throws(RecordRefusal) {
         text.removeAll(keepingCapacity: true)
         kept.removeAll(keepingCapacity: true)
         guard fields.read(row) else { return text.append(contentsOf: row) }
@@ -70,7 +70,7 @@ final class DebeziumRows {
                 text.append(contentsOf: field.value)
                 continue
             }
-            do throws(DebeziumRefusal) {
+            do throws(RecordRefusal) {
                 let column = DebeziumValues.Target(type: columns[index].type, scale: columns[index].numeric?.scale)
                 guard let value: UnsafeRawBufferPointer = available(field, before) else {
                     try keep(columns[index].name, isUpdate: isUpdate)
@@ -78,11 +78,11 @@ final class DebeziumRows {
                 }
                 try values.append(value, slots[place].encoding, as: column, to: &text)
             } catch {
-                throw DebeziumRefusal("column \"\(columns[index].name)\": \(error.message)")
+                throw RecordRefusal("column \"\(columns[index].name)\": \(error.message)")
             }
         }
         guard text.count <= values.bytesMax else {
-            throw DebeziumRefusal("the row grows to more than \(values.bytesMax) bytes")
+            throw RecordRefusal("the row grows to more than \(values.bytesMax) bytes")
         }
         text.append(UInt8(ascii: "}"))
     }
@@ -127,9 +127,9 @@ final class DebeziumRows {
         return nil
     }
 
-    private func keep(_ column: String, isUpdate: Bool) throws(DebeziumRefusal) {
+    private func keep(_ column: String, isUpdate: Bool) throws(RecordRefusal) {
         guard isUpdate, keepable.contains(column) else {
-            throw DebeziumRefusal(
+            throw RecordRefusal(
                 "Debezium has left out a large value that did not change, so the row stays as it was. Run ALTER TABLE … "
                     + "REPLICA IDENTITY FULL in the database, or "
                     + (isUpdate

@@ -43,8 +43,8 @@ struct DebeziumValues {
 
     mutating func append(
         _ value: Bytes, _ encoding: DebeziumEncoding, as column: Target, to text: inout [UInt8]
-    ) throws(DebeziumRefusal) {
-        guard text.count <= bytesMax else { throw DebeziumRefusal("the row grows to more than \(bytesMax) bytes") }
+    ) throws(RecordRefusal) {
+        guard text.count <= bytesMax else { throw RecordRefusal("the row grows to more than \(bytesMax) bytes") }
         guard value.first != UInt8(ascii: "n") else { return text.append(contentsOf: value) }
         if value.first == UInt8(ascii: "\""), encoding == .plain || encoding == .unknown {
             if column.type == .bytea, try appendBytes(inString: value, hasSchema: encoding == .plain, to: &text) {
@@ -67,16 +67,16 @@ struct DebeziumValues {
 
     /// Returns false if the table does not say that bytes come as strings.
     private mutating func appendBytes(inString value: Bytes, hasSchema: Bool, to text: inout [UInt8])
-        throws(DebeziumRefusal) -> Bool
+        throws(RecordRefusal) -> Bool
     {
         switch binaryMode {
         case "hex": text += Array(#""\\x"#.utf8) + value.dropFirst()
         case "base64", "base64-url-safe":
-            guard decode(value, isURLSafe: true) else { throw DebeziumRefusal("\(Self.shown(value)) is not Base64") }
+            guard decode(value, isURLSafe: true) else { throw RecordRefusal("\(Self.shown(value)) is not Base64") }
             decoded.withUnsafeBytes { RecordBuilder.appendBytea($0, to: &text) }
         default:
             guard hasSchema else { return false }
-            throw DebeziumRefusal(
+            throw RecordRefusal(
                 "\(Self.shown(value)) is a string, not bytes: set binary_handling to Debezium's binary.handling.mode")
         }
         return true
@@ -84,7 +84,7 @@ struct DebeziumValues {
 
     private mutating func appendArray(
         _ array: Bytes, _ encoding: DebeziumEncoding, as element: Target, to text: inout [UInt8]
-    ) throws(DebeziumRefusal) {
+    ) throws(RecordRefusal) {
         var elements = JSONFields()
         // Arrays of more dimensions are not Debezium's.
         guard elements.read(array: array), !elements.fields.contains(where: { $0.value.first == UInt8(ascii: "[") })
@@ -100,7 +100,7 @@ struct DebeziumValues {
     // MARK: Without a schema
 
     /// The encoding in which Debezium writes such a value for such a column, if there is only one.
-    private mutating func assumedEncoding(of value: Bytes, for column: Target) throws(DebeziumRefusal)
+    private mutating func assumedEncoding(of value: Bytes, for column: Target) throws(RecordRefusal)
         -> DebeziumEncoding
     {
         switch column.type {
@@ -115,12 +115,12 @@ struct DebeziumValues {
             guard isPrecise != false, decode(value), !value.elementsEqual("\"Infinity\"".utf8) else { return .plain }
             let shown = Self.shown(value)
             if isPrecise == nil, Double(shown.dropFirst().dropLast()) != nil {
-                throw DebeziumRefusal(
+                throw RecordRefusal(
                     "\(shown) may be digits or Base64: set decimal_handling = 'string' or 'precise', or send the schema"
                 )
             }
             guard let scale = [.smallint, .integer, .bigint].contains(column.type) ? 0 : column.scale else {
-                throw DebeziumRefusal(
+                throw RecordRefusal(
                     "\(shown) has no scale: give the column the database's, as in numeric(12,2), or send the schema")
             }
             return .decimal(scale: scale)
@@ -129,12 +129,12 @@ struct DebeziumValues {
     }
 
     /// Debezium counts milliseconds or microseconds, depending on the precision of the database's column.
-    private func unit(of value: Bytes, millisecondsMax: Int64) throws(DebeziumRefusal) -> TimeUnit {
+    private func unit(of value: Bytes, millisecondsMax: Int64) throws(RecordRefusal) -> TimeUnit {
         if let timeUnit { return timeUnit }
         guard let number = Self.integer(value), number != 0, number.magnitude <= millisecondsMax else {
             return .microseconds
         }
-        throw DebeziumRefusal(
+        throw RecordRefusal(
             "\(number) may count milliseconds or microseconds: set time_unit = 'milliseconds' or 'microseconds', "
                 + "or send the schema")
     }
@@ -144,7 +144,7 @@ struct DebeziumValues {
     /// Returns false if the value is to stay as it is.
     private mutating func appendDecoded(
         _ value: Bytes, _ encoding: DebeziumEncoding, _ type: DataType, to text: inout [UInt8]
-    ) throws(DebeziumRefusal) -> Bool {
+    ) throws(RecordRefusal) -> Bool {
         switch encoding {
         case .unknown, .plain: return false
         case .isoDate:
@@ -187,7 +187,7 @@ struct DebeziumValues {
 
     private static func appendTime(
         _ number: Int64, _ encoding: DebeziumEncoding, _ type: DataType, to text: inout [UInt8]
-    ) throws(DebeziumRefusal) {
+    ) throws(RecordRefusal) {
         func microseconds(_ unit: TimeUnit) -> Int128 {
             switch unit {
             case .seconds: Int128(number) * 1_000_000
@@ -196,8 +196,8 @@ struct DebeziumValues {
             case .nanoseconds: (Int128(number) + (number < 0 ? -500 : 500)) / 1000
             }
         }
-        func append(_ type: DataType, _ value: (some BitwiseCopyable)?) throws(DebeziumRefusal) {
-            guard let value else { throw DebeziumRefusal("\(number) is out of range for type \(type.name)") }
+        func append(_ type: DataType, _ value: (some BitwiseCopyable)?) throws(RecordRefusal) {
+            guard let value else { throw RecordRefusal("\(number) is out of range for type \(type.name)") }
             text.append(UInt8(ascii: "\""))
             withUnsafeBytes(of: value) { TextFormat.append(type, $0, to: &text) }
             text.append(UInt8(ascii: "\""))
@@ -223,7 +223,7 @@ struct DebeziumValues {
     }
 
     /// Bits are a number in a column of numbers, bytes with the highest first in `bytea`, and else a text such as 0101.
-    private mutating func appendBits(_ length: Int?, _ type: DataType, to text: inout [UInt8]) throws(DebeziumRefusal) {
+    private mutating func appendBits(_ length: Int?, _ type: DataType, to text: inout [UInt8]) throws(RecordRefusal) {
         decoded.reverse()
         if type == .bytea { return decoded.withUnsafeBytes { RecordBuilder.appendBytea($0, to: &text) } }
         if type.isNumeric {
@@ -240,10 +240,14 @@ struct DebeziumValues {
         text.append(UInt8(ascii: "\""))
     }
 
-    /// Appends the number whose two's complement was decoded.
-    private mutating func appendDecimal(scale given: Int, to text: inout [UInt8]) throws(DebeziumRefusal) {
+    private mutating func appendDecimal(scale: Int, to text: inout [UInt8]) throws(RecordRefusal) {
+        try Self.append(decimal: &decoded, scale: scale, to: &text)
+    }
+
+    /// Appends the number with this two's complement, which is used up.
+    static func append(decimal decoded: inout [UInt8], scale given: Int, to text: inout [UInt8]) throws(RecordRefusal) {
         guard (1...Self.decimalBytesMax).contains(decoded.count), given.magnitude <= Self.scaleMax else {
-            throw DebeziumRefusal("a number of \(decoded.count) bytes with the scale \(given) is out of range")
+            throw RecordRefusal("a number of \(decoded.count) bytes with the scale \(given) is out of range")
         }
         if decoded[0] >= 0x80 {
             text.append(UInt8(ascii: "-"))

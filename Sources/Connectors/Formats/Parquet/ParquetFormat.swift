@@ -96,7 +96,8 @@ private final class ParquetFile: Unpacker {
                 JSONB.reading(Array(text.raw)) { list in
                     (list.elements ?? []).map {
                         ColumnSchema(
-                            name: $0.element(0).string ?? "", type: DataType(name: $0.element(1).string ?? "") ?? .jsonb)
+                            name: $0.element(0).string ?? "", type: DataType(name: $0.element(1).string ?? "") ?? .jsonb
+                        )
                     }
                 } ?? []
             isWhole = true

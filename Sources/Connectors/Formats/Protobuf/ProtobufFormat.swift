@@ -41,7 +41,8 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
         -> ProtobufSchema
     {
         let message: String? = isRegistered && options["schema"] == nil ? nil : options["message"]
-        return try ProtobufSchema(schema, message: message, isRegistered: isRegistered) { (name) throws(ConnectorError) in
+        return try ProtobufSchema(schema, message: message, isRegistered: isRegistered) {
+            (name) throws(ConnectorError) in
             guard let own: String = options["schema"], own.hasPrefix("file:"), let slash = own.lastIndex(of: "/") else {
                 return nil
             }
@@ -82,7 +83,9 @@ private final class DelimitedMessages: Unpacker {
         return lines.count > start
     }
 
-    private static func append(next cursor: inout BinaryCursor, _ schema: ProtobufSchema, to lines: inout [UInt8]) throws {
+    private static func append(next cursor: inout BinaryCursor, _ schema: ProtobufSchema, to lines: inout [UInt8])
+        throws
+    {
         let message: UnsafeRawBufferPointer = try cursor.take(Int(clamping: cursor.unsigned()))
         do throws(RecordRefusal) {
             try schema.append(message, to: &lines)

@@ -39,12 +39,15 @@ struct ProtobufLayout: RowLayout {
         for number in places == [0] ? [0] : [places.count] + places { path.append(signed: number) }
         (self.schema, afterID) = (schema, path)
         slots = try fields.map { (name, field) throws(ConnectorError) in
-            guard let target = known.first(where: { $0.name == name }) ?? known.first(where: { $0.name.lowercased() == name })
+            guard
+                let target = known.first(where: { $0.name == name })
+                    ?? known.first(where: { $0.name.lowercased() == name })
             else {
                 let why: String = name.hasSuffix(TombstoneMark.name) ? ", a bool that marks removed rows" : ""
                 throw ConnectorError("the Protobuf message has no field \"\(name)\"\(why): add it", isFinal: true)
             }
-            guard target.isRepeated == field.isList, let encoding: Encoding = Self.encoding(field.kind, target.type) else {
+            guard target.isRepeated == field.isList, let encoding: Encoding = Self.encoding(field.kind, target.type)
+            else {
                 throw ConnectorError(
                     "column \"\(field.name)\" of type \(field.type.name)\(field.isList ? "[]" : "") does not fit the "
                         + "Protobuf field of type \(target.isRepeated ? "repeated " : "")\(target.type): cast it in the view",
@@ -58,7 +61,8 @@ struct ProtobufLayout: RowLayout {
     private static func encoding(_ kind: SinkField.Kind, _ type: String) -> Encoding? {
         switch (kind, type) {
         case (_, "string"): .text
-        case (.boolean, "bool"), (.integer, "int32"), (.integer, "enum"), (.integer, "int64"), (.bigint, "int64"): .varint
+        case (.boolean, "bool"), (.integer, "int32"), (.integer, "enum"), (.integer, "int64"), (.bigint, "int64"):
+            .varint
         case (.integer, "sint32"), (.integer, "sint64"), (.bigint, "sint64"): .zigzag
         case (.integer, "sfixed32"): .fixed32
         case (.integer, "sfixed64"), (.bigint, "sfixed64"): .fixed64
@@ -115,7 +119,8 @@ private final class ProtobufWriter: RowWriter {
         case .fixed64: return fixed(SinkField.integer(raw))
         case .float: return fixed(raw.loadUnaligned(as: Float.self))
         case .double:
-            return fixed(raw.count == 4 ? Double(raw.loadUnaligned(as: Float.self)) : raw.loadUnaligned(as: Double.self))
+            return fixed(
+                raw.count == 4 ? Double(raw.loadUnaligned(as: Float.self)) : raw.loadUnaligned(as: Double.self))
         case .text: TextFormat.append(slot.field.type, raw, to: &scratch)
         case .bytes: scratch.append(contentsOf: raw)
         case .timestamp:

@@ -71,11 +71,15 @@ final class ProtobufSchema: MessageDecoder {
         if isRegistered {
             var places: [Int32] = []
             for _ in 0..<max(0, try cursor.signed()) { places.append(Int32(clamping: try cursor.signed())) }
-            if let problem = dp_proto_choose_at(own, places, places.count) { throw RecordRefusal(String(cString: problem)) }
+            if let problem = dp_proto_choose_at(own, places, places.count) {
+                throw RecordRefusal(String(cString: problem))
+            }
         }
         var (json, length): (UnsafePointer<CChar>?, Int) = (nil, 0)
         let rest: UnsafeRawBufferPointer = cursor.rest
-        if let problem = dp_proto_decode(own, rest.baseAddress, rest.count, SourceDecoder.recordBytesMax, &json, &length) {
+        if let problem = dp_proto_decode(
+            own, rest.baseAddress, rest.count, SourceDecoder.recordBytesMax, &json, &length)
+        {
             throw RecordRefusal(String(cString: problem))
         }
         text.append(contentsOf: UnsafeRawBufferPointer(start: json, count: length))

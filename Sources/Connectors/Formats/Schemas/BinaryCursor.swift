@@ -64,7 +64,9 @@ extension [UInt8] {
         append(UInt8(rest))
     }
 
-    mutating func append(signed number: Int) { append(unsigned: UInt64(truncatingIfNeeded: number << 1 ^ number >> 63)) }
+    mutating func append(signed number: Int) {
+        append(unsigned: UInt64(truncatingIfNeeded: number << 1 ^ number >> 63))
+    }
 
     mutating func append(counted bytes: some Collection<UInt8>) {
         append(signed: bytes.count)

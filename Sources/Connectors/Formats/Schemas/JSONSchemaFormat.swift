@@ -23,11 +23,14 @@ struct JSONSchemaFormat: SchemaWriting, DescribedFormat {
         let schema: SchemaText? = try await SchemaRegistry(table.options, reach)?.newest(of: table.topic + "-value")
         guard let schema, schema.language == .json else { return nil }
         return JSONB.reading(Array(schema.text.utf8)) { root in
-            guard let properties: JSONB = root["properties"], properties.kind == .object else { return FoundColumns([]) }
+            guard let properties: JSONB = root["properties"], properties.kind == .object else {
+                return FoundColumns([])
+            }
             return FoundColumns(
                 (0..<properties.count).map {
                     ColumnSchema(
-                        name: String(decoding: properties.key($0), as: UTF8.self), type: Self.type(properties.value($0)))
+                        name: String(decoding: properties.key($0), as: UTF8.self), type: Self.type(properties.value($0))
+                    )
                 })
         }
     }

@@ -5,8 +5,7 @@ package import Reading
 /// A format whose records cannot be cut from the bytes of a file or request. These are unpacked to JSON lines first, as
 /// compressed text is. So its reader gets such lines whenever its input has a layout.
 package protocol PackedFormat: RecordFormat {
-    /// - Parameter options: those of the table.
-    func unpacker(of input: PackedInput, options: [String: String]) throws(ConnectorError) -> any Unpacker
+    func unpacker(of input: PackedInput, for table: TableSchema) throws(ConnectorError) -> any Unpacker
 }
 
 /// The bytes of a file or request.
@@ -36,7 +35,7 @@ package protocol Unpacker: AnyObject {
 
 extension PackedFormat {
     /// The lines of a whole body. `hold` is told now and then how many bytes they have.
-    package func unpack(_ body: [UInt8], options: [String: String], hold: (Int) throws -> Void) throws -> [UInt8] {
+    package func unpack(_ body: [UInt8], for table: TableSchema, hold: (Int) throws -> Void) throws -> [UInt8] {
         var position: Int = 0
         let input: PackedInput = PackedInput(whole: .memory(body)) { buffer in
             let count: Int = min(buffer.count, body.count - position)
@@ -44,10 +43,10 @@ extension PackedFormat {
             position += count
             return count
         }
-        let unpacker: any Unpacker = try unpacker(of: input, options: options)
+        let unpacker: any Unpacker = try unpacker(of: input, for: table)
         var lines: [UInt8] = []
         while try unpacker.unpack(to: &lines) { try hold(lines.count) }
-        guard unpacker.isWhole else { throw ConnectorError("is cut: its end is missing") }
+        guard unpacker.isWhole else { throw ConnectorError("is cut: its end is missing", isFinal: true) }
         return lines
     }
 }

@@ -9,7 +9,7 @@ protocol SchemaFormat: DescribedFormat {
     var language: SchemaText.Language { get }
 
     /// - Parameter isRegistered: whether its messages come from behind the registry's prefix.
-    func decoder(_ schema: SchemaText, isRegistered: Bool, options: [String: String]) throws(ConnectorError)
+    func decoder(_ schema: SchemaText, isRegistered: Bool, for table: TableSchema) throws(ConnectorError)
         -> any MessageDecoder
 }
 
@@ -50,7 +50,7 @@ extension SchemaFormat {
         let registry: SchemaRegistry? = SchemaRegistry(table.options, reach)
         func columns(_ schema: SchemaText?) throws(ConnectorError) -> [ColumnSchema] {
             guard let schema, schema.language == language else { return [] }
-            return try decoder(schema, isRegistered: true, options: table.options).columns
+            return try decoder(schema, isRegistered: true, for: table).columns
         }
         var found: [ColumnSchema] = try columns(ownSchema(table.options))
         if found.isEmpty { found = try columns(await registry?.newest(of: table.topic + "-value")) }
@@ -103,9 +103,9 @@ final class UnpackedReader: RecordReader {
 }
 
 /// Decodes messages and their keys to JSON, and hands that to another reader.
-final class SchemaReader: RecordReader {
+final class SchemaReader: FetchingReader {
     private let format: any SchemaFormat
-    private let options: [String: String]
+    private let table: TableSchema
     private let registry: SchemaRegistry?
     private let rows: any RecordReader
     /// The place of the key's column among the given ones.
@@ -119,26 +119,35 @@ final class SchemaReader: RecordReader {
     private static let decodersMax: Int = 256
 
     init(_ format: any SchemaFormat, _ input: FormatInput, rows: any RecordReader) {
-        (self.format, options, self.rows) = (format, input.table.options, rows)
-        registry = SchemaRegistry(options, format.reach)
+        (self.format, table, self.rows) = (format, input.table, rows)
+        registry = SchemaRegistry(table.options, format.reach)
         keyPlace = input.given.firstIndex { $0.name == input.table.options["key_column"] }
         readsKeys = registry != nil && (keyPlace != nil || !input.table.primaryKey.isEmpty)
     }
 
+    /// Whether ``RecordReader/prepare(for:)`` has nothing to fetch for this message.
+    func isReady(for message: UnsafeRawBufferPointer) -> Bool {
+        guard registry != nil else { return !decoders.isEmpty }
+        guard let id: Int32 = SchemaRegistry.id(of: message), id != last?.id else { return true }
+        return if case .success = decoders[id] { true } else { false }
+    }
+
     /// A failure here is none of a record, so the task tries again.
-    fileprivate func fetch(for messages: RecordSet) async throws(ConnectorError) {
+    func fetch(for messages: RecordSet) async throws(ConnectorError) {
         guard let registry else {
-            guard decoders.isEmpty, let schema: SchemaText = try format.ownSchema(options) else { return }
-            decoders[nil] = .success(try format.decoder(schema, isRegistered: false, options: options))
+            guard decoders.isEmpty, let schema: SchemaText = try format.ownSchema(table.options) else { return }
+            decoders[nil] = .success(try format.decoder(schema, isRegistered: false, for: table))
             return
         }
         var (ids, previous): (Set<Int32>, (key: Int32?, value: Int32?)) = ([], (nil, nil))
         messages.forEachRecord { key, value in
-            let next: (Int32?, Int32?) = (readsKeys ? key.flatMap(SchemaRegistry.id) : nil, value.flatMap(SchemaRegistry.id))
+            let next: (Int32?, Int32?) = (
+                readsKeys ? key.flatMap(SchemaRegistry.id) : nil, value.flatMap(SchemaRegistry.id)
+            )
             if next != previous { ids.formUnion([next.0, next.1].compactMap(\.self)) }
             previous = next
         }
-        if decoders.count > Self.decodersMax { decoders = [:] }
+        if decoders.count > Self.decodersMax { (decoders, last) = ([:], nil) }
         for id in ids {
             // One that was missing may be there by now.
             if case .success = decoders[id] { continue }
@@ -150,7 +159,7 @@ final class SchemaReader: RecordReader {
                 guard schema.language == format.language else {
                     throw ConnectorError("it is of type \(schema.language.rawValue): set the option format to that")
                 }
-                decoders[id] = .success(try format.decoder(schema, isRegistered: true, options: options))
+                decoders[id] = .success(try format.decoder(schema, isRegistered: true, for: table))
             } catch {
                 decoders[id] = .failure(RecordRefusal("schema \(id) cannot be used: \(error.message)"))
             }
@@ -179,7 +188,8 @@ final class SchemaReader: RecordReader {
     }
 
     /// Sets ``key``. Returns false if the message's key names no schema, such as a plain text.
-    private func decode(key raw: UnsafeRawBufferPointer?, _ builder: inout RecordBuilder) throws(RecordRefusal) -> Bool {
+    private func decode(key raw: UnsafeRawBufferPointer?, _ builder: inout RecordBuilder) throws(RecordRefusal) -> Bool
+    {
         guard readsKeys, let raw, let id: Int32 = SchemaRegistry.id(of: raw), case .success(let decoder) = decoders[id]
         else { return false }
         key.removeAll(keepingCapacity: true)
@@ -215,13 +225,6 @@ final class SchemaReader: RecordReader {
     }
 }
 
-extension RecordReader {
-    /// Fetches the schemas that these messages need. Call it before they are read.
-    func prepare(for messages: RecordSet) async throws(ConnectorError) {
-        try await (self as? SchemaReader)?.fetch(for: messages)
-    }
-}
-
 extension PackedFormat {
     /// The line for a request that is one message. nil if it is a whole file.
     package func line(ofMessage body: [UInt8], mediaType: String?, for table: TableSchema) async throws(ConnectorError)
@@ -229,13 +232,6 @@ extension PackedFormat {
     {
         guard self is any SchemaFormat, !body.starts(with: AvroFile.mark), mediaType?.contains("delimited") != true
         else { return nil }
-        var messages: RecordSet = RecordSet()
-        messages.append(value: body)
-        let input: FormatInput = FormatInput(messagesOf: table)
-        let reader: any RecordReader = reader(input)
-        try await reader.prepare(for: messages)
-        var builder: RecordBuilder = RecordBuilder(input)
-        _ = body.withUnsafeBytes { reader.read($0, key: nil, into: &builder) }
-        return builder.bytes.map { $0 == 0x0A ? 0x20 : $0 }
+        return try await RecordSet(fetchingFor: [body], as: self, for: table).bytes.map { $0 == 0x0A ? 0x20 : $0 }
     }
 }

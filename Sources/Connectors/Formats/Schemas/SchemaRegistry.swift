@@ -106,7 +106,8 @@ struct SchemaRegistry: Sendable {
 
     private func schema(at path: String) async throws(ConnectorError) -> SchemaText? {
         guard let answer: Answer = try await ask(path) else { return nil }
-        guard let text: String = answer.schema, let language = SchemaText.Language(rawValue: answer.schemaType ?? "AVRO")
+        guard let text: String = answer.schema,
+            let language = SchemaText.Language(rawValue: answer.schemaType ?? "AVRO")
         else { throw ConnectorError("\(url)/\(path) answers without a schema; is it a schema registry?") }
         var schema: SchemaText = SchemaText(language: language, text: text)
         var seen: Set<String> = []

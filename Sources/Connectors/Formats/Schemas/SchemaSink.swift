@@ -76,7 +76,9 @@ struct SinkField: Sendable {
         TextFormat.append(type, raw, to: &scratch)
         guard scratch.allSatisfy({ $0 <= UInt8(ascii: "9") }) else { return nil }
         var number: Int128 = 0
-        for byte in scratch where byte >= UInt8(ascii: "0") { number = number &* 10 &+ Int128(byte - UInt8(ascii: "0")) }
+        for byte in scratch where byte >= UInt8(ascii: "0") {
+            number = number &* 10 &+ Int128(byte - UInt8(ascii: "0"))
+        }
         let places: Int = scratch.firstIndex(of: UInt8(ascii: ".")).map { scratch.count - 1 - $0 } ?? 0
         for _ in min(places, digits.scale)..<digits.scale { number &*= 10 }
         return scratch.first == UInt8(ascii: "-") ? 0 &- number : number
@@ -118,7 +120,7 @@ struct SchemaSink: SinkTarget {
     let target: any SinkTarget
 
     /// The connectors that move whole files or requests. All others move messages.
-    static let filing: [String] = ["file", "s3", "http", "api"]
+    static let filing: [String] = ["file", "s3", "http"]
 
     struct Written: Sendable {
         let layout: any RowLayout

@@ -53,7 +53,8 @@ struct RecordRoutes {
         guard Webhook(tables) == signed?.webhook else { throw Self.changed(topic) }
         let origin: Origin? = try parameters.get("origin").map { try Ingest.origin(named: $0, tables) }
         let ingest = try Ingest(
-            body, tables: tables, formats: coordinator.connectors.formats,
+            try await lines(of: body, request, tables, in: room), tables: tables,
+            formats: coordinator.connectors.formats,
             charset: request.headers[.contentType].flatMap(Self.charset)
         ) {
             try bodies.hold(max(body.count, $1), records: $0, in: room)
@@ -90,6 +91,31 @@ struct RecordRoutes {
         var response = Response(Ingest.refusal(verdict, topic: topic) + answer)
         response.status = .unprocessableContent
         return response
+    }
+
+    /// The body as it is, or the JSON lines that a ``PackedFormat`` makes of it.
+    private func lines(
+        of body: [UInt8], _ request: Request, _ tables: [TableSchema], in room: MemoryBudget.Share
+    ) async throws -> [UInt8] {
+        guard let table: TableSchema = tables.first,
+            let format = coordinator.connectors.formats.format(of: table) as? any PackedFormat
+        else { return body }
+        do throws(ConnectorError) {
+            let mediaType: String? = request.headers[.contentType]
+            if let line: [UInt8] = try await format.line(ofMessage: body, mediaType: mediaType, for: table) {
+                return line
+            }
+        } catch {
+            throw Failure(.notReady, error.message)
+        }
+        do {
+            // It may take seconds.
+            return try await OwnThread().run { [bodies] in
+                Result { try format.unpack(body, for: table) { try bodies.hold(body.count + $0, in: room) } }
+            }.get()
+        } catch let error as ConnectorError {
+            throw Failure(error.isFinal ? .badRequest("format") : .notReady, "the body \(error.message)")
+        }
     }
 
     private static func changed(_ topic: String) -> Failure {

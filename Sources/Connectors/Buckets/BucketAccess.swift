@@ -1,0 +1,95 @@
+internal import Actors
+internal import AsyncHTTPClient
+internal import Dataflow
+internal import Foundation
+
+/// The place in a bucket that a statement names, and the key that it may use there.
+struct BucketAccess: Sendable {
+    /// `s3://BUCKET/` and the folders before the first pattern.
+    let address: String
+    /// What follows that. Empty for all objects.
+    let pattern: String
+    private let options: OptionValues
+    private let reach: Reach
+
+    static let options: [ConnectorOption] = [
+        ConnectorOption("endpoint", .text, "The server's URL, unless it is Amazon's."),
+        ConnectorOption("region", .text, "The bucket's region.", standard: "us-east-1"),
+        ConnectorOption(
+            "access_key_id", .text, "The key's id. Without it, see [whose key](buckets.md#sources-and-sinks)."),
+        ConnectorOption("secret_access_key", .secret, "Where the key's secret is."),
+    ]
+
+    /// The places where statements may use the node's own key, which also opens its snapshots.
+    private static let variable: String = "DATAPRISM_BUCKETS"
+
+    init(_ options: OptionValues, _ reach: Reach) throws(OptionError) {
+        let path: String = try options.required("path")
+        let plain: Substring = path.prefix { $0 != "*" && $0 != "?" }
+        address =
+            plain.count == path.count
+            ? path + (path.hasSuffix("/") ? "" : "/") : String(plain[...(plain.lastIndex(of: "/") ?? plain.startIndex)])
+        (pattern, self.options, self.reach) = (String(path.dropFirst(address.count)), options, reach)
+    }
+
+    @Sendable static func check(_ options: [String: String]) throws(OptionProblem) {
+        let parts: [Substring] = (options["path"] ?? "").split(separator: "/")
+        guard parts.count >= 2, parts[0] == "s3:", !parts[1].contains(where: "*?".contains),
+            !parts.contains(where: { $0 == "." || $0 == ".." })
+        else { throw OptionProblem("option \"path\" must be like s3://BUCKET/FOLDER", option: "path") }
+        guard (options["access_key_id"] == nil) != (options["secret_access_key"] == nil) else { return }
+        throw OptionProblem("the options \"access_key_id\" and \"secret_access_key\" need each other")
+    }
+
+    func open() async throws(ConnectorError) -> S3Bucket {
+        let (id, endpoint): (String?, String?) = (options.text("access_key_id"), options.text("endpoint"))
+        let own: [String: String] = ProcessInfo.processInfo.environment
+        let isOpen: Bool = (own[Self.variable] ?? "").split(separator: ",").contains {
+            address.hasPrefix($0.hasSuffix("/") ? $0 : $0 + "/")
+        }
+        if id == nil, endpoint == nil, isOpen { return S3Bucket(try S3Location(address, environment: own)) }
+        let secret: String = try options.text("secret_access_key").map(reach.secrets.value) ?? ""
+        let location: S3Location = try S3Location(
+            address, environment: ["AWS_ENDPOINT_URL": endpoint ?? "", "AWS_REGION": options.text("region") ?? ""],
+            key: AWSCredentials.Key(id: id ?? "", secret: secret))
+        return S3Bucket(location, client: try await reach.clients(for: location.server).first)
+    }
+
+    /// An error of the bucket, with what to do if the statement has no key.
+    func failure(_ error: SnapshotError) -> ConnectorError {
+        let lacksKey: Bool = options.text("access_key_id") == nil && "\(error)".contains("403")
+        let remedy: String =
+            ". Set access_key_id and secret_access_key, or start the nodes with \(Self.variable)=\(address) to use their key"
+        return ConnectorError("\(error)" + (lacksKey ? remedy : ""))
+    }
+}
+
+/// A file without a name, for an object on its way. It is gone when this is released, or the process ends.
+final class ScratchFile {
+    let descriptor: Int32
+
+    /// It opens the same file again.
+    var path: String { "/proc/self/fd/\(descriptor)" }
+
+    init() throws(ConnectorError) {
+        let folder: String = ProcessInfo.processInfo.environment["TMPDIR"] ?? "/var/tmp"
+        var name: [CChar] = Array((folder + "/dataprism-XXXXXX").utf8CString)
+        descriptor = mkstemp(&name)
+        guard descriptor >= 0 else {
+            throw ConnectorError("cannot make a file in \(folder): \(String(cString: strerror(errno))); set TMPDIR")
+        }
+        _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
+        unlink(name)
+    }
+
+    deinit { close(descriptor) }
+
+    func write(_ bytes: [UInt8]) throws(ConnectorError) {
+        do {
+            try FileHandle(fileDescriptor: descriptor).write(contentsOf: bytes)
+        } catch {
+            throw ConnectorError(
+                "cannot write a temporary file: \(error.localizedDescription); make room, or set TMPDIR")
+        }
+    }
+}
