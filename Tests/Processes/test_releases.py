@@ -76,7 +76,7 @@ def test_a_slip_is_blocked_mended_switched_and_rolled_back(node, postgres, folde
     # A mended file takes the place of a blocked one, but nothing takes that of a staged one.
     new.write_text(SHOP.format(">=").replace("AS n", "AS n, max(amount) AS most") + "GATE ALL UNCHANGED;")
     assert release(node, "stage", new)[0] == 0
-    assert "55006" in refusal(node, "CREATE OR REPLACE MATERIALIZED VIEW mine AS SELECT 1 AS best")
+    assert "one release at a time" in refusal(node, "CREATE OR REPLACE MATERIALIZED VIEW mine AS SELECT 1 AS best")
     assert release(node, "switch")[0] == 0
     assert node.sql("SELECT max(most) AS most FROM revenue") == [{"most": 233}]
     assert release(node, "rollback")[0] == 0
