@@ -10,7 +10,7 @@ extension SQLSession {
     func answer(_ query: ParsedStatement) async throws(SessionError) -> StatementResult {
         let end: ContinuousClock.Instant = min(deadline, .now + Self.switchLimit)
         while true {
-            let catalog: Catalog = await platform.catalogForQueries()
+            let catalog: Catalog = sameVersions(as: await platform.catalogForQueries())
             let bound: BoundStatement = try await bind(query, catalog)
             do throws(SessionError) {
                 return try await execute(bound, catalog)

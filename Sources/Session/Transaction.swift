@@ -41,6 +41,8 @@ final class Transaction {
     var savepoints: [Savepoint] = []
     /// The epoch that all its queries read, once the first has pinned it.
     var pin: PinnedEpoch?
+    /// The relations that its first query could name, if it pins an epoch.
+    var firstCatalog: Catalog?
     /// What its statements have needed. COMMIT asks again.
     var needed: [(demands: [Demand], catalog: Catalog)] = []
     /// They are called in reverse order at the end, and with false when a savepoint from before them is rolled back to.

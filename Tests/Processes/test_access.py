@@ -450,6 +450,7 @@ def test_replace_keeps_owners_and_grants(node):
         node.process = subprocess.Popen([binary(), "dev", node.pipeline, "--replace", "--data", node.data, "--http", f"127.0.0.1:{node.port}"],
                                         stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     node.wait_ready(120)
+    User.keeper(node).sql("FINISH RELEASE")
     assert User.keeper(node).sql("SHOW GRANTS") == before
     assert User.keeper(node).token("FOR ada").sql("TABLE v") == [{"n": 2}]
 

@@ -13,6 +13,7 @@ import pytest
 from node import Refused, binary
 from postgres_client import connect
 from support import run, until
+from users import User
 
 pytestmark = pytest.mark.seconds(10)
 
@@ -130,6 +131,77 @@ def test_one_view_is_replaced_and_its_readers_follow(db):
     db.execute("DROP MATERIALIZED VIEW top; DROP VIEW plain; DROP MATERIALIZED VIEW revenue, large; DROP TABLE orders")
 
 
+def test_a_transaction_stays_with_its_version(bare, db):
+    db.execute(SHOP.format(">=") + "INSERT INTO orders VALUES (1, 'north', 100), (2, 'north', 200)")
+    db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+    assert db.execute("SELECT count(*) FROM large").fetchall() == [(2,)]
+    bare.sql(f"CREATE OR REPLACE MATERIALIZED VIEW large AS {LARGE.format('>')}")
+    assert db.execute("SELECT n FROM revenue").fetchall() == [(2,)]
+    db.execute("COMMIT")
+    assert db.execute("SELECT n FROM revenue").fetchall() == [(1,)]
+
+
+def test_columns_that_differ_and_a_change_that_is_taken_back(bare):
+    def text(columns, rule=""):
+        return TABLE + f"CREATE MATERIALIZED VIEW v AS SELECT region, {columns} FROM orders GROUP BY region; {rule}"
+
+    node = bare.start()
+    step(node, "apply", text("count(*) AS n, max(amount) AS most, to_json(min(id)) AS first"), file="p.sql")
+    node.sql("TABLE v", after=node.append("orders", ORDERS)["token"])
+    new = text("count(*)::numeric(9, 2) AS n, to_json(min(id)) AS first, 1 AS one", "GATE v UNCHANGED")
+    (found,) = step(node, "apply", new, status=409, file="p.sql")["diff"]["relations"]
+    assert [found[name] for name in ("columnsAdded", "columnsDropped", "columnsRetyped", "onlyOld", "onlyNew")] == [
+        ["one"], ["most"], ["n: bigint to numeric(9,2)"], 0, 0]
+    assert step(node, "apply", text("count(*) AS n, max(amount) AS most, to_json(min(id)) AS first"), file="p.sql")["result"] == "unchanged"
+    assert node.sql("SHOW RELEASES")[-1]["state"] == "discarded"
+    assert step(node, "apply", new, force="true", keep="0", file="p.sql")["release"]["note"] == "it was forced"
+    until("the old version's end", lambda: node.sql("SELECT name FROM dataprism.schemas") == [{"name": "public"}])
+
+
+def test_missing_history_is_no_change_of_logic(bare):
+    def text(test):
+        return f"""CREATE TABLE t (a int) WITH (partitions = 1, retention = '0 seconds');
+            CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM t WHERE a {test}; GATE v CHANGES AT MOST 5 ROWS"""
+
+    def is_trimmed():
+        node.request("POST", "/admin/v1/snapshots/create", timeout=120)
+        return node.sql("TABLE t") == []
+
+    node = bare.start()
+    step(node, "apply", text("> 0"))
+    node.sql("INSERT INTO t VALUES (1), (2); TABLE v")
+    until("the deletion", is_trimmed)
+    assert step(node, "plan", text(">= 1"))["relations"][0]["missingBefore"]
+    assert "cannot be computed again" in refusal(node, "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM t WHERE a >= 1")
+    (found,) = step(node, "apply", text(">= 1"), status=409)["diff"]["relations"]
+    assert (found["notCompared"].startswith("history is missing"), found["onlyOld"], node.sql("TABLE v")) == (True, 0, [{"n": 2}])
+
+
+def test_rights_hold_for_both_versions_and_a_large_view_is_compared_in_parts(bare):
+    def text(test):
+        return TABLE + f"CREATE MATERIALIZED VIEW v AS SELECT id, repeat('x', 100) || id AS words FROM orders WHERE id {test}"
+
+    bare.start().sql("CREATE USER ada IN ROLE deployer; CREATE USER bob IN ROLE deployer")
+    admin = User.keeper(bare)
+    ada, bob = admin.token("FOR ada"), admin.token("FOR bob")
+    ada.sql(f"APPLY RELEASE $${text('>= 0')}$$; INSERT INTO orders SELECT generate_series(0, 19999); GRANT SELECT ON v TO bob")
+    assert bob.status(f"STAGE RELEASE $${text('> 0')}$$") == 403
+    ada.sql(f"STAGE RELEASE $${text('% 5000 > 0')}$$")
+    assert [bob.status(text) for text in ("SELECT count(*) FROM staged.v", "DIFF RELEASE", "SWITCH RELEASE", "DISCARD RELEASE")] == [200, 403, 403, 403]
+    assert bob.sql("SHOW RELEASES") == []
+    admin.sql("ALTER ROLE ada WITH (memory = '1MB')")
+    assert ada.status("SELECT count(*) FROM (SELECT DISTINCT * FROM v) AS a") != 200
+    assert sorted(int(row["detail"][1:].split(",")[0]) for row in ada.sql("DIFF RELEASE") if row["finding"] == "old row") == [0, 5000, 10000, 15000]
+    ada.sql("SWITCH RELEASE")
+    assert bob.sql("SELECT count(*) AS n FROM v") == [{"n": 19996}]
+    ada.sql("REVOKE SELECT ON v FROM bob")
+    assert bob.status("TABLE previous.v") == 403
+    ada.sql("ROLLBACK RELEASE")
+    assert bob.status("TABLE v") == 403
+    assert [row["rolled_back_by"] for row in admin.sql("SHOW RELEASES")] == [None, "ada"]
+    assert any("release 2" in row["action"] for row in admin.sql("SELECT action FROM dataprism.audit WHERE user_name = 'ada'"))
+
+
 def random_queries(chance):
     """The queries of the views a and b. The key of b is always region."""
     test = f"amount {chance.choice(['>', '>=', '<', '<>'])} {chance.choice([2, 5, 7])}"
@@ -220,6 +292,14 @@ def test_one_whole_version_serves_after_a_kill_at_each_step(bare):
     for name, version in [("diff", 1), ("switch", 2), ("rollback", 1), ("switch", 2), ("finish", 2)]:
         step(node, name)
         assert after_a_kill() == version
+    # A release without a gate goes on without its client.
+    slow = "SELECT 7 AS v, count(*) AS n FROM orders, generate_series(1, 500) AS g WHERE md5(id::text || g) <> ''"
+    client = subprocess.Popen([binary(), "sql", "--url", node.url, "-c", f"CREATE OR REPLACE MATERIALIZED VIEW a AS {slow}"], stderr=subprocess.DEVNULL)
+    until("its beginning", lambda: len(node.sql("SHOW RELEASES")) == 3)
+    node.kill()
+    client.wait()
+    node.start()
+    until("its switch", lambda: node.sql("TABLE a") == [{"v": 7, "n": 300000}])
 
 
 def test_three_nodes_take_one_release_and_answer_every_read(cluster):

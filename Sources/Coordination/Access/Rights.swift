@@ -137,8 +137,10 @@ package struct Rights: Sendable {
             return [.monitor, .operate, .admin].contains(grant.right)
                 ? "the role \(grant.text(catalog))" : grant.text(catalog)
         }
-        func need(_ right: Right, on id: RelationID) -> String? {
-            owns(id, holder, catalog) ? nil : need(Grant(right, on: id.rawValue))
+        func need(_ right: Right, on given: RelationID) -> String? {
+            // A version that stands by has the same records, so a GRANT or a REVOKE must hold for it too.
+            let id: RelationID = catalog[given]?.standby?.serving.flatMap { catalog[$0]?.id } ?? given
+            return owns(id, holder, catalog) ? nil : need(Grant(right, on: id.rawValue))
         }
         switch demand {
         case .logIn: return nil

@@ -19,9 +19,10 @@ struct ReleaseChanges {
     private var written: [(statement: ReleaseDraft.Statement, text: CreateText, name: NameSyntax, old: Relation?)] = []
     private let catalog: Catalog
 
-    init(_ draft: ReleaseDraft, _ catalog: Catalog) throws(SQLError) {
+    init(_ draft: ReleaseDraft, _ catalog: Catalog, _ connectors: [ConnectorDescription]) throws(SQLError) {
         self.catalog = catalog
         try read(draft)
+        writeOutLikes(connectors)
         var dropped: Set<RelationID> = draft.dropped
         if let name: String = draft.file {
             file = Release.File(name: name, relations: written.map(\.name.text))
@@ -54,6 +55,26 @@ struct ReleaseChanges {
                     .duplicateTable, "relation \"\(name.name)\" already exists, and is of another kind")
             }
             written.append((statement, text, name, old))
+        }
+    }
+
+    /// A table is stored with the columns that its `LIKE` stood for, so it is compared in that form.
+    private mutating func writeOutLikes(_ connectors: [ConnectorDescription]) {
+        guard let last: Int = written.lastIndex(where: { $0.old?.schema != nil && $0.text.body.contains("like") })
+        else { return }
+        var fresh: Catalog = catalog
+        fresh.remove(Set(DropBinder.withDependents(written.compactMap(\.old?.id), catalog)))
+        for place in 0...last {
+            // Its errors are reported when it is compiled.
+            guard
+                case .success(.create(let new, _)) = Result(catching: {
+                    try written[place].statement.bind(fresh, connectors)
+                })
+            else { continue }
+            fresh.apply(new)
+            if new.relation.schema != nil, let text: CreateText = CreateText(new.relation.statement) {
+                written[place].text = text
+            }
         }
     }
 

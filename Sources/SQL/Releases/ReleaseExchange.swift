@@ -21,7 +21,9 @@ package struct ReleaseExchange {
     }
 
     /// - Parameter creating: the new versions, if they were not staged.
-    package mutating func run(toNew: Bool, by act: Release.Act, creating: [Deployment]? = nil) throws(SQLError) {
+    package mutating func run(toNew: Bool, by act: Release.Act, note: String? = nil, creating: [Deployment]? = nil)
+        throws(SQLError)
+    {
         let pairs: [Pair] = release.members.map {
             (toNew ? $0.old : $0.new, toNew ? $0.new : $0.old, $0.change == .renamed)
         }
@@ -71,7 +73,7 @@ package struct ReleaseExchange {
         }
         add(catalog.closingSchemas)
         release.state = toNew ? .switched : .rolledBack
-        if toNew { (release.switched, release.note) = (act, nil) } else { release.rolledBack = act }
+        if toNew { (release.switched, release.note) = (act, note) } else { release.rolledBack = act }
         add([.release(release)])
     }
 

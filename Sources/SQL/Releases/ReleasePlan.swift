@@ -43,7 +43,7 @@ package struct ReleasePlan: Sendable {
         for statement in draft.schemas { try addPrelude(statement) }
         for operation in draft.operations { after.apply(operation) }
         before = after
-        let changes: ReleaseChanges = try ReleaseChanges(draft, after)
+        let changes: ReleaseChanges = try ReleaseChanges(draft, after, connectors)
         (release.file, release.formerFile, notes) = (changes.file, changes.formerFile, changes.notes)
         isDirect = draft.addsAtOnce && draft.operations.isEmpty && changes.items.allSatisfy { $0.change == .added }
         // The schema uses up a number.

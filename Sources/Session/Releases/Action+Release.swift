@@ -13,6 +13,18 @@ extension Action.Context {
 }
 
 extension SQLSession {
+    /// A transaction that pins an epoch also stays with the versions that served at first, as long as they are kept.
+    func sameVersions(as newest: Catalog) -> Catalog {
+        guard let transaction, transaction.isolation.pinsEpoch else { return newest }
+        let first: Catalog = transaction.firstCatalog ?? newest
+        transaction.firstCatalog = first
+        let kept: [Release.Member] = newest.releases.all.filter(\.isKept).flatMap(\.members)
+        let hasSwitched: Bool = kept.flatMap { [$0.old?.id, $0.new?.id] }.contains { id in
+            id.map { newest[$0]?.standby != nil && first[$0] != nil && first[$0]?.standby == nil } == true
+        }
+        return hasSwitched ? first : newest
+    }
+
     /// What a statement means that is a release. In a transaction, it is part of that one's change.
     func release(
         _ given: ReleaseDraft, of statement: ParsedStatement, _ catalog: Catalog

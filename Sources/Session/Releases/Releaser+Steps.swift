@@ -149,7 +149,7 @@ extension Releaser {
             return outcome
         }
         try Self.checkLosses(of: release, await platform.catalog().0, accepted: force)
-        _ = try await exchange(release.number, toNew: true)
+        _ = try await exchange(release.number, toNew: true, note: force ? "it was forced" : nil)
         var outcome: ReleaseOutcome = try await outcome(release.number)
         outcome.diff = diff
         return outcome

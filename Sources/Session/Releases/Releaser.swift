@@ -153,6 +153,13 @@ package struct Releaser: Sendable {
             }
             let (plan, prelude): (ReleasePlan, [CatalogOperation]) = try await permitted(draft, catalog)
             guard !plan.isEmpty else {
+                // The file was mended by taking its change back.
+                if let open, open.state == .blocked, !isAutomatic, open.staged.user == user,
+                    draft.file == open.file?.name
+                {
+                    try await end(open.number)
+                    return nil
+                }
                 if plan.changesFile, open == nil { try await record(plan, after: version) }
                 return (nil, [])
             }
@@ -284,7 +291,7 @@ package struct Releaser: Sendable {
     }
 
     /// Lets the other version serve, which must have its rows. It asks no gate.
-    func exchange(_ number: Int, toNew: Bool) async throws(SessionError) -> Release {
+    func exchange(_ number: Int, toNew: Bool, note: String? = nil) async throws(SessionError) -> Release {
         try await retrying { catalog, version async throws(SessionError) in
             guard let release: Release = catalog.releases[number], release.state != .discarded else {
                 throw Self.refusal("release \(number) was discarded")
@@ -301,7 +308,7 @@ package struct Releaser: Sendable {
                 operations = try await SQLCompiler.inBackground(bytes: 0) { [act] () throws(SQLError) in
                     var exchange: ReleaseExchange = ReleaseExchange(
                         release, catalog, coordinator.connectors.descriptions)
-                    try exchange.run(toNew: toNew, by: act)
+                    try exchange.run(toNew: toNew, by: act, note: note)
                     return exchange.operations
                 }
             } catch { throw SessionError(error) }

@@ -48,7 +48,7 @@ struct AdminRoutes {
             try request.parameters.check(single: [])
             // A view's statement may tell what the view hides.
             let catalog: Catalog = await routes.coordinator.catalog().0.limited(to: context.rights)
-            let shown: [Relation] = catalog.ordered.filter { context.allows(.steer($0.id)) }
+            let shown: [Relation] = catalog.ordered.filter { $0.standby == nil && context.allows(.steer($0.id)) }
             return try Response(encoding: [
                 "relations": DeployedRelation.all(shown, of: catalog, routes.coordinator.lastPolicy?.access)
             ])
