@@ -1,12 +1,15 @@
 """Amendments of tables without a key, and orders for dead letters. PostgreSQL says what UPDATE and DELETE must do."""
 
 import collections
+import datetime
 import json
 import re
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psycopg
 import pytest
+from node import Refused
 from postgres_client import connect
 from support import until
 
@@ -116,7 +119,7 @@ def test_a_dismissed_letter_never_counts(bare, db):
 def test_an_amendment_builds_its_keys_and_sinks_follow(cluster, folder):
     first, second = cluster.start(2)
     first.sql(f"""CREATE TABLE {COLUMNS} {OPTIONS}; CREATE MATERIALIZED VIEW totals AS {VIEWS["totals"]};
-                  CREATE SINK out FROM totals WITH (connector = 'file', path = '{folder}/out', interval = '50 milliseconds')""")
+                  CREATE SINK out FROM totals WITH (connector = 'file', path = '{folder}', interval = '50 milliseconds')""")
     totals = {shop: 0 for shop in range(200)}
 
     def check(node):
@@ -128,7 +131,7 @@ def test_an_amendment_builds_its_keys_and_sinks_follow(cluster, folder):
 
         def folded():
             weights = collections.Counter()
-            for path in sorted((folder / "out").glob("out-*.ndjson")):
+            for path in sorted(folder.glob("out-*.ndjson")):
                 for row in map(json.loads, path.read_text().splitlines()):
                     weights[row["shop"], row["total"]] += -1 if row.get("_deleted") else 1
             return {row: weight for row, weight in weights.items() if weight}
@@ -147,3 +150,99 @@ def test_an_amendment_builds_its_keys_and_sinks_follow(cluster, folder):
         member.start()
     cluster.settle()
     check(first)
+
+
+def test_an_amendment_of_a_time_reads_its_part_of_the_log(cluster):
+    [node] = cluster.start(1)
+    node.sql(f"CREATE TABLE {COLUMNS} {OPTIONS}; CREATE MATERIALIZED VIEW hourly AS {VIEWS['hourly']}")
+    for hour in range(200):
+        at = str(datetime.datetime(2024, 1, 1) + datetime.timedelta(hours=hour))
+        node.append("sales", [{"shop": shop, "amount": shop, "at": at} for shop in range(20)])
+    push(node, sale(77, "05:30"), sale(88, "20:30"), sale("x", "01:00"))
+    node.sql("BACKFILL sales FROM '2024-01-01 05:00' TO '2024-01-01 06:00'")
+    node.sql("UPDATE sales SET amount = 99 WHERE at = '2024-01-03 02:00' AND shop = 3")
+    reads = [int(count) for count in re.findall(r"slice was joined.*\bread\W+(\d+)", Path(node.log_path).read_text())]
+    assert len(reads) == 2 and all(0 < count <= 4000 * 0.05 for count in reads)
+    assert node.sql("REPLAY hourly FROM '2024-01-01 05:00' TO '2024-01-01 06:00'")[0]["rows_removed"] == 0
+    found = [(row["n"], row["most"]) for row in node.sql("SELECT * FROM hourly ORDER BY hour")]
+    assert found == [{5: (21, 77), 50: (20, 99)}.get(hour, (20, 19)) for hour in range(200)]
+    assert [row["reason"] for row in node.sql("SELECT reason FROM sales.dead ORDER BY _offset")] == ["late", "malformed"]
+
+
+SHAPES = {
+    "lefts": "SELECT s.shop, amount, region FROM sales s LEFT JOIN shops USING (shop)",
+    "regions": "SELECT region, sum(amount) AS total FROM sales JOIN shops USING (shop) GROUP BY region",
+    "quiet": "SELECT shop FROM shops p WHERE NOT EXISTS (SELECT 1 FROM sales s WHERE s.shop = p.shop AND amount > 150)",
+    "fulls": "SELECT shop, amount, region FROM sales FULL JOIN shops USING (shop)",
+    "running": "SELECT shop, amount, sum(amount) OVER (PARTITION BY shop ORDER BY amount) AS total FROM sales",
+    "tops": "SELECT shop, amount FROM (SELECT *, rank() OVER (PARTITION BY shop ORDER BY amount DESC) AS n FROM sales) t WHERE n <= 2",
+    "kinds": "SELECT shop, count(DISTINCT amount % 7) AS n, min(amount) AS least FROM sales GROUP BY ROLLUP (shop)",
+    "unions": "SELECT shop, count(*) AS n FROM (SELECT shop FROM sales UNION ALL SELECT amount % 20 FROM sales) t GROUP BY shop",
+    "sums": "SELECT shop, amount % 3 AS rest, sum(amount) AS total FROM sales GROUP BY 1, 2",
+    "over_sums": "SELECT shop, max(total) AS most FROM sums GROUP BY shop",
+    "near": "SELECT a.shop, a.amount, b.amount AS other FROM sales a JOIN sales b ON a.shop = b.shop AND b.at BETWEEN a.at AND a.at + INTERVAL '2 hours'",
+}
+# PostgreSQL has no such functions, so a query over the table says what these must have.
+WINDOWS = {
+    "hops": "SELECT shop, window_start, sum(amount) AS total FROM hop(sales, at, INTERVAL '1 hour', INTERVAL '3 hours') GROUP BY 1, 2",
+    "visits": "SELECT shop, window_start, count(*) AS n FROM session(sales PARTITION BY shop, at, INTERVAL '2 hours') GROUP BY 1, 2",
+    "recent": "SELECT shop, amount FROM sales WHERE at > now() - INTERVAL '30000 days'",
+}
+
+
+def test_slices_of_many_plans(bare, db, postgres):
+    with psycopg.connect(postgres, autocommit=True) as real:
+        real.execute(f"CREATE TABLE {COLUMNS}; CREATE TABLE shops (shop int PRIMARY KEY, region int)")
+        db.execute(f"CREATE TABLE {COLUMNS} {OPTIONS}; CREATE TABLE shops (shop int PRIMARY KEY, region int)")
+        real.execute(";".join(f"CREATE VIEW {name} AS {query}" for name, query in SHAPES.items()))
+        db.execute(";".join(f"CREATE MATERIALIZED VIEW {name} AS {query}" for name, query in (SHAPES | WINDOWS).items()))
+
+        def both(text):
+            assert db.execute(text).statusmessage == real.execute(text).statusmessage
+            for name in SHAPES | WINDOWS:
+                expected = real.execute(f"TABLE {name}") if name in SHAPES else db.execute(WINDOWS[name])
+                assert collections.Counter(db.execute(f"TABLE {name}")) == collections.Counter(expected), (text, name)
+
+        def insert(first):
+            both(f"INSERT INTO sales SELECT n % 20, n, TIMESTAMP '2024-01-01' + n * INTERVAL '5 min' FROM generate_series({first}, {first + 99}) n")
+
+        both("INSERT INTO shops SELECT n, n % 4 FROM generate_series(2, 24) n")
+        insert(0)
+        insert(100)
+        both("DELETE FROM sales WHERE shop = 7 AND amount > 100")
+        both("UPDATE sales SET shop = 22, at = at - INTERVAL '3 hours' WHERE amount IN (41, 163)")
+        insert(200)
+        for name in SHAPES | WINDOWS:
+            for condition in ["WHERE region = 1"] if name == "regions" else ["WHERE shop IN (3, 22)"] + (name == "hops") * ["FROM '2024-01-01 22:00'"]:
+                report = db.execute(f"REPLAY {name} {condition}").fetchone()
+                assert report[0] == "whole" or report[-2:] == (0, 0), name
+        both("UPDATE shops SET region = region + 1 WHERE shop % 2 = 1")
+        insert(300)
+
+
+def test_trimmed_records_refuse_and_a_kill_does_not_stop_it(cluster):
+    [node] = cluster.start(1)
+    node.sql(f"CREATE TABLE {COLUMNS} {OPTIONS}; CREATE MATERIALIZED VIEW totals AS {VIEWS['totals']}")
+    node.sql("INSERT INTO sales SELECT n % 100, 1, '2024-01-01' FROM generate_series(0, 29999) n")
+    with ThreadPoolExecutor() as pool:
+        pool.submit(node.sql, "DELETE FROM sales WHERE shop > 0")
+        until("the release", lambda: "DELETE" in json.dumps(node.sql("SHOW RELEASES")))
+        node.kill()
+    node.start()
+    until("the amendment", lambda: node.sql("TABLE totals") == [{"shop": 0, "total": 300}])
+    push(node, {"shop": 0, "amount": 5, "at": "2024-01-01"})
+    until("the trim", lambda: node.request("POST", "/admin/v1/snapshots/create")[0]
+          == node.request("POST", "/admin/v1/topics/sales/trim?partition=0&below=30000")[0] == 200)
+    with pytest.raises(Refused, match="totals"):
+        node.sql("UPDATE sales SET amount = 6")
+    assert node.sql("TABLE totals") == [{"shop": 0, "total": 305}]
+    node.sql("SET accept_loss = on; UPDATE sales SET amount = 6")
+    assert node.sql("TABLE totals") == [{"shop": 0, "total": 6}]
+
+
+def test_a_table_with_a_key_takes_corrections(bare, db):
+    db.execute("CREATE TABLE sales (shop int PRIMARY KEY, amount int, at timestamp)")
+    push(bare, sale("x", "01:00"))
+    assert [db.execute("""CORRECT DEAD LETTERS OF sales SET record = replace(record, '"x"', '3')""").statusmessage for _ in range(2)] == [
+        "CORRECT 1", "CORRECT 0"]
+    assert (rows(db, "SELECT shop, amount FROM sales"), letters(db)) == ([(1, 3)], [])

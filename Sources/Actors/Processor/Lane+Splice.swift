@@ -11,12 +11,20 @@ extension Lane {
         let followers: Set<OperatorID>
     }
 
-    /// Before the first step.
-    func narrow(to splice: Splice, beside main: Lane) throws(GraphError) {
+    /// Before the first step. `new` are the lane's own shards.
+    func narrow(to splice: Splice, beside main: Lane, new: ShardSet, tables: [TableSchema]) throws(GraphError) {
         try worker.narrow(splice.sieves)
+        let heir: TableSchema? = splice.times.isEmpty ? nil : tables.first { new.deadLetters[$0.id] != nil }
         for (partition, feed) in feeds {
-            try (feed as? StoredFeed)?.narrow(to: splice, beside: main.feeds[partition] as? StoredFeed)
+            try (feed as? StoredFeed)?.narrow(to: splice, beside: main.feeds[partition] as? StoredFeed, heir: heir?.id)
         }
+        // A new version that reads only some records takes the open dead letters from the old one.
+        guard let heir, let last: Amendment = heir.amendments?.last, let own: ViewShard = new.deadLetters[heir.id],
+            let former: ViewShard = splice.times.keys.first.flatMap({ main.shards.deadLetters[$0] })
+        else { return }
+        for rows in former.assumeIsolated({ $0.newestRows() }) { own.assumeIsolated { $0.adopt(rows) } }
+        let closed: OffsetSet = OffsetSet(joining: [heir.void, last.admitted])
+        own.assumeIsolated { $0.dismiss(closed, remembers: false) }
     }
 
     /// Of the main lane, between two steps. If it has built the slice itself, that was for new versions, which take the
@@ -50,10 +58,8 @@ extension Lane {
             report.entries += (builder === self ? built : former).assumeIsolated { $0.size.rows }
         }
         worker.widen(splice.sieves.keys)
-        for case let feed as StoredFeed in builder.feeds.values where builder !== self {
-            for (decoded, all) in feed.counts {
-                (report.recordsRead, report.records) = (report.recordsRead + decoded, report.records + all)
-            }
+        for case let feed as StoredFeed in builder.feeds.values {
+            feed.count({ builder !== self || $0 == feed.amendedTable }, in: &report)
         }
         return report
     }

@@ -303,8 +303,11 @@ package actor Processor {
                 }
             }
         }
-        if let splice: Splice = setup.splice { try lane.narrow(to: splice, beside: self.lane(.main)) }
         let (shards, sinks) = outlets.take()
+        if let splice: Splice = setup.splice {
+            let tables: [TableSchema] = setup.sources.flatMap(\.tables).map(\.schema)
+            try lane.narrow(to: splice, beside: self.lane(.main), new: shards, tables: tables)
+        }
         if let copies = setup.copies, let departure = copies.departure {
             if departure.remembersRows { shards.sinks[departure.sink]?.assumeIsolated { $0.rememberRows() } }
             memory?.admit([copies.account])

@@ -24,6 +24,8 @@ final class StoredFeed: SourceFeed {
         var gaps: ArraySlice<TimeMap.Gap> = []
         /// How many it has decoded.
         var decoded: Int64 = 0
+        /// It has taken the counters and the dead letters of the records below this offset from its former version.
+        var inheritedBelow: Int64 = 0
 
         init(_ table: SourceTable, partition: Int) {
             self.table = table
@@ -39,14 +41,17 @@ final class StoredFeed: SourceFeed {
             decoder.addsWatermarks = !decoder.schema.primaryKey.isEmpty && worker.readsRecords(of: table.node)
             map?.begin(at: records.firstOffset, decoder.origins)
             let batch = decoder.decode(records)
-            map?.note(decoder.times)
+            map?.note(decoder.times, of: records.firstOffset..<records.firstOffset + Int64(records.count))
             decoded += Int64(records.count)
-            counters.read += Int64(batch.read)
-            counters.applied += Int64(batch.applied)
-            counters.late += Int64(batch.late)
-            counters.skewed += Int64(batch.skewed)
-            counters.malformed += Int64(batch.malformed)
-            counters.skipped += Int64(batch.skipped)
+            let isNew: Bool = records.firstOffset >= inheritedBelow
+            if isNew {
+                counters.read += Int64(batch.read)
+                counters.applied += Int64(batch.applied)
+                counters.late += Int64(batch.late)
+                counters.skewed += Int64(batch.skewed)
+                counters.malformed += Int64(batch.malformed)
+                counters.skipped += Int64(batch.skipped)
+            }
             if decoder.addsWatermarks {
                 for part in batch.parts ?? [batch.rows] { worker.push(records: part, source: table.node) }
             } else if let parts = batch.parts {
@@ -56,7 +61,7 @@ final class StoredFeed: SourceFeed {
             } else {
                 worker.push(batch.rows, source: table.node) { decoder.wholeRows(records) }
             }
-            guard batch.dead.count > 0 else { return }
+            guard batch.dead.count > 0, isNew else { return }
             let open: Delta = decoder.amendments?.counting(batch.dead, at: 1) ?? batch.dead
             table.dead?.assumeIsolated { $0.apply(open) }
             worker.push(deadLetters: batch.dead, source: table.node)
@@ -121,6 +126,7 @@ final class StoredFeed: SourceFeed {
         var count = min(batch.records.count - first, Delta.rowsMax, Int(bound.end - position))
         for input in inputs where input.start > position { count = min(count, Int(input.start - position)) }
         for input in inputs where hasGaps {
+            if input.inheritedBelow > position { count = min(count, Int(input.inheritedBelow - position)) }
             if let gap = input.gaps.first { count = min(count, Int(max(gap.offsets.lowerBound - position, 1))) }
         }
         for input in inputs where input.table.schema.lineage != nil {
@@ -227,18 +233,36 @@ final class StoredFeed: SourceFeed {
 
     func map(of table: RelationID) -> TimeMap? { inputs.first { $0.table.schema.id == table }?.map }
 
-    /// For each table, how many records it has decoded, and how many there are.
-    var counts: [(decoded: Int64, all: Int64)] { inputs.map { ($0.decoded, max(position - $0.table.start, 0)) } }
+    /// The table that has come last, if it is an amended version of another one.
+    var amendedTable: RelationID? {
+        inputs.count > 1 && inputs.last?.table.schema.amendments != nil ? inputs.last?.table.schema.id : nil
+    }
+
+    /// How many records these tables have decoded, and how many they have.
+    func count(_ counts: (RelationID) -> Bool, in report: inout SpliceReport) {
+        for input in inputs where counts(input.table.schema.id) {
+            report.recordsRead += input.decoded
+            report.records += max(position - input.table.start, 0)
+        }
+    }
 
     /// Passes over the records of which `main` knows that they have none of the splice's times.
-    func narrow(to splice: Splice, beside main: StoredFeed?) throws(GraphError) {
+    ///
+    /// - Parameter heir: a new version of the one table that the splice has times for.
+    func narrow(to splice: Splice, beside main: StoredFeed?, heir: RelationID?) throws(GraphError) {
         for input in inputs {
-            let id: RelationID = input.table.schema.id
+            let isHeir: Bool = input.table.schema.id == heir
+            let id: RelationID = (isHeir ? splice.times.keys.first : nil) ?? input.table.schema.id
             var gaps: [TimeMap.Gap] = []
             if let times: Range<Int64> = splice.times[id], let main,
                 let known: Input = main.inputs.first(where: { $0.table.schema.id == id })
             {
-                gaps = known.map?.gaps(without: times, end: main.position, known.decoder.origins) ?? []
+                let admitted: OffsetSet? = isHeir ? input.table.schema.amendments?.last?.admitted : nil
+                gaps = known.map?.gaps(without: times, or: admitted?.ranges[partition.partition] ?? []) ?? []
+                if isHeir {
+                    (input.map, input.counters, input.inheritedBelow) = (known.map, known.counters, main.position)
+                    hasGaps = true
+                }
             }
             let isWhole: Bool =
                 gaps.first.map { $0.offsets.lowerBound == 0 && $0.offsets.upperBound >= input.start } == true

@@ -1,3 +1,4 @@
+internal import Dataflow
 internal import Reading
 
 /// Where in a partition the event times of a table lie, roughly. With it, a replay of some hours reads only their
@@ -29,7 +30,7 @@ package struct TimeMap: Hashable, Sendable, Codable {
     /// Unless it `knowsStart`, there were earlier records, and these may have any time.
     init(knowsStart: Bool) {
         stretches = [Stretch(start: 0, origins: Origins())]
-        if !knowsStart { note((.min, .max)) }
+        if !knowsStart { note((.min, .max), of: 0..<1) }
     }
 
     /// A batch begins.
@@ -48,18 +49,22 @@ package struct TimeMap: Hashable, Sendable, Codable {
         span = max(span, (offset - stretches[1].start) / Int64(stretches.count))
     }
 
-    /// The batch has accepted these times.
-    mutating func note(_ times: (least: Int64, most: Int64)) {
-        guard let last: Int = stretches.indices.last else { return }
-        stretches[last].least = min(stretches[last].least, times.least)
-        stretches[last].most = max(stretches[last].most, times.most)
+    /// These records have brought these times.
+    mutating func note(_ times: (least: Int64, most: Int64), of offsets: Range<Int64>) {
+        for place in stretches.indices.reversed() where stretches[place].start < offsets.upperBound {
+            stretches[place].least = min(stretches[place].least, times.least)
+            stretches[place].most = max(stretches[place].most, times.most)
+            if stretches[place].start <= offsets.lowerBound { break }
+        }
     }
 
-    /// The records below `end` that have none of these times, in order. `origins` is what came of all records.
-    func gaps(without times: Range<Int64>, end: Int64, _ origins: Origins) -> [Gap] {
+    /// The records that have none of these times and are not `wanted`, in order. The last stretch may be growing.
+    func gaps(without times: Range<Int64>, or wanted: [Range<Int64>]) -> [Gap] {
         var gaps: [Gap] = []
-        for (stretch, next) in zip(stretches, stretches.dropFirst() + [Stretch(start: end, origins: origins)])
-        where (stretch.most < times.lowerBound || stretch.least >= times.upperBound) && stretch.start < next.start {
+        for (stretch, next) in zip(stretches, stretches.dropFirst())
+        where (stretch.most < times.lowerBound || stretch.least >= times.upperBound)
+            && wanted.overlapping(stretch.start..<next.start).isEmpty
+        {
             let start: Int64 =
                 gaps.last?.offsets.upperBound == stretch.start ? gaps.removeLast().offsets.lowerBound : stretch.start
             gaps.append(Gap(offsets: start..<next.start, origins: next.origins))

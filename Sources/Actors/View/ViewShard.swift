@@ -323,7 +323,7 @@ package actor ViewShard {
     }
 
     /// Removes the dead letters of these records.
-    func dismiss(_ dismissed: OffsetSet) {
+    func dismiss(_ dismissed: OffsetSet, remembers: Bool = true) {
         let gone: [Delta] = newestRows { rows in
             rows.columns[0].withValues(as: Int32.self) { partitions in
                 rows.columns[1].withValues(as: Int64.self) { offsets in
@@ -331,7 +331,7 @@ package actor ViewShard {
                 }
             }
         }
-        for delta in gone { apply(delta.negated()) }
+        for delta in gone { if remembers { apply(delta.negated()) } else { adopt(delta.negated()) } }
     }
 
     // MARK: Slices

@@ -130,7 +130,9 @@ extension EpochDriver {
             else { return nil }
             views[new] = node
         }
-        return activation.splice?.carried(to: views, activation.catalog)
+        var splice: Splice? = activation.splice?.carried(to: views, activation.catalog)
+        splice?.times = activation.splice?.times ?? [:]
+        return splice
     }
 
     /// The main lane has taken over a build.

@@ -146,6 +146,7 @@ extension Generations {
                 context.logger.info(
                     "a slice was joined with the rest",
                     metadata: [
+                        "read": "\(sums.reduce(0) { $0 + $1.recordsRead })",
                         "built": "\(sums.reduce(0) { $0 + $1.entriesBuilt })",
                         "entries": "\(sums.reduce(0) { $0 + $1.entries })",
                     ])

@@ -39,6 +39,7 @@ struct SliceNeeds {
         types = Dictionary(nodes.map { ($0.id, $0.types) }) { $1 }
         for node in nodes.reversed() {
             guard let terms: [Term] = outputs[node.id] else { continue }
+            if case .watermark = node.kind { continue }
             let inputs: [[Term]] = inputs(of: node, terms)
             for (id, needed) in zip(node.inputs, inputs) {
                 outputs[id] = outputs[id].map { Self.both($0, needed) } ?? needed

@@ -107,7 +107,9 @@ package struct SlicePlan: Sendable {
 
     /// For an amendment of a table without a key. `rows` are all that come or go, with its source's columns. nil if
     /// they are too many.
-    package init(amending table: Relation, rows: [Delta]?, _ catalog: Catalog) {
+    ///
+    /// - Parameter isNew: false if it is undone. Dead letters may then come back, so all records must be read.
+    package init(amending table: Relation, rows: [Delta]?, isNew: Bool, _ catalog: Catalog) {
         let readers: [Relation] = catalog.dependents(of: table.id).filter { $0.node != nil }
         whole = readers.map(\.id)
         guard let rows, table.key.isEmpty, let origin: GraphNode = catalog.nodes.first(where: { $0.id == table.node })
@@ -127,6 +129,10 @@ package struct SlicePlan: Sendable {
                 roots[node]?.append(
                     SliceNeeds.Term(term: RowSlice.Term(.column(column, type: value.type), test), root: next))
                 next += 1
+                guard let range: RowSlice.Test = Self.range(of: value, rows) else { continue }
+                roots[node]?.append(
+                    SliceNeeds.Term(term: RowSlice.Term(.column(column, type: value.type), range), root: next))
+                next += 1
             }
         }
         var found: SliceNeeds = SliceNeeds(roots, catalog.nodes) { _ in false }
@@ -145,7 +151,25 @@ package struct SlicePlan: Sendable {
             splice.sieves[node.id] = found.sieves[node.id]
             if node.kind.keepsRows, found.sieves[node.id] != nil { splice.rests[node.id] = node.id }
         }
+        if isNew { splice.times[table.id] = Self.times(found, catalog)[table.id] }
         self.splice = splice
+    }
+
+    /// The range that a time of these rows is in. nil for other values, and if one is NULL.
+    private static func range(of value: Expression, _ rows: [Delta]) -> RowSlice.Test? {
+        guard value.type == .timestamp || value.type == .timestamptz else { return nil }
+        let compiled: CompiledExpression
+        do { compiled = try CompiledExpression(value) } catch { return nil }
+        var (least, most): (Int64, Int64) = (.max, .min)
+        for batch in rows {
+            var failures: [RowError] = []
+            let times: Column = compiled.evaluate(batch.columns, count: batch.count, errors: &failures)
+            guard failures.isEmpty, !(0..<batch.count).contains(where: times.isNull) else { return nil }
+            times.withValues(as: Int64.self) { values in
+                for time in values.prefix(batch.count) { (least, most) = (min(least, time), max(most, time)) }
+            }
+        }
+        return least <= most && most < .max ? .between(least, most + 1) : nil
     }
 }
 

@@ -46,7 +46,9 @@ extension Action.Context {
                 "could not serialize access: \"\(table.name)\" was changed meanwhile",
                 hint: "Run the statement again.")
         }
-        let plan: SlicePlan = SlicePlan(amending: table, rows: try await rows(of: changed, table, catalog), catalog)
+        let plan: SlicePlan = SlicePlan(
+            amending: table, rows: try await rows(of: changed, table, catalog), isNew: amendments.last == changed,
+            catalog)
         let lists: [(String, [RelationID])] = [("in the changed keys", plan.narrowed), ("whole", plan.whole)]
         let shown: Catalog = catalog.limited(to: rights)
         let built: String = lists.filter { !$0.1.isEmpty }.map {

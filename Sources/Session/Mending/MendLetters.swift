@@ -28,10 +28,11 @@ struct LetterOrder: Sendable {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let table: Relation = try binder.relation(table, "table") { $0.schema != nil && $0.standby == nil }
-        guard let schema: TableSchema = table.schema, kind == .dismiss || schema.primaryKey.isEmpty else {
+        guard let schema: TableSchema = table.schema else { preconditionFailure("\(table.name) is no table") }
+        guard kind != .retry || schema.primaryKey.isEmpty || table.cut == nil else {
             throw .unsupported(
-                "\(kind.rawValue.uppercased()) for a table with a primary key", at: self.table.location,
-                hint: "Send the row again, and then DISMISS its dead letter.")
+                "RETRY for a table with a key whose first records were deleted", at: self.table.location,
+                hint: "CORRECT DEAD LETTERS OF \(SQLText.typed(table)) SET record = record appends them again.")
         }
         let type: DataType = schema.eventTime.map { schema.columns[$0.column].type } ?? .timestamp
         let range: (Int64, Int64) = try binder.times(from: times.from, to: times.to, as: type)
@@ -151,7 +152,24 @@ private struct Letters {
                 try pending.add(made.rows, in: [place.partition])
             }
         }
+        guard schema.primaryKey.isEmpty else { return try await upsert(pending) }
         return (pending.void.count, try await pending.make(context, acceptsLoss: acceptsLoss))
+    }
+
+    /// A table with a key takes corrections like any rows. If that is cut short, a second try appends nothing.
+    private func upsert(_ pending: PendingAmendment) async throws -> (Int64, String?) {
+        var records: RecordSet = RecordSet()
+        var text: String = table.id.rawValue
+        for (partition, rows) in pending.replacements.sorted(by: { $0.key < $1.key }) {
+            for row in rows { records.append(value: row) }
+            text += " \(partition) \(pending.void.ranges[partition] ?? [])"
+        }
+        guard records.count > 0 else { return (0, nil) }
+        let key: AppendKey = AppendKey(key: "correct-\(Origin(name: text).id)", bodyHash: 0)
+        let receipt: AppendReceipt = try await context.coordinator.append(
+            topic: schema.topic, records: records, idempotency: key)
+        _ = try await context.coordinator.read([], after: receipt.frontier)
+        return try await dismiss()
     }
 }
 

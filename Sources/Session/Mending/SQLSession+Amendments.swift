@@ -104,8 +104,8 @@ extension SQLSession {
         let (table, work): (Relation, TransactionWork) = (write.target.relation, write.open.work)
         try refuseIfAmended([table.id], in: write.open)
         var reason: String? =
-            work.topics[write.table.topic] != nil || work.catalog != nil
-            ? "after other changes of its transaction" : nil
+            work.topics[write.table.topic] != nil || work.created[table.id] != nil
+            ? "after its transaction has written to it" : nil
         if kind == .update, !write.uniques.isEmpty { reason = "in a column that is unique" }
         let origin = await platform.coordinator.topic(of: write.table)?.plan.origin
         if origin?.computed != nil || kind == .update && origin?.isStored == false { reason = "with a virtual topic" }
@@ -130,7 +130,8 @@ extension SQLSession {
     /// Returns what to tell the client.
     func commitAmendments(of ended: Transaction) async throws(SessionError) -> [String?] {
         var notices: [String?] = []
-        for pending in ended.work.amendments {
+        // It may have dropped the table since.
+        for pending in ended.work.amendments where ended.work.catalog.map({ $0[pending.table.id] != nil }) != false {
             let context: Action.Context = Action.Context(
                 coordinator: platform.coordinator, sessions: platform.sessions, caller: platform.caller,
                 rights: try await platform.caller.rights(), version: await platform.catalog().version,
