@@ -53,13 +53,13 @@ def in_kafka(broker: kafka.Broker, topic: str) -> list[Row]:
     return [json.loads(line) for line in ended.stdout.splitlines()]
 
 
-def folded(changes: list[Row], key: str) -> list[Row]:
-    """The rows that are left, by key. Each change must change something."""
+def folded(changes: list[Row], key: str, *, may_repeat: bool = False) -> list[Row]:
+    """The rows that are left, by key. Each change must change something, unless the columns have gone there and back."""
     rows: dict[Any, Row] = {}
     for change in changes:
         if change.get("_deleted"):
             assert rows.pop(change[key], None), f"{change} removes nothing"
         else:
-            assert rows.get(change[key]) != change, f"{change} comes twice"
+            assert may_repeat or rows.get(change[key]) != change, f"{change} comes twice"
             rows[change[key]] = change
     return [rows[value] for value in sorted(rows)]

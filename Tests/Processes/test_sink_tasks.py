@@ -2,8 +2,10 @@
 
 import json
 import os
+import signal
 import threading
 
+import moves
 import pytest
 from outputs import OFTEN, create_topic, folded, in_files, in_kafka, posted
 from stand_ins import Server
@@ -23,7 +25,8 @@ def status(node, sink):
     return json.loads(node.request("GET", "/status")[2])["connectors"][sink]
 
 
-def test_three_nodes_write_and_one_dies_in_a_batch(cluster, broker, folder):
+@pytest.mark.parametrize("fate", ["is killed", "wakes up late"])
+def test_three_nodes_write_and_one_is_lost_in_a_batch(fate, cluster, broker, folder):
     is_held, go_on = threading.Event(), threading.Event()
     server = Server(lambda _: (is_held.is_set() and go_on.wait(120), (200, ""))[1])
     nodes = [cluster.add() for _ in range(3)]
@@ -56,12 +59,16 @@ def test_three_nodes_write_and_one_dies_in_a_batch(cluster, broker, folder):
     # The sinks that wait hold up no other.
     until("the files", lambda: folded(in_files(folder, "files"), "k") == rows)
     victim = next(node for node in nodes if node.name != status(nodes[0], "posts")["node"])
-    victim.kill()
+    others = [node for node in nodes if node is not victim]
+    victim.kill() if fate == "is killed" else victim.process.send_signal(signal.SIGSTOP)
     go_on.set()
+    until("work for the others", lambda: moves.shared(others))
+    all_have(push(others[0], "third", batch))
+    victim.process.send_signal(signal.SIGCONT)
     cluster.settle()
-    all_have(push(next(node for node in nodes if node is not victim), "third", batch))
-    until("all records", lambda: len(posted(server, "/t")) >= 180)
-    assert sorted(row["k"] for row in posted(server, "/t")) == sorted([*range(60)] * 3)
+    all_have(push(others[0], "fourth", batch))
+    until("all records", lambda: len(posted(server, "/t")) >= 240)
+    assert sorted(row["k"] for row in posted(server, "/t")) == sorted([*range(60)] * 4)
 
 
 def test_refused_rows_and_another_input(cluster):

@@ -5,6 +5,7 @@ from collections import Counter, defaultdict
 
 from . import model
 from .history import Violation, select
+from .releases import releases
 
 
 def bag(rows):
@@ -288,7 +289,7 @@ def refusals(events):
 
 AT_ANY_TIME = [transfers, places, order, monotonic, own_writes, decisions, refusals, backups, budgets, rescues, history]
 # These need the outcome of every append.
-AT_THE_END = [prefixes, durable, batch, sinks, posts, subscriptions, retention]
+AT_THE_END = [prefixes, durable, batch, sinks, posts, subscriptions, retention, releases]
 
 
 def is_complete(events):

@@ -22,7 +22,7 @@ VIEWS = {
     "keyless": "SELECT count(*) AS entries, max(amount) AS highest FROM entries GROUP BY transfer % 50",
 }
 # What a run has besides tables, views and file sinks.
-PARTS = ("retention", "posts", "backups", "budget", "rescue", "subscribers")
+PARTS = ("retention", "posts", "backups", "budget", "rescue", "subscribers", "releases")
 RETENTION_SECONDS = 6
 # These faults take the disk away, damage it, or may leave a stopped process with the log's lock.
 HINDER_BACKUPS = ("power-cut", "lying-disk", "full-disk", "flip-snapshot", "truncate-snapshot", "pause", "point-pause")

@@ -203,6 +203,16 @@ def newest_rows_for_an_earlier_epoch(events):
     add(events, reads[-1], f="past", then=reads[0]["frontier"])
 
 
+@caught_by(checkers.releases, "releases")
+def read_of_two_versions(events):
+    add(events, {"f": "version", "rows": [{"version": 1, "least": 2, "most": 2}]})
+
+
+@caught_by(checkers.releases, "releases")
+def sink_left_with_the_other_version(events):
+    select(events, "released")[0]["version"] += 1
+
+
 @caught_by(checkers.decisions)
 def fenced_writer_accepted(events):
     add(events, {"f": "decision", "kind": "remove", "who": "a#1", "what": "b#2"})

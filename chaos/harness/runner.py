@@ -11,6 +11,7 @@ from .chores import Chores
 from .clients import Clients
 from .history import History, Violation, select
 from .nemeses import NEMESES, Fault
+from .releases import Releases
 from .subscribers import Subscribers
 from .system import System
 
@@ -25,7 +26,7 @@ def run(options, folder, is_isolated):
     history.add("run", seed=options.seed, nodes=options.nodes, log=options.log, parts=parts, time=time.time())
     system = System(folder, history, options.patience, parts)
     clients = Clients(system, options.seed, options.rate)
-    chores, subscribers = Chores(clients), Subscribers(clients)
+    chores, subscribers, releases = Chores(clients), Subscribers(clients), Releases(clients)
     try:
         if is_isolated:
             system.isolate(has_network=options.log == "embedded" or not kafka.is_given())
@@ -34,11 +35,13 @@ def run(options, folder, is_isolated):
         clients.progress()
         chores.start()
         subscribers.start()
+        releases.start()
         inject(options, system, clients, chores)
         chores.finish()
         subscribers.finish()
         clients.finish()
         record_sinks(system, clients)
+        releases.finish()
         if "retention" in parts:
             chores.await_expiry()
         history.add("end")
@@ -124,6 +127,6 @@ def judge(events, with_mutants):
     if model.parts(events):
         counted = {"post": "posts", "kept": "looks at the retention", "restore": "backups restored", "suspended": "suspensions",
                    "rescue": "acts on a full disk", "changes": "events of subscribers", "past": "reads of earlier epochs",
-                   "too old": "of both too old"}
+                   "too old": "of both too old", "release": "steps of releases"}
         print("chaos: also " + ", ".join(f"{len(select(events, f))} {words}" for f, words in counted.items()))
     return PASSED

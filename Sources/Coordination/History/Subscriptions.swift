@@ -367,9 +367,8 @@ extension Coordinator {
         let serving: Serving = try serving(of: heir, named: feed.name)
         guard let view: Relation = served.catalog[heir] else { return }
         let map: ColumnMap = ColumnMap(from: view.columns, to: feed.columns)
-        // Columns that were added or renamed do no harm, although these subscribers do not see that.
-        guard
-            zip(map.places, feed.columns).allSatisfy({ place, own in place.map { view.columns[$0].type } == own.type })
+        // Columns that were added do no harm, although these subscribers do not see them.
+        guard feed.columns.allSatisfy({ own in view.columns.contains { $0.name == own.name && $0.type == own.type } })
         else { throw Self.reshaped(feed.name) }
         served.pin(serving.epoch)
         defer { served.release(serving.epoch) }

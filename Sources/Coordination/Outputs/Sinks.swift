@@ -272,7 +272,7 @@ internal import Logging
         guard let facts else { return connectors }
         var connectors: [String: ConnectorStatus] = connectors
         for sink in state.catalog.ordered where sink.kind == .sink {
-            guard let status: ConnectorStatus = connectors[sink.name] else { continue }
+            guard let status: ConnectorStatus = connectors[sink.name], status.behind == nil else { continue }
             let waiting: Int = status.lag == 0 ? 0 : facts.backlogs?[sink.id]?.rows ?? 0
             connectors[sink.name]?.behind = SourceLag(records: Int64(waiting), microseconds: status.lag)
         }

@@ -83,7 +83,12 @@ extension Reports {
     /// also has sources and latencies. All nodes know the epochs and their rates.
     func nodeStatus() async -> PipelineStatus {
         let facts = await generation.part?.member.facts() ?? MemberFacts()
-        return await status(facts, connectors: await connectorStatus([:]))
+        var connectors: [String: ConnectorStatus] = await connectorStatus([:])
+        // What waits for a sink lies on all nodes. They are asked only if it is more than a second behind.
+        if context.cluster != nil, sinks.names.contains(where: { connectors[$0]?.lag ?? 0 > 1_000_000 }) {
+            connectors = sinks.adding(await generation.part?.group.facts(), to: connectors)
+        }
+        return await status(facts, connectors: connectors)
     }
 
     /// Without facts, it leaves out the views, their memory and the ages of records.
