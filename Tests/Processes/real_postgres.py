@@ -5,7 +5,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -18,8 +18,11 @@ PROGRAMS = Path("/usr/lib/postgresql/15/bin")
 
 
 @contextmanager
-def real_postgres() -> Iterator[str]:
-    """The URL of an empty database. Its name and its user are `dataprism`, its zone is UTC, and it compares text by bytes."""
+def real_postgres(settings: Mapping[str, str] | None = None) -> Iterator[str]:
+    """The URL of an empty database. Its name and its user are `dataprism`, its zone is UTC, and it compares text by bytes.
+
+    Capturing its changes needs the settings `{"wal_level": "logical"}`.
+    """
     if not PROGRAMS.exists():
         pytest.skip("PostgreSQL 15 is not installed: run scripts/setup test")
     # Its user cannot enter the test's own folder.
@@ -32,7 +35,7 @@ def real_postgres() -> Iterator[str]:
                        check=True, timeout=PATIENCE_SECONDS, **options)
         port = free_port()
         server = subprocess.Popen([PROGRAMS / "postgres", "-D", "data", "-F", "-h", "127.0.0.1", "-p", str(port), "-k", "",
-                                   "-c", "timezone=UTC"], **options)
+                                   "-c", "timezone=UTC", *(f"--{name}={value}" for name, value in (settings or {}).items())], **options)
         url = f"postgresql://dataprism@127.0.0.1:{port}"
         try:
             until("PostgreSQL", lambda: subprocess.run([PROGRAMS / "pg_isready", "-q", "-d", f"{url}/postgres"], check=False).returncode == 0)

@@ -142,7 +142,14 @@ private final class Capture {
         try await task.append(proof)
 
         let known: StreamPosition? = try StoredJSON.value(positions[CaptureSource.streamName])
-        let goesOn: Bool = try await stream.open(at: known?.server == server ? known : nil, server: server)
+        let loss: String =
+            (isMySQL ? "the server has purged binary logs" : "the replication slot was lost")
+            + ", with changes that were not read"
+        let goesOn: Bool = try await stream.open(at: known?.server == server ? known : nil, server: server) {
+            // A new slot waits for the server's open transactions.
+            let text: String = known == nil ? "waiting for the database's open transactions" : loss
+            for table in all { task.show(text, of: table.fed) }
+        }
         let tables: CapturedTables = CapturedTables(
             all, session: session, stream: stream, task: task, server: server,
             bytesMax: source.options.text("transaction_memory").flatMap(ByteSize.bytes) ?? 1 << 30)
@@ -154,8 +161,7 @@ private final class Capture {
             }
             try tables.look(at: table, amend: amend(goesOn: goesOn && table.state?.hasGap == false))
             if isLost, table.trouble == nil {
-                let loss: String = isMySQL ? "the server has purged binary logs" : "the replication slot was lost"
-                tables.copyAgain(table, because: "\(loss), with changes that were not read")
+                tables.copyAgain(table, because: loss)
             }
             show(table)
         }

@@ -131,7 +131,9 @@ struct StreamPosition: Sendable, Equatable, Codable {
 protocol ChangeStream: AnyObject {
     /// Begins at a position. Returns false if that is nil or the log no longer has it: the stream then begins at the
     /// log's end.
-    func open(at position: StreamPosition?, server: String) async throws(ConnectorError) -> Bool
+    ///
+    /// - Parameter willWait: called before it waits for a new beginning.
+    func open(at position: StreamPosition?, server: String, willWait: () -> Void) async throws(ConnectorError) -> Bool
     /// Behind the last transaction that was read.
     var position: StreamPosition { get }
     /// Adds whole transactions to their tables. Returns when there are some and no more are waiting, when the tables

@@ -65,7 +65,7 @@ final class BinlogStream: ChangeStream {
         ![1045, 1227].contains(try ask(session, file: "none", place: 4, id: 0))
     }
 
-    func open(at known: StreamPosition?, server: String) async throws(ConnectorError) -> Bool {
+    func open(at known: StreamPosition?, server: String, willWait: () -> Void) async throws(ConnectorError) -> Bool {
         if let known, try await begin(at: known) { return true }
         guard try await begin(at: StreamPosition(server: server, offset: session.endOfLog())) else {
             throw session.access.failure("the end of the binary log cannot be read")

@@ -23,7 +23,7 @@ final class PostgresStream: ChangeStream {
         (self.session, self.slot, self.publication) = (session, slot, publication)
     }
 
-    func open(at known: StreamPosition?, server: String) async throws(ConnectorError) -> Bool {
+    func open(at known: StreamPosition?, server: String, willWait: () -> Void) async throws(ConnectorError) -> Bool {
         // The stream must not wait long for a table's lock.
         try session.query("SET lock_timeout = '1s'")
         // The server looks them up as of each change, so they must be older than the slot.
@@ -47,6 +47,7 @@ final class PostgresStream: ChangeStream {
         if let known, goesOn {
             position = known
         } else {
+            willWait()
             try await dropSlot()
             try sender.query("CREATE_REPLICATION_SLOT \(slot) LOGICAL pgoutput NOEXPORT_SNAPSHOT")
             let start: UInt64 = try session.offset(

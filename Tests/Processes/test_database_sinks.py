@@ -1,0 +1,100 @@
+"""Sinks into real servers of PostgreSQL and MariaDB."""
+
+from collections.abc import Iterator
+from decimal import Decimal
+
+import pytest
+from databases import Database, database, rows
+from support import Bare, Cluster, until
+
+
+@pytest.fixture(params=["postgres", "mysql"])
+def target(request: pytest.FixtureRequest) -> Iterator[Database]:
+    with database(request.param) as db:
+        yield db
+
+
+def arrives(node: Bare, db: Database, query: str) -> None:
+    __tracebackhide__ = True
+    wanted = rows(node, query)
+
+    def is_equal() -> bool:
+        return bool(db("SELECT 1 FROM information_schema.tables WHERE table_name = '" + query.split("FROM ")[1].split()[0] + "'")) and db(query) == wanted
+    until(f"the rows of {query}", is_equal)
+
+
+def sink(node: Bare, name: str, options: str = "") -> None:
+    node.sql(f"CREATE SINK {name}_out FROM {name} WITH (connection = 'shop', table = '{name}', interval = '10 milliseconds'{options})")
+
+
+def test_every_change_arrives_once_whatever_is_killed(bare: Bare, target: Database) -> None:
+    target.name_in(bare.start())
+    bare.sql("CREATE TABLE events (n int, note text)")
+    bare.sql("CREATE TABLE users (id text PRIMARY KEY, amount numeric(10,2), day date, seen timestamp, raw bytea, share float8)")
+    bare.sql("CREATE MATERIALIZED VIEW by_day AS SELECT day, count(*) AS users FROM users GROUP BY day")
+    bare.sql("CREATE MATERIALIZED VIEW amounts AS SELECT amount, day FROM users")
+    for name in ("events", "users", "by_day", "amounts"):
+        sink(bare, name)
+    for turn in range(4):
+        bare.append("events", [{"n": n % 50, "note": "it's \\ é😀"} for n in range(2000)])
+        bare.sql(f"""INSERT INTO users SELECT CASE WHEN n % 2 = 0 THEN 'u''' ELSE 'U''' END || n / 2, n % 3 + {turn}.5,
+                     CASE WHEN n % 5 > 0 THEN date '2026-01-01' + n % 4 + {turn} END, timestamp '2026-01-01 10:00:00.5', '\\x0027'::bytea, n / 3.0
+                     FROM generate_series({turn * 10}, {turn * 10 + 40}) n ON CONFLICT (id) DO UPDATE SET amount = excluded.amount, day = excluded.day""")
+        bare.sql(f"DELETE FROM users WHERE share < {turn * 2}")
+        if turn % 2:
+            arrives(bare, target, "SELECT * FROM users ORDER BY share")
+        bare.kill()
+        bare.start()
+    bare.sql("INSERT INTO events VALUES (99, NULL)")
+    arrives(bare, target, "SELECT n, note, count(*) FROM events GROUP BY n, note ORDER BY n")
+    arrives(bare, target, "SELECT * FROM by_day ORDER BY day IS NULL, day")
+    arrives(bare, target, "SELECT * FROM amounts ORDER BY amount, day IS NULL, day")
+
+
+def test_a_batch_whose_commit_was_not_heard_of_is_not_written_again(bare: Bare) -> None:
+    with database("postgres") as pg:
+        pg("CREATE TABLE events (n int)",
+           "CREATE FUNCTION wait() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END'",
+           "CREATE CONSTRAINT TRIGGER waits AFTER INSERT ON events INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION wait()", "SELECT pg_advisory_lock(1)")
+        pg.name_in(bare.start())
+        bare.sql("CREATE TABLE events (n int)")
+        bare.sql("INSERT INTO events VALUES (1), (1)")
+        sink(bare, "events")
+        until("a commit that waits", lambda: pg("SELECT 1 FROM pg_stat_activity WHERE query = 'COMMIT' AND wait_event = 'advisory'"))
+        bare.kill()
+        bare.start()
+        until("a second try that waits for it", lambda: pg("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'transactionid'"))
+        pg("SELECT pg_advisory_unlock(1)")
+        bare.sql("INSERT INTO events VALUES (2)")
+        until("the next batch", lambda: pg("SELECT 1 FROM events WHERE n = 2"))
+        assert pg("SELECT n FROM events ORDER BY n") == [(1,), (1,), (2,)]
+
+
+def test_refused_rows_become_dead_letters(bare: Bare, target: Database) -> None:
+    target("CREATE TABLE prices (id int PRIMARY KEY, amount decimal(4,1) CHECK (amount > 0), own int DEFAULT 7)")
+    target.name_in(bare.start())
+    bare.sql("CREATE TABLE prices (id int PRIMARY KEY, amount numeric, more text)")
+    bare.sql("INSERT INTO prices SELECT n, CASE n WHEN 4 THEN -1 WHEN 17 THEN 1e9 ELSE n END FROM generate_series(1, 30) n")
+    sink(bare, "prices", ", on_error = 'skip'")
+    until("the missing column", lambda: "ADD COLUMN" in str(bare.sql("SELECT * FROM dataprism.connectors")))
+    target("ALTER TABLE prices ADD COLUMN more text")
+    until("the other rows", lambda: target("SELECT count(*), sum(amount), min(own) FROM prices") == [(28, Decimal(444), 7)])
+    until("dead letters", lambda: len(rows(bare, 'SELECT * FROM "prices_out.dead"')) == 2)
+    bare.sql("UPDATE prices SET amount = 1 WHERE id IN (4, 17)")
+    arrives(bare, target, "SELECT id, amount FROM prices ORDER BY id")
+
+
+def test_each_node_writes_its_own_rows(cluster: Cluster) -> None:
+    with database("postgres") as pg:
+        a, b = cluster.start(2)
+        pg.name_in(a)
+        a.sql("CREATE TABLE users (id int PRIMARY KEY, n int)")
+        sink(a, "users", ", tasks = 2")
+        a.sql("INSERT INTO users SELECT n, 0 FROM generate_series(1, 500) n")
+        arrives(a, pg, "SELECT * FROM users ORDER BY id")
+        assert pg("SELECT count(*) FROM _dataprism_sinks") == [(2,)]
+        a.sql("UPDATE users SET n = 1 WHERE id % 2 = 0")
+        b.kill()
+        cluster.settle()
+        a.sql("DELETE FROM users WHERE id % 3 = 0")
+        arrives(a, pg, "SELECT * FROM users ORDER BY id")

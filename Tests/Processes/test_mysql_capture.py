@@ -1,0 +1,126 @@
+"""Sources that capture the changes of a real MariaDB, or of MySQL (see real_mariadb.py)."""
+
+import json
+import random
+from collections.abc import Iterator
+
+import conformance
+import databases
+import pytest
+from databases import Database, capture, copied, database, rows, same, says
+from real_mariadb import MYSQLD
+from support import Bare, until
+
+
+@pytest.fixture
+def my(bare: Bare) -> Iterator[Database]:
+    with database("mysql") as db:
+        db.name_in(bare.start())
+        yield db
+
+
+DOCUMENT = '{"a": [1, -2, 70000, 5000000000, 2.5, 3.0, true, null], "b": {"c": "é\\"", "d": []}}'
+# The type, a value, and its text here.
+TYPES = [
+    ("tinyint", "-128", "-128"), ("tinyint unsigned", "255", "255"), ("smallint unsigned", "65535", "65535"), ("mediumint", "-8388608", "-8388608"),
+    ("int(8) zerofill", "12", "12"), ("int unsigned", "4294967295", "4294967295"), ("bigint unsigned", "18446744073709551615", "18446744073709551615"),
+    ("bigint", "-9223372036854775808", "-9223372036854775808"), ("decimal(10,2)", "-0.05", "-0.05"), ("decimal(5,5)", "0.00012", "0.00012"),
+    ("decimal(65,20)", f"-1{'0' * 40}.5", f"-1{'0' * 40}.5{'0' * 19}"), ("decimal(9,0)", "0", "0"), ("float", "1.2345678", "1.2345678"),
+    ("double", "-1.5e300", "-1.5e+300"), ("bit(10)", "b'1000000001'", "513"), ("bit(64)", "~0", "18446744073709551615"), ("year", "2026", "2026"),
+    ("date", "'1000-02-03'", "1000-02-03"), ("date", "'0000-00-00'", None), ("datetime", "'2026-00-05 10:00:00'", None),
+    ("datetime(3)", "'9999-12-31 23:59:59.120'", "9999-12-31 23:59:59.12"), ("timestamp(6) NULL", "'2026-03-04 05:06:07.000008'", "2026-03-04 05:06:07.000008+00"),
+    ("timestamp NULL", "'0000-00-00 00:00:00'", None), ("time", "'-838:59:59'", "-838:59:59"), ("time(2)", "'-00:00:01.25'", "-00:00:01.25"),
+    ("time(6)", "'100:02:03.000004'", "100:02:03.000004"), ("char(100)", "'é😀'", "é😀"), ("varchar(300)", r"'a\\b\n\"'", 'a\\b\n"'),
+    ("varchar(9) CHARSET latin1", "'€äÿ'", "€äÿ"), ("text CHARSET cp1251", "'Жук'", "Жук"), ("char(3) CHARSET utf16", "'😀'", "😀"),
+    ("tinytext CHARSET sjis", "'日本'", "日本"), ("longtext", "''", ""), ("binary(3)", "x'01'", r"\x010000"), ("varbinary(9)", "x'00ff'", r"\x00ff"),
+    ("mediumblob", "''", r"\x"), ("enum('a','it''s','c,d')", "'it''s'", "it's"), ("set('x','y','z')", "'z,x'", "x,z"), ("int", "NULL", None),
+    ("point", "point(1, 2)", r"\x000000000101000000000000000000f03f0000000000000040"), ("json", "'" + DOCUMENT.replace("\\", "\\\\") + "'", DOCUMENT),
+] + ([("json", "json_array(1.50, DATE '2026-01-02', TIME '-10:00:01', x'cafe')", json.dumps([1.5, "2026-01-02", "-10:00:01.000000", "base64:type15:yv4="]).replace("1.5", "1.50"))]
+     if MYSQLD else [("uuid", "'123e4567-e89b-12d3-a456-426614174000'", "123e4567-e89b-12d3-a456-426614174000"),
+                     ("inet6", "'2001:db8::'", "2001:db8::"), ("inet4", "'10.0.0.0'", "10.0.0.0")])
+
+
+@pytest.mark.seconds(40)
+@pytest.mark.parametrize(("count", "kills"), [(4000, 2), pytest.param(1_000_000, 20, marks=[pytest.mark.long, pytest.mark.seconds(600)])])
+def test_first_copy_of_every_type_under_writes_and_kills(bare: Bare, my: Database, count: int, kills: int) -> None:
+    values = ", ".join(kind[1] for kind in TYPES)
+    my("SET sql_mode = ''", "SET GLOBAL sql_mode = ''",
+       f"CREATE TABLE every (id int PRIMARY KEY, n int, {', '.join(f'c{place} {kind[0]}' for place, kind in enumerate(TYPES))})",
+       f"INSERT INTO every SELECT n, 0, {values} FROM {my.series(1, count)}")
+
+    def step(session: Database, dice: random.Random) -> None:
+        some = dice.randrange(1, count)
+        session(dice.choice([f"UPDATE every SET n = n + 1 WHERE id BETWEEN {some} AND {some + 3}", f"DELETE FROM every WHERE id = {some}",
+                             f"UPDATE IGNORE every SET id = -id WHERE id = {some}", f"REPLACE INTO every VALUES ({some}, 7, {values})"]))
+    databases.copy_under_kills(bare, my, "every", count, kills, step)
+    my("SET binlog_transaction_compression = ON" if MYSQLD else "SET GLOBAL log_bin_compress = ON, GLOBAL log_bin_compress_min_len = 10",
+       "FLUSH BINARY LOGS", f"INSERT INTO every VALUES (0, 0, {values})")
+    assert rows(bare, 'SELECT message FROM "every.dead" LIMIT 1') == []
+    same(bare, my, "SELECT id, n FROM every ORDER BY id")
+    # Copied rows and captured ones are alike.
+    assert rows(bare, f"SELECT DISTINCT {', '.join(f'c{place}::text' for place in range(len(TYPES)))} FROM every") == [tuple(kind[2] for kind in TYPES)]
+
+
+@pytest.mark.parametrize("reads", [15, pytest.param(500, marks=pytest.mark.long)])
+def test_no_read_sees_half_a_transfer(bare: Bare, my: Database, reads: int) -> None:
+    databases.check_transfers(bare, my, reads)
+
+
+def test_one_of_three_tables_gets_a_column(bare: Bare, my: Database) -> None:
+    databases.check_columns(bare, my)
+
+
+def test_keys_truncates_and_polling(bare: Bare, my: Database) -> None:
+    databases.check_keys(bare, my)
+    until("dead letters of the updates", lambda: rows(bare, 'SELECT DISTINCT message FROM "plain.dead"')
+          == [("a row was changed in the database, but the table has no key",)])
+    databases.check_polling(bare, my)
+
+
+def test_what_the_log_does_not_tell_row_by_row(bare: Bare, my: Database) -> None:
+    my("CREATE TABLE t (id int PRIMARY KEY, a int, b int)", f"INSERT INTO t SELECT n, 1, 2 FROM {my.series(1, 20)}")
+    capture(bare, "t", chunk_rows="6")
+    query = "SELECT id, a, b FROM t ORDER BY id"
+    copied(bare, "t")
+    my("XA START 'x'", "UPDATE t SET a = 5", "XA END 'x'", "XA PREPARE 'x'", "XA ROLLBACK 'x'",
+       "XA START 'y'", "UPDATE t SET b = 6 WHERE id = 1", "XA END 'y'", "XA PREPARE 'y'", "XA COMMIT 'y'",
+       "ALTER TABLE t ADD COLUMN z int FIRST", "UPDATE t SET a = 3 WHERE id = 2")
+    same(bare, my, query)
+    assert "copied again" not in str(databases.status(bare, "t"))
+    for session in (("SET binlog_row_image = MINIMAL", "UPDATE t SET a = 4 WHERE id = 3"), ("SET binlog_format = STATEMENT", "DELETE FROM t WHERE id = 4"),
+                    ("CREATE TABLE u LIKE t", "INSERT INTO u SELECT * FROM t WHERE id > 5", "RENAME TABLE t TO old, u TO t")):
+        my.another()(*session)
+        same(bare, my, query)
+
+    bare.kill()
+    my("ALTER TABLE t MODIFY b int AFTER id", "UPDATE t SET a = 8", "ALTER TABLE t MODIFY id int AFTER a", "UPDATE t SET b = 9 WHERE id = 7")
+    bare.start()
+    same(bare, my, query)
+
+    bare.kill()
+    my("DELETE FROM t WHERE id % 2 = 0", "FLUSH BINARY LOGS")
+    newest = my("SHOW BINARY LOGS")[-1][0]
+    until("purged logs", lambda: len(my(f"PURGE BINARY LOGS TO '{newest}'", "SHOW BINARY LOGS")) == 1)
+    bare.start()
+    says(bare, "t", "purged")
+    same(bare, my, query)
+
+
+def test_check_names_what_is_missing(bare: Bare, my: Database) -> None:
+    bare.kill()
+    bare.environment |= {"DATAPRISM_SECRET_CDC": "pass word"}
+    my("CREATE USER cdc@'127.0.0.1' IDENTIFIED BY 'pass word'", "CREATE TABLE t (id int PRIMARY KEY)", "GRANT SELECT ON t TO cdc@'127.0.0.1'",
+       "SET GLOBAL binlog_row_image = MINIMAL")
+    my.name_in(bare.start(), "weak", user="cdc", password="env:DATAPRISM_SECRET_CDC")
+    check = "CHECK CONNECTOR WITH (connection = 'weak', table = 't')"
+    missing = [line["text"] for line in bare.sql(check) if line["kind"] == "missing"]
+    assert len(missing) == 2 and "REPLICATION CLIENT, REPLICATION SLAVE" in missing[1], missing
+    my(*(text.split(" run ")[1].split(", and ")[0] for text in missing))
+    assert bare.sql(check)[-1]["text"] == "ok"
+    found = str(bare.sql(f"CHECK CONNECTOR WITH (connector = 'mysql', table = 't', {conformance.listed(my.options(sslmode='verify-full'))})"))
+    assert "'failed'" in found and ("TLS" in found or "SSL" in found), found
+
+
+def test_the_contract_on_one_node(bare: Bare) -> None:
+    with database("mysql") as my:
+        conformance.check_one_node(bare, databases.Captured(my))

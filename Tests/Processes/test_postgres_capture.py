@@ -1,0 +1,190 @@
+"""Sources that capture the changes of a real PostgreSQL."""
+
+import os
+import random
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import conformance
+import databases
+import pytest
+from databases import Database, capture, copied, database, rows, same, says, status
+from node import Refused
+from support import Bare, Cluster, until
+
+
+@pytest.fixture
+def pg(bare: Bare) -> Iterator[Database]:
+    with database("postgres", logging_collector="on", log_filename="all") as db:
+        db("ALTER ROLE dataprism SET log_statement = 'all'")
+        db.name_in(bare.start())
+        yield db
+
+
+# The type, a value from the number n, and a value at an edge.
+TYPES = [
+    ("boolean", "n % 2 = 0", "NULL"), ("smallint", "n % 1000", "-32768"), ("bigint", "n * 1000003::bigint", "9223372036854775807"),
+    ("numeric", "n / 7.0", "'NaN'"), ("numeric", "-n", "'-Infinity'"), ("numeric", "0", "10::numeric ^ 60 + 0.5"), ("numeric(12,2)", "n / 3.0", "0"),
+    ("real", "n / 3.0", "'Infinity'"), ("float8", "n * 1e200", "'NaN'"), ("text", "md5(n::text)", r"E'a\tb\nc\\N\"é😀\x01 '"), ("text", "''", r"E'\\N'"),
+    ("varchar(9)", "n", "' '"), ("char(4)", "'ab'", "''"), ("bytea", "int4send(n)", "''"), ("uuid", "md5(n::text)::uuid", "NULL"),
+    ("date", "date '2000-01-01' + n % 9999", "'0044-03-15 BC'"), ("date", "NULL", "'infinity'"), ("time", "time '0:00' + n * interval '1 ms'", "'24:00'"),
+    ("timestamp(3)", "timestamp '2020-01-01' + n * interval '1.5 s'", "'-infinity'"), ("timestamptz", "to_timestamp(n)", "'12345-01-01 10:00+02'"),
+    ("interval", "n * interval '1 day 1 s'", "'-1 year 2 mons -3 days 04:05:06.7'"), ("json", "json_build_object('n', n)", "E'[1,\\n 2.0]'"),
+    ("jsonb", "jsonb_build_object('n', n, 'a', ARRAY[n])", "'\"text\"'"), ("int[]", "ARRAY[n, NULL]", "'[0:1][1:2]={{1,2},{3,4}}'"),
+    ("text[]", "ARRAY['a b', n::text]", "'{\"\",NULL,\"NULL\"}'"), ("mood", "'sad'", "'so so'"), ("mood[]", "'{sad}'", "'{}'"), ("price", "n % 100", "1.5"),
+    ("price[]", "NULL", "'{1.5}'"), ("int4range", "int4range(0, n)", "'empty'"), ("tstzrange", "NULL", "'[2026-01-01,)'"), ("money", "n", "-1234.5"),
+    ("inet", "'10.0.0.1'", "'::1/64'"), ("point", "point(n, 1)", "NULL"), ("bit(3)", "'101'", "NULL"), ("timetz", "'10:00+02'", "NULL"),
+    ("oid", "n", "4294967295"), ("box[]", "NULL", "'{(1,1),(0,0);(2,2),(1,1)}'"), ("int4multirange", "NULL", "'{[1,2),[5,6)}'"),
+]
+
+
+@pytest.mark.seconds(40)
+@pytest.mark.parametrize(("count", "kills"), [(6000, 2), pytest.param(1_000_000, 20, marks=[pytest.mark.long, pytest.mark.seconds(600)])])
+def test_first_copy_of_every_type_under_writes_and_kills(bare: Bare, pg: Database, count: int, kills: int) -> None:
+    values, edges = (", ".join(f"({kind[place]})::{kind[0]}" for kind in TYPES) for place in (1, 2))
+    pg("CREATE TYPE mood AS ENUM ('sad', 'so so')", "CREATE DOMAIN price AS numeric(6,2)",
+       f"CREATE TABLE every (id int PRIMARY KEY, {', '.join(f'c{place} {kind[0]}' for place, kind in enumerate(TYPES))})",
+       f"INSERT INTO every SELECT n, {values} FROM generate_series(1, {count}) n", f"INSERT INTO every VALUES (0, {edges})")
+
+    def step(session: Database, dice: random.Random) -> None:
+        some = dice.randrange(1, count)
+        session(dice.choice([f"UPDATE every SET c2 = c2 + 1 WHERE id BETWEEN {some} AND {some + 3}", f"DELETE FROM every WHERE id = {some}",
+                             f"UPDATE every SET id = -id WHERE id = {some} AND NOT EXISTS (SELECT FROM every WHERE id = -{some})",
+                             f"INSERT INTO every SELECT n, {values} FROM (VALUES ({some})) v (n) ON CONFLICT DO NOTHING"]))
+    databases.copy_under_kills(bare, pg, "every", count, kills, step)
+    pg(f"INSERT INTO every VALUES ({count + 1}, {edges})")
+    texts = ", ".join(f"c{place}::text" if kind[0] != "inet" else f"concat(c{place})" for place, kind in enumerate(TYPES))
+    same(bare, pg, "SELECT count(*), sum(id), max(id) FROM every")
+    for first in range(-count, count + 2, 100_000):
+        same(bare, pg, f"SELECT id, {texts} FROM every WHERE id >= {first} AND id < {first + 100_000} ORDER BY id")
+    assert rows(bare, 'SELECT message FROM "every.dead"') == []
+    kinds = "SELECT pg_typeof(c6)::text, pg_typeof(c23)::text, pg_typeof(c26)::text, pg_typeof(c27)::text, pg_typeof(c31)::text FROM every LIMIT 1"
+    assert rows(bare, kinds) == [("numeric", "integer[]", "text[]", "numeric", "text")]
+
+
+@pytest.mark.parametrize("reads", [15, pytest.param(500, marks=pytest.mark.long)])
+def test_no_read_sees_half_a_transfer(bare: Bare, pg: Database, reads: int) -> None:
+    databases.check_transfers(bare, pg, reads)
+
+
+def test_one_of_three_tables_gets_a_column(bare: Bare, pg: Database) -> None:
+    databases.check_columns(bare, pg)
+
+
+def test_keys_truncates_and_polling(bare: Bare, pg: Database) -> None:
+    databases.check_keys(bare, pg)
+    databases.check_polling(bare, pg)
+
+
+def test_large_values_and_partitions(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE docs (id int PRIMARY KEY, n int, body text)", "ALTER TABLE docs ALTER body SET STORAGE EXTERNAL",
+       "INSERT INTO docs SELECT n, 0, repeat(md5(n::text), 400) FROM generate_series(1, 4) n",
+       "CREATE TABLE parts (id int PRIMARY KEY, note text) PARTITION BY RANGE (id)",
+       "CREATE TABLE low PARTITION OF parts FOR VALUES FROM (0) TO (10)", "CREATE TABLE high (note text, id int NOT NULL)",
+       "ALTER TABLE parts ATTACH PARTITION high FOR VALUES FROM (10) TO (20)", "INSERT INTO parts VALUES (1, 'a'), (2, 'b'), (11, 'c')")
+    capture(bare, "docs")
+    capture(bare, "parts")
+    bare.sql("CREATE SOURCE strict (id int PRIMARY KEY, n int, body text NOT NULL) WITH (connection = 'shop', table = 'public.docs')")
+    copied(bare, "docs", "parts", "strict")
+    pg("UPDATE docs SET n = 1", "UPDATE docs SET id = 9 WHERE id = 2", "UPDATE parts SET id = 12 WHERE id = 1",
+       "CREATE TABLE top PARTITION OF parts FOR VALUES FROM (20) TO (30)", "INSERT INTO parts VALUES (21, 'd')")
+    for name in ("docs", "strict"):
+        same(bare, pg, "SELECT * FROM docs ORDER BY id", f"SELECT * FROM {name} ORDER BY id")
+    same(bare, pg, "SELECT * FROM parts ORDER BY id")
+    assert "copied again" not in str(status(bare, "parts"))
+    # The server's log has none of these.
+    for change in ("TRUNCATE high", "ALTER TABLE parts DETACH PARTITION low", "ALTER TABLE parts ATTACH PARTITION low FOR VALUES FROM (0) TO (10)",
+                   "ALTER TABLE parts ALTER note TYPE text USING upper(note)"):
+        pg(change)
+        same(bare, pg, "SELECT * FROM parts ORDER BY id")
+    # A table that loses its key must not make its users' updates fail.
+    pg("ALTER TABLE docs DROP CONSTRAINT docs_pkey")
+    says(bare, "docs", "REPLICA IDENTITY FULL")
+    pg("UPDATE docs SET n = 2", "ALTER TABLE docs REPLICA IDENTITY FULL")
+    same(bare, pg, "SELECT * FROM docs ORDER BY id")
+
+
+@pytest.mark.parametrize("megabytes", [80, pytest.param(300, marks=pytest.mark.long)])
+def test_idle_table_lost_slot_and_drop(bare: Bare, pg: Database, megabytes: int, request: pytest.FixtureRequest) -> None:
+    pg("CREATE TABLE idle (id int PRIMARY KEY, note text)", "INSERT INTO idle SELECT n, 'old' FROM generate_series(1, 100) n",
+       "CREATE TABLE other (id int PRIMARY KEY)", "CREATE TABLE busy (body text)", "ALTER TABLE busy ALTER body SET STORAGE EXTERNAL")
+    capture(bare, "idle", chunk_rows="10", partitions="3")
+    capture(bare, "other")
+    bare.sql("CREATE MATERIALIZED VIEW counted AS SELECT count(*) AS n FROM idle")
+    copied(bare, "idle", "other")
+    pg(*["INSERT INTO busy VALUES (repeat('x', 1 << 20))"] * megabytes)
+    # The server lets go of its log at checkpoints.
+    until("a slot that holds little",
+          lambda: pg("CHECKPOINT", "SELECT pg_current_wal_lsn() - restart_lsn < 32 << 20 FROM pg_replication_slots") == [(True,)])
+    until("a status that says so", lambda: status(bare, "idle")["held_bytes"] < 32 << 20)
+
+    bare.sql("ALTER SOURCE idle PAUSE")
+    bare.sql("ALTER SOURCE other PAUSE")
+    until("a free slot", lambda: pg("SELECT active FROM pg_replication_slots") == [(False,)])
+    pg("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots", "DELETE FROM idle WHERE id % 3 = 0", "UPDATE idle SET note = 'new' WHERE id < 9")
+    locker = pg.another()
+    locker("BEGIN", "CREATE TEMPORARY TABLE holds_up_the_slot ()")
+    began = time.monotonic()
+    bare.sql("ALTER SOURCE idle RESUME")
+    bare.sql("ALTER SOURCE other RESUME")
+    says(bare, "idle", "slot was lost")
+    assert time.monotonic() - began < 5 or not request.node.get_closest_marker("long")
+    assert rows(bare, "SELECT n FROM counted") == [(100,)]
+    locker("COMMIT")
+
+    def has_found_the_deleted() -> bool:
+        [(count,)] = rows(bare, "SELECT n FROM counted")
+        assert count >= 67
+        return count == 67
+    until("the new copy", has_found_the_deleted)
+    bare.kill()
+    bare.start()
+    same(bare, pg, "SELECT * FROM idle ORDER BY id")
+
+    bare.sql("DROP SOURCE other")
+    until("a smaller publication", lambda: pg("SELECT tablename FROM pg_publication_tables") == [("idle",)])
+    bare.sql("DROP SOURCE idle CASCADE")
+    until("nothing on the server", lambda: pg("SELECT slot_name FROM pg_replication_slots UNION ALL SELECT pubname FROM pg_publication") == [])
+
+
+def test_check_names_what_is_missing_and_tls_is_verified(bare: Bare, folder: Path) -> None:
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=localhost",
+                    "-keyout", folder / "key", "-out", folder / "certificate"], check=True, capture_output=True)
+    certificate = (folder / "certificate").read_text()
+    bare.environment |= {"DATAPRISM_SECRET_CA": certificate}
+    bare.start()
+    with database("postgres", wal_level="replica") as pg:
+        pg("CREATE ROLE cdc LOGIN", "CREATE TABLE t (id int PRIMARY KEY)")
+        pg.name_in(bare, user="cdc")
+        found = str(bare.sql("CHECK CONNECTOR WITH (connection = 'shop', table = 't')"))
+        for mending in ("SET wal_level = logical", 'ALTER ROLE "cdc" REPLICATION', "GRANT CREATE ON DATABASE", "GRANT dataprism TO", "GRANT SELECT ON"):
+            assert mending in found
+        with pytest.raises(Refused, match="no table nothing"):
+            capture(bare, "nothing")
+
+        def check(**options: str) -> str:
+            return str(bare.sql(f"CHECK CONNECTOR WITH (connector = 'postgres', table = 't', cursor = 'id', {conformance.listed(pg.options(**options))})"))
+        assert "does not support SSL" in check(sslmode="require")
+        [(data,)] = pg("SHOW data_directory")
+        for name, text in (("server.crt", certificate), ("server.key", (folder / "key").read_text())):
+            path = Path(data, name)
+            path.write_text(text)
+            path.chmod(0o600)
+            os.chown(path, Path(data).stat().st_uid, -1)
+        pg("ALTER SYSTEM SET ssl = on", "SELECT pg_reload_conf()")
+        until("TLS", lambda: "'ok'" in check(host="localhost", ssl_ca_pem="env:DATAPRISM_SECRET_CA"))
+        assert "does not match host name" in check(ssl_ca_pem="env:DATAPRISM_SECRET_CA")
+        assert "verify failed" in check(host="localhost", sslmode="verify-full")
+
+
+def test_the_contract_on_one_node(bare: Bare) -> None:
+    with database("postgres") as pg:
+        conformance.check_one_node(bare, databases.Captured(pg))
+
+
+@pytest.mark.seconds(30)
+def test_the_contract_in_a_cluster(cluster: Cluster) -> None:
+    with database("postgres") as pg:
+        conformance.check_cluster(cluster, databases.Captured(pg))
