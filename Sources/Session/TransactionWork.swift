@@ -12,6 +12,8 @@ struct TransactionWork {
         var tables: Set<RelationID> = []
         /// Whether the commit must have the topic's turn.
         var needsTurn: Bool = false
+        /// Whether some were written after the transaction had altered their table.
+        var isOfNewVersion: Bool = false
     }
 
     private(set) var operations: [CatalogOperation] = []
@@ -44,7 +46,9 @@ struct TransactionWork {
         definitions.append((statement, settings))
         for deployment in added.deployments {
             created[deployment.relation.id] = deployment
-            if deployment.relation.schema != nil { numbers[deployment.relation.id] = [:] }
+            guard let table: TableSchema = deployment.relation.schema else { continue }
+            numbers[table.id] =
+                deployment.relation.inheritance == nil ? [:] : table.lineage.flatMap { numbers[$0.predecessor] }
         }
         for id in added.dropped {
             created[id] = nil

@@ -30,14 +30,28 @@ ALTER TABLE e ADD COLUMN w int DEFAULT 3
 INSERT INTO e VALUES (3, 'three', 4)
 ALTER TABLE e ALTER COLUMN w SET DEFAULT 8
 INSERT INTO e (id) VALUES (4)
+ALTER TABLE t ALTER b TYPE int USING b::int
+BEGIN; ALTER TABLE t ADD f int; UPDATE t SET f = k + 1; ALTER TABLE t ALTER f SET NOT NULL; COMMIT
+BEGIN; ALTER TABLE t ADD g text; INSERT INTO t (id, k, f, g) VALUES (8, 1, 1, 'g'); COMMIT
+BEGIN; CREATE TABLE s (id serial PRIMARY KEY, a int); ALTER TABLE s ADD b int; INSERT INTO s (a) VALUES (1), (2); COMMIT
+DELETE FROM s WHERE id = 2
+CREATE [MATERIALIZED ]VIEW star AS SELECT * FROM s
+ALTER TABLE s RENAME id TO number
+ALTER TABLE s ADD c varchar(3) DEFAULT 'abc'
+INSERT INTO s (a) VALUES (3)
+ALTER TABLE s ALTER c TYPE varchar(2)
+ALTER TABLE e RENAME a TO text
+ALTER TABLE e DROP COLUMN text CASCADE
+INSERT INTO e VALUES (9, 9)
 """
-QUERIES = ["TABLE t", "TABLE e", "TABLE v", "TABLE j"]
+QUERIES = ["TABLE t", "TABLE e", "TABLE v", "TABLE j", "TABLE s", "TABLE star"]
 
 
 def outcome(db, text):
     try:
         cursor = db.execute(text)
     except psycopg.Error as error:
+        print(text, error)
         return error.sqlstate
     return cursor.description and ([column.name for column in cursor.description], sorted(cursor.fetchall(), key=str))
 

@@ -55,7 +55,7 @@ extension ControlState.Topic {
         var serving: [Table] = tables.filter { catalog[$0.schema.id]?.standby == nil }
         // While names switch, queries have both.
         let ids: Set<RelationID> = Set(serving.map(\.schema.id))
-        serving.removeAll { $0.schema.lineage.map { ids.contains($0.predecessor) } == true }
+        serving.removeAll { catalog[$0.schema.id]?.inheritance.map { ids.contains($0.from) } == true }
         return serving.isEmpty ? tables : serving
     }
 }

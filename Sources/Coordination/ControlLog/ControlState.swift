@@ -445,7 +445,7 @@ package struct ControlState: Sendable {
         if let partitions = plan.partitions, partitions != topic.partitionCount {
             return "topic \"\(schema.topic)\" has \(topic.partitionCount) partitions, not \(partitions)"
         }
-        let former: Topic.Table? = topic.tables.first { $0.schema.id == schema.lineage?.predecessor }
+        let former: Topic.Table? = topic.tables.first { $0.schema.id == deployment.relation.inheritance?.from }
         if connectors.hasTask(schema), former == nil,
             let other = topic.tables.first(where: { connectors.hasTask($0.schema) })
         {

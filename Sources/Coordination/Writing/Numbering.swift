@@ -1,6 +1,6 @@
 internal import Actors
 internal import Cluster
-internal import Dataflow
+package import Dataflow
 internal import Log
 
 /// On the driver: hands out the numbers of serial and identity columns, each at most once.
@@ -32,7 +32,8 @@ internal import Log
     }
 
     /// The first of the numbers. nil if none was drawn before, and the request has no start.
-    func draw(_ draw: NumberDraw) async throws(CoordinationError) -> Int64? {
+    func draw(_ given: NumberDraw) async throws(CoordinationError) -> Int64? {
+        let draw: NumberDraw = given.first(of: control.state.catalog[given.table]?.schema)
         while isBusy { try await context.pause(.milliseconds(1)) }
         isBusy = true
         defer { isBusy = false }
@@ -44,7 +45,8 @@ internal import Log
         }
         let following: Int64 = Int64(clamping: Int128(first) + Int128(draw.span))
         if draw.restarts || following > reserved[table]?[draw.column] ?? .min {
-            var wanted: Numbers = reserved.filter { control.state.catalog[RelationID($0.key)] != nil }
+            let live: [RelationID] = control.state.catalog.ordered.map { $0.schema?.lineage?.first ?? $0.id }
+            var wanted: Numbers = reserved.filter { [live = Set(live)] in live.contains(RelationID($0.key)) }
             wanted[table, default: [:]][draw.column] = Int64(clamping: Int128(following) + Int128(Self.ahead))
             try await write(wanted, with: writer)
         }
@@ -83,5 +85,15 @@ internal import Log
         }
         reserved = wanted
         next = next.filter { wanted[$0.key] != nil }
+    }
+}
+
+extension NumberDraw {
+    /// The same for the table's first version, whose numbers all later ones go on with.
+    package func first(of table: TableSchema?) -> NumberDraw {
+        guard let table, let lineage: Lineage = table.lineage else { return self }
+        var draw: NumberDraw = self
+        (draw.table, draw.column) = (lineage.first ?? self.table, lineage.firstNames?[column] ?? column)
+        return draw
     }
 }

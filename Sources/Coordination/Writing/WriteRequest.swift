@@ -43,8 +43,8 @@ package enum WriteAnswer: Sendable, Equatable, Codable {
 
 /// A request for the next numbers of a serial or identity column.
 package struct NumberDraw: Sendable, Equatable, Codable {
-    let table: RelationID
-    let column: String
+    var table: RelationID
+    var column: String
     /// How far the next number moves.
     let span: Int64
     /// The first number, if none was drawn before.

@@ -17,6 +17,9 @@ package struct Lineage: Hashable, Sendable, Codable {
     package var keyTypes: [DataType]?
     /// The name by which marks know the column of the event time. nil if that is its own.
     package var timeName: String?
+    /// All versions draw the numbers of serial columns under the id and the names of the first one.
+    package var first: RelationID?
+    package var firstNames: [String: String]?
 
     /// How the fields of a record find their columns.
     package struct Fields: Hashable, Sendable, Codable {
@@ -67,6 +70,8 @@ package struct Inheritance: Hashable, Sendable, Codable {
     package var rows: Rows?
     /// For a table: whether it has the same event time.
     package var keepsTimes: Bool = false
+    /// For a table, each of its ``TableSchema/sourceColumns`` over the former ones. nil if they cannot be converted.
+    package var values: [Expression]?
 
     package struct Rows: Hashable, Sendable, Codable {
         /// Of the former upsert operator.
@@ -83,6 +88,11 @@ package struct Inheritance: Hashable, Sendable, Codable {
     }
 
     package init(from relation: Relation) { (from, sequence) = (relation.id, relation.sequence) }
+}
+
+extension Relation {
+    /// Whether it is a table's new version that an open transaction has made.
+    package var isUncommittedVersion: Bool { sequence == 0 && schema != nil && inheritance != nil }
 }
 
 extension TableSchema {

@@ -29,6 +29,10 @@ package struct ReleaseExchange {
         }
         try check(pairs, toNew: toNew, created: Set(creating?.map(\.relation.id) ?? []))
         for other in catalog.releases.all where other.isKept && other.number != release.number {
+            // The versions from before the transaction serve until it has taken effect.
+            if creating != nil, other.members.contains(where: { $0.new?.id.flatMap { catalog[$0] }?.sequence == 0 }) {
+                continue
+            }
             add(catalog.ending(other))
         }
         let role: Standby.Role = toNew ? .previous : .staged
@@ -51,6 +55,7 @@ package struct ReleaseExchange {
         }
         // New versions have their numbers already, so the schema must take a later one.
         if !leaving.isEmpty { add(catalog.openingSchema(for: role)) }
+        let unborn: [RelationID] = creating == nil ? [] : passOver(&leaving)
         for (old, heir) in leaving {
             add([.move(old.id, schema: schema, name: old.name, statement: old.statement)])
             if creating == nil { add([.standBy(old.id, Standby(role, serving: heir))]) }
@@ -68,6 +73,7 @@ package struct ReleaseExchange {
         for (from, to, isRename) in pairs where !isRename {
             if let to, to.id == nil { try create(sink: to, follows: from != nil) }
         }
+        if !unborn.isEmpty { add([.drop(DropBinder.withDependents(unborn, catalog))]) }
         for text in toNew ? release.additions : [] {
             add(try catalog.additions(of: ReleaseDraft.Statement(text), connectors))
         }
@@ -75,6 +81,18 @@ package struct ReleaseExchange {
         release.state = toNew ? .switched : .rolledBack
         if toNew { (release.switched, release.note) = (act, note) } else { release.rolledBack = act }
         add([.release(release)])
+    }
+
+    /// Takes out the versions that the same transaction has made. They never run, so their heirs follow their elders.
+    private mutating func passOver(_ leaving: inout [(Relation, RelationID?)]) -> [RelationID] {
+        var unborn: [RelationID] = []
+        for (old, heir) in leaving where old.sequence == 0 {
+            guard let elder: Relation = before.ordered.first(where: { $0.standby?.serving == old.id }) else { continue }
+            add([.standBy(elder.id, Standby(.previous, serving: heir))])
+            unborn.append(old.id)
+        }
+        leaving.removeAll { unborn.contains($0.0.id) }
+        return unborn
     }
 
     /// Others may have changed the catalog since the release was planned.

@@ -44,6 +44,8 @@ struct AlteredTable {
     private var constraints: [String] = []
     private var dropped: Set<RelationID> = []
     private var changesRows: Bool = false
+    /// Whether a record may give other values than before.
+    private var changesValues: Bool = false
     private var skipped: [String] = []
     /// Options whose values name columns.
     private static let columnOptions: [String] = ["event_time", "newest_by"]
@@ -115,6 +117,10 @@ struct AlteredTable {
         case .reset(let names): return try reset(names)
         }
         changesRows = true
+        switch step {
+        case .type, .drop, .clause(_, "default", _): changesValues = true
+        default: break
+        }
     }
 
     private mutating func reset(_ names: [String]) throws(Failure) {
@@ -196,8 +202,7 @@ struct AlteredTable {
         }
         if columns.contains(where: { $0.using != nil }) { draft.rebuilt = [id] }
         draft.dropped = dropped
-        // A table of the same transaction has no rows that a query could check.
-        if table.sequence == 0 { draft.checks = [] }
+        if changesValues { draft.rereads = id }
         return .action(draft)
     }
 

@@ -34,15 +34,7 @@ extension SQLSession {
             moved.statements[place].position = own.position.map { $0 + statement.position - 1 }
         }
         let draft: ReleaseDraft = moved
-        for check in draft.checks {
-            let parsed: [ParsedStatement]
-            do throws(SQLError) { parsed = try SQLCompiler.parse(check.query) } catch { throw SessionError(error) }
-            let shown: Catalog = await catalogForRows()
-            let found: StatementResult = try await execute(try await compile(parsed[0], shown), shown)
-            while let rows: Delta = try await found.rows?.pull() {
-                if rows.count > 0 { throw SessionError(.execution, check.code, check.message) }
-            }
-        }
+        try await checkRows(for: draft, catalog)
         if let transaction, !transaction.isImplicit || !transaction.work.isEmpty {
             let releaser: Releaser = Releaser(platform)
             let plan: ReleasePlan = try await releaser.compile(draft, catalog)

@@ -107,6 +107,7 @@ final class RunningWrite {
             rows.records.append(encoded.records)
         }
         rows.tables.insert(table.id)
+        if target.relation.isUncommittedVersion { rows.isOfNewVersion = true }
         rows.needsTurn = rows.needsTurn || target.tables.contains { !$0.primaryKey.isEmpty }
         open.work.topics[table.topic] = rows
     }

@@ -78,7 +78,7 @@ extension SQLSession {
             open.work.numbers[table.id]?[name] = Int64(clamping: Int128(first) + Int128(span))
             return first
         }
-        var draw: NumberDraw = NumberDraw(table: table.id, column: name, span: span)
+        var draw: NumberDraw = NumberDraw(table: table.id, column: name, span: span).first(of: table)
         while true {
             if let first: Int64 = try await self.draw(draw) { return first }
             // The very first number is above those that the table has got in other ways.

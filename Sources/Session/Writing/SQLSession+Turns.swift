@@ -24,6 +24,12 @@ extension SQLSession {
             guard let table: TableSchema = catalog[id]?.schema,
                 open.work.topics[table.topic] != nil || open.work.created[id] != nil
             else { continue }
+            guard !isBehindOwnRows(id) else {
+                throw SessionError(
+                    .statement, .featureNotSupported,
+                    "table \"\(table.name)\" was altered and then written in this transaction, and cannot be read in it",
+                    hint: "COMMIT first.")
+            }
             let known: OwnTable = try await ownTable(table, in: open)
             own[id] = try known.rows(open.work.topics[table.topic]?.records ?? TopicRecords())
         }
@@ -33,7 +39,7 @@ extension SQLSession {
 
     func ownTable(_ table: TableSchema, in open: Transaction) async throws(SessionError) -> OwnTable {
         if let known: OwnTable = open.ownTables[table.id] { return known }
-        let created: Deployment? = open.work.created[table.id]
+        let created: Deployment? = open.work.created[table.id].flatMap { $0.relation.inheritance == nil ? $0 : nil }
         if let created, created.beginsEmpty != true { try await requireNoRecords(of: table) }
         let made: OwnTable = OwnTable(table, isNew: created != nil)
         open.ownTables[table.id] = made

@@ -53,7 +53,10 @@ extension SQLSession {
         guard !target.schema.primaryKey.isEmpty else { return write }
         let onlyAdds: Bool = [.insert, .copy, .create].contains(plan.verb) && plan.conflict == nil
         // What it writes may depend on the rows that are there.
-        let readsTable: Bool = plan.rewrite?.query?.relations.contains(target.schema.id) == true
+        let readsTable: Bool =
+            plan.rewrite?.query?.relations.contains {
+                $0 == target.schema.id || $0 == target.relation.inheritance?.from
+            } == true
         guard !onlyAdds || !settings.replacesRows || readsTable else { return write }
         try await takeTurn(on: target.schema, in: open, readsRows: readsTable || !onlyAdds && plan.verb != .truncate)
         guard !onlyAdds || !settings.replacesRows else { return write }

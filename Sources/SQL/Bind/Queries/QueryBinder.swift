@@ -368,12 +368,19 @@ final class QueryBinder {
             return (leaf(relation.id, relation.columns, relation), relation.columns.map(Self.scopeColumn))
         case .table(let schema):
             // A query replays the table's records up to its epoch.
-            if mode == .adHoc { scans.insert(relation.id) }
+            let former: Relation? =
+                mode == .adHoc && relation.isUncommittedVersion && relation.inheritance?.values != nil
+                ? relation.inheritance.flatMap { catalog[$0.from] } : nil
+            if mode == .adHoc { scans.insert((former ?? relation).id) }
             try lock(relation, at: location)
             let columns = relation.columns + TableSchema.metadataColumns
             var scope = columns.map(Self.scopeColumn)
             for index in relation.columns.count..<columns.count { scope[index].isHidden = true }
             for index in relation.key { scope[index].isKey = true }
+            // A version that the transaction has made has no rows yet.
+            if let former, let was: TableSchema = former.schema, let values = relation.inheritance?.values {
+                return (.project(leaf(former.id, was.sourceColumns, former), Array(values[..<scope.count])), scope)
+            }
             let rows = leaf(relation.id, schema.sourceColumns, relation)
             return (.selecting(rows, Array(scope.indices)), scope)
         }

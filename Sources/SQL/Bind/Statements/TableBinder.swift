@@ -53,6 +53,12 @@ enum TableBinder {
             schema, newestBy: try newestBy(schema, create), statement, catalog)
         deployment.relation.dropsDeadLetters = try dropsDeadLetters(schema, create, catalog) ? true : nil
         version?.inherit(&deployment.relation)
+        if version == nil,
+            let other: Relation = catalog.shown.first(where: { $0.schema?.topic == topic && $0.cut != nil })
+        {
+            deployment.notice =
+                "\"\(name)\" begins with the records that are left of topic \"\(topic)\"; ALTER TABLE \(SQLText.typed(other)) keeps what came of the deleted ones"
+        }
         if catalog.emptiesNewTables, options.source.isPushed, options.topic == nil, version == nil {
             deployment.beginsEmpty = true
         }

@@ -69,6 +69,12 @@ struct TableVersion {
         }
         lineage.fields.aliases = before.fields.aliases.compactMapValues { names[$0] }.merging(lineage.renamed) { $1 }
             .filter { alias in !new.columns.contains { $0.name == alias.key } }
+        lineage.first = before.first ?? old.id
+        for (former, name) in names where former != name || before.firstNames?[former] != nil {
+            lineage.firstNames = (lineage.firstNames ?? [:]).merging([name: before.firstNames?[former] ?? former]) {
+                $1
+            }
+        }
         let gone: [String] = isAltered ? was.columns.map(\.name).filter { names[$0] == nil } : []
         lineage.retired = Set(before.retired + gone + lineage.renamed.keys).sorted()
         if was.format == .csv, before.fields.ofLines != nil || origins != Array(was.columns.indices) {
@@ -148,18 +154,16 @@ struct TableVersion {
     func inherit(_ table: inout Relation) {
         var heir: Inheritance = Inheritance(from: old)
         heir.keepsTimes = keepsTimes
-        if keepsKey, converts, !new.primaryKey.isEmpty, let own: OperatorID = table.node,
-            let former: OperatorID = old.node
-        {
-            let clock: Datum = .timestamptz(old.cut?.time ?? 0)
-            let others: [Expression] = new.sourceColumns.dropFirst(new.columns.count).map { column in
-                was.sourceColumns.lastIndex { $0.name == column.name }.map { .column($0, type: column.type) }
-                    ?? .literal(.integer(0), type: column.type)
-            }
+        let clock: Datum = .timestamptz(old.cut?.time ?? 0)
+        let others: [Expression] = new.sourceColumns.dropFirst(new.columns.count).map { column in
+            was.sourceColumns.lastIndex { $0.name == column.name }.map { .column($0, type: column.type) }
+                ?? .literal(.integer(0), type: column.type)
+        }
+        if keepsKey, converts { heir.values = values + others }
+        if let all: [Expression] = heir.values, !new.primaryKey.isEmpty, let own = table.node, let former = old.node {
             heir.operators = [own.rawValue: former.rawValue]
             heir.rows = Inheritance.Rows(
-                types: was.sourceColumns.map(\.type), key: was.primaryKey,
-                values: values.map { $0.at(clock: clock) } + others)
+                types: was.sourceColumns.map(\.type), key: was.primaryKey, values: all.map { $0.at(clock: clock) })
             for (place, column) in new.columns.enumerated() where !isAltered && !column.isNullable {
                 heir.rows?.required[place] = column.name
             }
@@ -173,8 +177,9 @@ struct TableVersion {
                         values: rows.values.map { $0.substituting(earlier.values) })
                 }
             }
+            let all: [Expression]? = first.values.flatMap { earlier in heir.values?.map { $0.substituting(earlier) } }
             heir = heir.following(first)
-            heir.rows = rows
+            (heir.rows, heir.values) = (rows, all)
         }
         (table.inheritance, table.cut) = (heir, old.cut)
         let losesRows: Bool = heir.rows == nil && !(was.primaryKey.isEmpty && new.primaryKey.isEmpty)

@@ -91,7 +91,7 @@ struct WriteBinder {
         }
         let others: [TableSchema] = catalog.ordered.compactMap { other in
             guard case .table(let table) = other.kind, table.topic == schema.topic, other.id != relation.id,
-                other.standby == nil, table.lineage?.predecessor != relation.id
+                other.standby == nil, other.inheritance?.from != relation.id
             else {
                 return nil
             }
