@@ -16,7 +16,7 @@ extension ControlState {
 
     /// The table whose options and columns the topic's source follows. nil if it has no task.
     private func fedTable(of topic: Topic) -> TableSchema? {
-        topic.tables.last { connectors.hasTask($0.schema) }?.schema
+        servingTables(of: topic).last { connectors.hasTask($0.schema) }?.schema
     }
 
     /// What any version of a topic's table was told.
