@@ -91,7 +91,7 @@ internal import Log
 extension NumberDraw {
     /// The same for the table's first version, whose numbers all later ones go on with.
     package func first(of table: TableSchema?) -> NumberDraw {
-        guard let table, let lineage: Lineage = table.lineage else { return self }
+        guard let lineage = table?.lineage else { return self }
         var draw: NumberDraw = self
         (draw.table, draw.column) = (lineage.first ?? self.table, lineage.firstNames?[column] ?? column)
         return draw
