@@ -46,6 +46,7 @@ final class AMQPLink {
 
     private func secureSocket(_ access: BrokerAccess) throws(ConnectorError) -> OpaquePointer? {
         guard let socket: OpaquePointer = amqp_ssl_socket_new(state) else { return nil }
+        amqp_ssl_socket_expect(socket, access.host)
         let files: [SecretFile?] = [
             try access.file("ssl_ca_pem"), try access.file("ssl_certificate_pem"), try access.file("ssl_key_pem"),
         ]
