@@ -152,10 +152,21 @@ class Rabbit(Broker):
         with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
             return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", self.port))
 
-    def declare(self, queue: str, passive: bool = False) -> int:
+    def declare(self, queue: str) -> int:
         """How many messages wait in the queue."""
         with self.connect() as connection:
-            return connection.channel().queue_declare(queue, durable=True, passive=passive).method.message_count
+            return connection.channel().queue_declare(queue, durable=True).method.message_count
+
+    def routes(self, exchange: str, key: str) -> bool:
+        """Whether a queue gets an empty object with this routing key."""
+        with self.connect() as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            try:
+                channel.basic_publish(exchange, key, "{}", mandatory=True)
+            except pika.exceptions.UnroutableError:
+                return False
+        return True
 
     def publish(self, messages: Iterable[tuple[str, str, str]], exchange: str = "", headers: dict | None = None) -> None:
         """Each has a routing key, a body and an id."""

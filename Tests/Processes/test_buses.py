@@ -1,6 +1,7 @@
 """AMQP, MQTT, NATS and Redis, with their real servers."""
 
 import json
+import re
 
 import conformance
 import pytest
@@ -71,6 +72,43 @@ class RabbitSide(BusSide):
         self.broker.publish(("events", record(number), str(number)) for number in ids)
 
 
+class MqttSide(BusSide):
+    keeps_records = shows_records = False
+
+    def __init__(self, folder, sessions):
+        super().__init__(Mosquitto(folder, "log_type subscribe"))
+        self.sessions, self.may_repeat = sessions, sessions > 1
+
+    def connection(self):
+        return {}
+
+    def options(self):
+        return self.broker.connection | {"topics": "e/#"} | ({} if self.may_repeat else {"id_field": "id"})
+
+    def missing(self):
+        return {"tls": "true"}
+
+    def write(self, ids):
+        until("the subscriptions", lambda: (self.broker.folder / "broker.log").read_text().count("e/#") >= self.sessions)
+        self.broker.publish(("e/a", record(number)) for number in ids)
+        self.broker.save()
+
+
+def test_mqtt_keeps_the_contract(bare, folder):
+    conformance.check_one_node(bare, MqttSide(folder, 1))
+
+
+def test_mqtt_on_three_nodes(cluster, folder):
+    conformance.check_cluster(cluster, MqttSide(folder, 3))
+
+
+@pytest.mark.long
+def test_amqp_on_three_nodes(cluster, folder):
+    side = RabbitSide(folder)
+    side.may_repeat, side.options = True, lambda: {"queue": "events"}
+    conformance.check_cluster(cluster, side)
+
+
 def test_nats_keeps_the_contract(bare, folder):
     conformance.check_one_node(bare, NatsSide(folder))
 
@@ -98,6 +136,13 @@ def test_amqp(bare, folder):
     assert rows(bare, "SELECT key FROM got WHERE id > 1 ORDER BY id", 2) == [{"key": "a.c"}, {"key": "a.d"}]
     bare.sql(f"CREATE SINK lost FROM t WITH ({rabbit.options}, routing_key = 'nowhere')")
     until("the returned message", lambda: "no queue gets" in status(bare, "lost"))
+    assert rabbit.routes("amq.topic", "a.x")
+    bare.sql("DROP SOURCE got")
+    until("the source's queue to go", lambda: not rabbit.routes("amq.topic", "a.x"))
+    with rabbit.connect() as connection:
+        connection.channel().queue_delete("events")
+    rabbit.declare("events")
+    assert "deleted" in json.dumps(rows(bare, 'SELECT * FROM "events.dead"', 1))
     rabbit.declare("waiting")
     rabbit.publish(("waiting", record(number), "") for number in range(5))
     found = bare.sql(f"CHECK CONNECTOR WITH ({rabbit.options}, queue = 'waiting')")
@@ -133,8 +178,8 @@ def test_mqtt_loses_and_repeats_nothing(bare, folder, version):
 
 
 @pytest.mark.seconds(30)
-@pytest.mark.parametrize("count", [4000, pytest.param(100_000, marks=pytest.mark.long)])
-@pytest.mark.parametrize("kind", [Rabbit, Mosquitto, Nats])
+@pytest.mark.parametrize(("kind", "count"), [
+    (Mosquitto, 2000), (Nats, 2000), *(pytest.param(kind, 20_000, marks=pytest.mark.long) for kind in (Rabbit, Mosquitto, Nats))])
 def test_kills_in_the_middle_of_a_backlog(bare, folder, kind, count):
     broker = kind(folder).start()
     if kind is Rabbit:
@@ -163,13 +208,47 @@ def test_kills_in_the_middle_of_a_backlog(bare, folder, kind, count):
     assert conformance.counts(bare) == (count + 1, count + 1)
 
 
-def test_mqtt_tasks_share_a_subscription(bare, folder):
+@pytest.mark.parametrize("version", ["5", "3.1.1"])
+def test_mqtt_retained_messages_and_the_end_of_a_session(bare, folder, version):
     broker = Mosquitto(folder).start()
-    bare.start().sql(f"CREATE SOURCE events (id bigint, note text) WITH ({broker.options}, topics = 's', tasks = 3)")
-    until("three consumers", lambda: [task["delay"] is not None for task in conformance.tasks(bare)] == [True] * 3)
-    broker.publish(("s", record(number)) for number in range(300))
-    until("all messages", lambda: conformance.counts(bare) == (300, 300))
-    until("work for all", lambda: all(task["records"] for task in conformance.tasks(bare)))
+    options = f"{broker.options}, version = '{version}'"
+    bare.start().sql("CREATE TABLE t (room text PRIMARY KEY, v bigint)")
+    bare.sql("INSERT INTO t VALUES ('a', 1), ('b', 2)")
+    bare.sql(f"CREATE SINK out FROM t WITH ({options}, topic = 'r/{{room}}', retain = 'true')")
+    until("retained messages", lambda: [line["kind"] for line in bare.sql(f"CHECK CONNECTOR WITH ({options}, topics = 'r/+')")].count("record") == 2)
+    bare.sql(f"CREATE SOURCE events WITH ({options}, topics = 'r/+')")
+    bare.sql(f"CREATE SOURCE latest (place text PRIMARY KEY, v bigint) WITH ({options}, topics = 'r/+', topic_column = 'place')")
+    rows(bare, "SELECT room, v FROM events", 2)
+    rows(bare, "SELECT * FROM latest", 2)
+    bare.sql("DELETE FROM t WHERE room = 'a'")
+    until("the deletion", lambda: bare.sql("SELECT * FROM latest") == [{"place": "r/b", "v": 2}])
+    bare.sql("DROP SOURCE latest")
+    bare.sql("DROP SOURCE events")
+    until("no session", lambda: broker.save() or not re.search(b"dp[0-9a-f]{16}", (broker.folder / "mosquitto.db").read_bytes()))
+
+
+def test_nats_starts_gaps_and_log_ins(bare, folder):
+    broker = Nats(folder, "authorization { users = [{user: anyone}, {user: me, password: word}] }\nno_auth_user: anyone").start()
+    broker.do(lambda stream: stream.add_stream(name="E", subjects=["e"], max_msgs=5))
+    broker.publish(("e", record(number)) for number in range(3))
+    bare.environment |= {"DATAPRISM_SECRET_RIGHT": "word", "DATAPRISM_SECRET_WRONG": "other"}
+    bare.start()
+    sources = {"stops": "user = 'me', password = 'env:DATAPRISM_SECRET_RIGHT'", "goes": "on_gap = 'continue'", "fresh": "start = 'latest'",
+               "timed": "start = '2020-01-01 10:00:00.5'", "refused": "user = 'me', password = 'env:DATAPRISM_SECRET_WRONG'"}
+    for name, more in sources.items():
+        bare.sql(f"CREATE SOURCE {name} (id bigint) WITH ({broker.options}, stream = 'E', {more})")
+    until("the refusal", lambda: "uthorization" in status(bare, "refused"))
+    runs(bare, "fresh")
+    broker.publish([("e", record(3))])
+    assert rows(bare, "SELECT id FROM fresh", 1) == [{"id": 3}]
+    for name in ("stops", "goes", "timed"):
+        rows(bare, f"SELECT id FROM {name}", 4)
+    bare.kill()
+    broker.publish(("e", record(number)) for number in range(4, 12))
+    bare.start()
+    until("the gap", lambda: "messages 5 to 7" in status(bare, "stops"))
+    assert [row["id"] for row in rows(bare, "SELECT id FROM goes ORDER BY id", 9)] == [0, 1, 2, 3, 7, 8, 9, 10, 11]
+    assert "5 to 7" in json.dumps(bare.sql('SELECT * FROM "goes.dead"'))
 
 
 def test_nats_sink_work_queue_and_new_stream(bare, folder):

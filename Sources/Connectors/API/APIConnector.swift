@@ -73,6 +73,8 @@ struct APIConnector: ConnectorKind {
             guard holds || options[name] == nil else { throw OptionProblem("option \"\(name)\" \(what)", option: name) }
         }
         let url: String = (options["base_url"] ?? "") + (options["url"] ?? "")
+        // Otherwise whoever may use the connection could send its secrets anywhere.
+        try need(options["base_url"] != nil, "connection", "must name a connection that has a base_url")
         let mode: String = options["mode"] ?? "records"
         try need(["http://", "https://"].contains(where: url.hasPrefix), "url", "must begin with http:// or https://")
         try need(

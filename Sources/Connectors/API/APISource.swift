@@ -77,6 +77,7 @@ struct APISource: SplitSource {
                     }
                 }
                 guard messages.count > 0 else { return }
+                try await messages.settle()
                 var batch: TaskBatch = TaskBatch()
                 batch.add(
                     messages.take(), to: table, from: Origin(name: parameter), partition: number % table.partitionCount)
