@@ -206,3 +206,15 @@ def test_server_sent_events(bare):
     bare.start()
     asked(server, 3)
     assert ids(bare, "a") == list(range(10)) and server.requests[-1].headers["Last-Event-ID"] == "9"
+
+
+def test_a_source_that_is_behind_goes_on_after_a_restart(bare):
+    server = Server(lambda request: (200, json.dumps([{"id": int(query(request).get("after", 0)) + 2}])))
+    bare.start().sql(f"CREATE SOURCE a (id bigint) WITH (connector = 'api', url = '{server.url}', cursor_field = 'id', "
+                     "cursor_parameter = 'after', interval = '1 day')")
+    asked(server, 3)
+    bare.kill()
+    bare.start()
+    asked(server, 5)
+    found = ids(bare, "a")
+    assert found == list(range(2, 2 + len(found)))

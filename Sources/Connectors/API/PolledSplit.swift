@@ -25,6 +25,8 @@ final class PolledSplit {
         var tag: [String]?
         /// When the last complete round began.
         var polled: Int64?
+        /// Whether the next round follows at once.
+        var hasMore: Bool?
     }
 
     private let parameter: String
@@ -37,7 +39,6 @@ final class PolledSplit {
     private var place: Place = Place()
     /// By id: a hash of the record, and the value of the cursor's field.
     private var seen: [String: [Int64]] = [:]
-    private var hasMore: Bool = false
     private var silentSince: Int64? = WallClock.microseconds
 
     init(_ parameter: String, number: Int, _ table: FedTable, _ positions: [String: [UInt8]]) throws(ConnectorError) {
@@ -60,7 +61,7 @@ final class PolledSplit {
 
     /// When the next round begins, in microseconds since 1970.
     var due: Int64 {
-        guard let polled: Int64 = place.polled, place.next == nil, !hasMore else {
+        guard let polled: Int64 = place.polled, place.next == nil, place.hasMore != true else {
             return place.polled ?? table.context.created
         }
         return options.text("schedule").flatMap(Schedule.init)?.next(after: polled)
@@ -162,7 +163,7 @@ final class PolledSplit {
                     ? answer.headers.first(name: "ETag").map { [$0, url.absoluteString] } : nil
             }
             if next == nil {
-                (place.polled, hasMore) = (place.began, isByCursor && isNew)
+                (place.polled, place.hasMore) = (place.began, isByCursor && isNew)
                 if !isSame { end(present, hasCursor: hasCursor, &batch) }
             }
             try await store(&batch, task)

@@ -18,6 +18,8 @@ final class MQTTLink {
     private var logged: String?
     /// The subscriptions that the broker has not answered, by their packet's number.
     private var asked: [Int32: String] = [:]
+    /// Whether the last read has brought a message or a confirm.
+    private var hasCalled: Bool = false
     private var files: [SecretFile?] = []
     var onMessage: (mosquitto_message, _ properties: OpaquePointer?) -> Void = { _, _ in }
     var onConfirm: (_ reason: Int32) -> Void = { _ in }
@@ -89,9 +91,13 @@ final class MQTTLink {
             link.refusal = "cannot subscribe to \"\(filter)\": \(code == 0x80 ? "the user may lack the right" : reason)"
         }
         mosquitto_message_v5_callback_set(handle) { _, own, message, properties in
+            MQTTLink.link(own).hasCalled = true
             if let message { MQTTLink.link(own).onMessage(message.pointee, properties) }
         }
-        mosquitto_publish_v5_callback_set(handle) { _, own, _, reason, _ in MQTTLink.link(own).onConfirm(reason) }
+        mosquitto_publish_v5_callback_set(handle) { _, own, _, reason, _ in
+            MQTTLink.link(own).hasCalled = true
+            MQTTLink.link(own).onConfirm(reason)
+        }
         // Only its log says why TLS has failed.
         mosquitto_log_callback_set(handle) { _, own, level, text in
             guard level == MOSQ_LOG_ERR, let text, MQTTLink.link(own).logged == nil else { return }
@@ -130,12 +136,14 @@ final class MQTTLink {
 
     /// Reads a packet or a few. false if nothing has come within so many milliseconds.
     func read(within milliseconds: Int32) throws(ConnectorError) -> Bool {
-        if milliseconds > 0 { wait(for: POLLIN, milliseconds) }
-        errno = 0
+        // The library also leaves EAGAIN after a message, when its pipe for waking threads is full.
+        (errno, hasCalled) = (0, false)
         let status: Int32 = mosquitto_loop_read(handle, 1)
-        let hasRead: Bool = errno != EAGAIN
+        let hasRead: Bool = errno != EAGAIN || hasCalled
         try check(status)
-        return hasRead
+        guard !hasRead, milliseconds > 0 else { return hasRead }
+        wait(for: POLLIN, milliseconds)
+        return try read(within: 0)
     }
 
     /// Sends all that is queued, with a heartbeat if one is due.
