@@ -7,7 +7,7 @@ OLD_KAFKA = echo "make: the command uses the system's librdkafka, which may be t
 NO_PARQUET = echo "make: the command cannot read or write Parquet" >&2
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build debug package install demo quick test test-all oracle check format simulate mutants chaos bench bench-peers clean
+.PHONY: help setup build debug package install demo demo-connectors quick test test-all oracle check format simulate mutants chaos bench bench-peers clean
 
 help: ## lists the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -42,6 +42,10 @@ demo: build ## shows a release; then boots three nodes with examples/auctions.sq
 	@scripts/setup demo
 	@scripts/demo-release
 	@exec $(if $(filter kafka,$(LOG)),chaos/kafka.py --data data/demo-kafka) scripts/demo --data data/demo$(if $(LOG),-$(LOG)) --http $(PORT)
+
+demo-connectors: build ## starts PostgreSQL, RabbitMQ, Mosquitto, Redis and an API, and runs examples/connectors.sql between them
+	@scripts/setup servers
+	@exec scripts/demo-connectors
 
 check: setup ## lints Swift and scripts, and checks the import graph, without a build
 	@scripts/lint
