@@ -76,7 +76,7 @@ def test_refused_rows_become_dead_letters(bare: Bare, target: Database) -> None:
     bare.sql("CREATE TABLE prices (id int PRIMARY KEY, amount numeric, more text)")
     bare.sql("INSERT INTO prices SELECT n, CASE n WHEN 4 THEN -1 WHEN 17 THEN 1e9 ELSE n END FROM generate_series(1, 30) n")
     sink(bare, "prices", ", on_error = 'skip'")
-    until("the missing column", lambda: "ADD COLUMN" in str(bare.sql("SELECT * FROM dataprism.connectors")))
+    until("the missing column", lambda: "ADD COLUMN" in str(bare.sql("SELECT * FROM dataprism.tasks")))
     target("ALTER TABLE prices ADD COLUMN more text")
     until("the other rows", lambda: target("SELECT count(*), sum(amount), min(own) FROM prices") == [(28, Decimal(444), 7)])
     until("dead letters", lambda: len(rows(bare, 'SELECT * FROM "prices_out.dead"')) == 2)

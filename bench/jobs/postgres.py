@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
@@ -19,7 +20,8 @@ PROGRAMS = Path("/usr/lib/postgresql/15/bin")
 class Postgres:
     """`with Postgres() as server`."""
 
-    def __init__(self) -> None:
+    def __init__(self, settings: Sequence[str] = ()) -> None:
+        self.settings = settings
         self.folder = Path(tempfile.mkdtemp(prefix="postgres-"))
         self.port = free_port()
         self.process: subprocess.Popen[bytes] | None = None
@@ -48,7 +50,7 @@ class Postgres:
                        check=True, cwd="/", stdout=subprocess.DEVNULL)
         with open(self.folder / "log", "wb") as log:
             self.process = subprocess.Popen(
-                [*user, PROGRAMS / "postgres", "-D", data, "-h", "127.0.0.1", "-p", str(self.port), "-k", self.folder],
+                [*user, PROGRAMS / "postgres", "-D", data, "-h", "127.0.0.1", "-p", str(self.port), "-k", self.folder, *self.settings],
                 cwd="/", stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         while subprocess.run(self.client("pg_isready", "-q")).returncode:
             if self.process.poll() is not None:

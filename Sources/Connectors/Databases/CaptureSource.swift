@@ -194,8 +194,8 @@ private final class Capture {
     private func addChunks(of table: CapturedTable, to batch: inout TaskBatch) {
         while let chunk: TableCopy.Ready = table.copy?.ready(at: stream.position.offset) {
             idle.append(chunk.link)
-            for records in chunk.records { batch.add(records, to: table.fed) }
-            table.state?.copy?.rows += Int64(chunk.records[0].count)
+            batch.append(chunk.batch)
+            table.state?.copy?.rows += Int64(chunk.rowCount)
             table.state?.copy?.after = chunk.end
             guard chunk.end == nil else { continue }
             if table.rows.hasKey { batch.sweep(table.fed, below: table.state?.copy?.ends ?? []) }
@@ -226,7 +226,7 @@ private final class Capture {
             let copy: TableCopy =
                 table.copy
                 ?? TableCopy(
-                    state.binding, for: table.fed.schema, rows: number("chunk_rows", of: table),
+                    state.binding, for: table.fed, rows: number("chunk_rows", of: table),
                     bytesMax: tables.bytesMax, isMySQL: isMySQL)
             if progress.ends == nil || progress.order != copy.order.map(\.id) {
                 try await task.flush()

@@ -112,6 +112,11 @@ struct DatabaseConnector: ConnectorKind {
         findings.columns = FoundColumns(columns, key: remote.key)
         var table: TableSchema = declared
         if table.columns.isEmpty {
+            if let name: String = remote.key.first(where: { name in !columns.contains { $0.name == name } }) {
+                throw ConnectorError(
+                    "the database's log has no values of \"\(name)\", which is part of the key of \(remote.fullName): "
+                        + "poll the table, with the option cursor")
+            }
             table.columns = columns
             table.primaryKey = remote.key.compactMap { name in columns.firstIndex { $0.name == name } }
         }

@@ -9,6 +9,7 @@ internal import Synchronization
 /// seen. So each row that is appended is the database's row at the stream's position. Snapshots are taken in the order
 /// of the chunks, so each sees all that the one before has seen.
 final class TableCopy {
+    private let fed: FedTable
     private let table: RemoteTable
     private let fields: [TableBinding.Field]
     /// The columns by which the table is cut. Without any, it is one chunk.
@@ -31,7 +32,9 @@ final class TableCopy {
     private static let chunkBytesMax: Int = 64 << 20
 
     /// - Parameter bytesMax: of a table that is one chunk, and of the transactions that are remembered.
-    init(_ binding: TableBinding, for schema: TableSchema, rows: Int, bytesMax: Int, isMySQL: Bool) {
+    init(_ binding: TableBinding, for fed: FedTable, rows: Int, bytesMax: Int, isMySQL: Bool) {
+        let schema: TableSchema = fed.schema
+        self.fed = fed
         (table, fields) = (binding.table, binding.fields(of: schema))
         order = schema.primaryKey.isEmpty ? [] : binding.table.key.compactMap { binding.table[$0] }
         (rowCount, rowsMax, self.bytesMax, self.isMySQL) = (rows, rows, bytesMax, isMySQL)
@@ -62,7 +65,7 @@ final class TableCopy {
     /// - Parameter done: the last key that was appended.
     func readChunk(after done: [String]?, with link: DatabaseLink) {
         let request: Request = Request(
-            table: table, fields: fields, order: order, after: chunks.last?.progress.cut?.end ?? done,
+            fed: fed, table: table, fields: fields, order: order, after: chunks.last?.progress.cut?.end ?? done,
             rowCount: rowCount, awaitsWriters: exchange(&hasForgotten, with: false),
             bytesMax: order.isEmpty ? bytesMax : Self.chunkBytesMax, isMySQL: isMySQL)
         let progress: Progress = Progress()
@@ -82,7 +85,8 @@ final class TableCopy {
     /// A chunk that can be appended.
     struct Ready {
         /// Its rows, and then the changes that they lack.
-        let records: [RecordSet]
+        let batch: TaskBatch
+        let rowCount: Int
         /// Its last key. nil for the last chunk.
         let end: [String]?
         let link: DatabaseLink
@@ -109,8 +113,10 @@ final class TableCopy {
             let changes: RecordSet = RecordSet(joining: recent.map(\.records))
             (recentBytes, failure) = (changes.bytes.count, nil)
             backoff.reset()
-            if rows.records.bytes.count < Self.chunkBytesMax / 8 { rowCount = min(rowCount * 2, rowsMax) }
-            return Ready(records: [rows.records, changes], end: cut.end, link: first.link)
+            if rows.batch.bytes < Self.chunkBytesMax / 8 { rowCount = min(rowCount * 2, rowsMax) }
+            var batch: TaskBatch = rows.batch
+            batch.add(changes, to: fed)
+            return Ready(batch: batch, rowCount: rows.count, end: cut.end, link: first.link)
         }
     }
 
@@ -134,7 +140,8 @@ final class TableCopy {
     }
 
     private struct Rows: Sendable {
-        let records: RecordSet
+        let batch: TaskBatch
+        let count: Int
         /// The stream must reach it first.
         let offset: UInt64
     }
@@ -159,6 +166,7 @@ final class TableCopy {
     }
 
     private struct Request: Sendable {
+        let fed: FedTable
         let table: RemoteTable
         let fields: [TableBinding.Field]
         let order: [RemoteColumn]
@@ -185,7 +193,10 @@ final class TableCopy {
                     "\(table.fullName) has more than \(bytesMax >> 20) MiB of rows, and without a key it is copied as a "
                         + "whole: give it a primary key, or raise the connection's option transaction_memory")
             }
-            return Rows(records: rows.take(), offset: try session.endSnapshot())
+            let (offset, count): (UInt64, Int) = (try session.endSnapshot(), rows.mark.count)
+            var batch: TaskBatch = TaskBatch()
+            batch.place(rows.take(), in: fed)
+            return Rows(batch: batch, count: count, offset: offset)
         }
     }
 }

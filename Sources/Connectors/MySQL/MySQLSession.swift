@@ -46,6 +46,8 @@ final class MySQLSession: DatabaseSession {
             sql_mode = 'STRICT_ALL_TABLES,NO_BACKSLASH_ESCAPES,NO_AUTO_VALUE_ON_ZERO', sql_select_limit = DEFAULT
             """)
         try query("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+        // A node that stands still must not keep its locks from its successor. MySQL has no such limit.
+        if isMariaDB { try query("SET idle_transaction_timeout = 60") }
     }
 
     private static func connect(

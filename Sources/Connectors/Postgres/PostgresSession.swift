@@ -68,8 +68,10 @@ final class PostgresSession: DatabaseSession {
             """
             SET DateStyle = 'ISO, YMD'; SET IntervalStyle = postgres; SET TimeZone = 'UTC'; SET extra_float_digits = 3;
             SET bytea_output = hex; SET standard_conforming_strings = on; SET statement_timeout = 0;
-            SET default_transaction_isolation = 'read committed'
+            SET default_transaction_isolation = 'read committed'; SET jit = off
             """)
+        // A node that stands still must not keep its locks from its successor, or from the database's users.
+        if !replicates { try query("SET idle_in_transaction_session_timeout = '1min'") }
     }
 
     deinit { PQfinish(handle) }

@@ -39,6 +39,16 @@ package struct TaskBatch: Sendable {
         bytes += records.bytes.count
     }
 
+    /// The same as ``add(_:to:from:partition:)``, but the caller's thread finds the partitions of the keys.
+    package mutating func place(_ records: RecordSet, in table: FedTable) {
+        guard !table.schema.primaryKey.isEmpty, records.count > 0 else { return add(records, to: table) }
+        let placed: PlacedRecords = KeyPlacement(table.schema, partitionCount: table.partitionCount).place(records)
+        for (partition, set) in zip(placed.partitions, placed.sets) {
+            parts.append(Part(topic: table.schema.topic, records: set, partition: partition))
+        }
+        bytes += records.bytes.count
+    }
+
     /// Adds a dead letter. `record` is what could not be read, if there is such a thing.
     package mutating func refuse(_ record: [UInt8] = [], because reason: String, in table: FedTable) {
         var refusal: [UInt8] = []
