@@ -49,6 +49,11 @@ def test_retention_posts_backups_and_budgets():
     chaos("--nodes=1", "--hold=1", "--rate=15", "--mutants", "--nemesis=kill,full-disk,dead-target,lost-log")
 
 
+@pytest.mark.seconds(40)
+def test_releases_in_a_cluster():
+    chaos("--hold=1", "--rate=15", "--parts=releases,retention", "--nemesis=kill,kill-coordinator,pause", "--faults=4")
+
+
 @pytest.mark.long
 @pytest.mark.seconds(80)
 def test_cluster_for_a_minute():

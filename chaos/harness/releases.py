@@ -75,9 +75,11 @@ def sink_faults(last: Event, balances: list[dict[str, int]]) -> Iterator[str]:
     rows: dict[int, dict[str, int]] = {}
     for file in last["files"]:
         for row in file:
-            if rows.get(row["account"]) == row or row.get("_deleted"):
-                yield f"{row} changes nothing, or removes an account"
-            rows[row["account"]] = row
+            before = rows.pop(row["account"], None)
+            if before == row or row.get("_deleted") and not before:
+                yield f"{row} changes nothing"
+            if not row.get("_deleted"):
+                rows[row["account"]] = row
         if len({row["version"] for row in rows.values()}) > 1 or sum(row["balance"] for row in rows.values()):
             yield "after one of its files, the sink has no whole version"
     version = last["version"]
