@@ -71,7 +71,7 @@ def test_every_route_has_a_rule(admin, users):
     allowed = {"a log-in": set(ROLES), "the role monitor": {"monitor", "operator", "admin"},
                "the role operator": {"operator", "admin"}, "the role admin": {"admin"}}
     of_relations = {"/views/{view}": {"reader", "admin"}, "/views/{view}/changes": {"reader", "admin"},
-                    "/topics/{topic}/records": {"writer", "admin"}}
+                    "/topics/{topic}/records": {"writer", "admin"}, "/admin/v1/views/{view}/replay": {"admin"}}
     paths = json.loads(admin.request("GET", "/openapi.json")[2])["paths"]
     assert len(paths) > 25
     for template, methods in paths.items():
@@ -118,6 +118,8 @@ STATEMENTS = {
     "ALTER INDEX IF EXISTS nothing RENAME TO {n}": EVERYBODY,
     "CREATE SCHEMA {n}": "deployer", "ALTER SCHEMA public OWNER TO admin": "", "DROP SCHEMA IF EXISTS nothing": EVERYBODY,
     "COMMENT ON TABLE clicks IS 'all'": "", "ALTER TABLE clicks ADD CHECK (id > 0)": "", "SHOW CREATE teams": "operator",
+    "REPLAY teams": "", "BACKFILL clicks": "", "RETRY DEAD LETTERS OF clicks": "", "DISMISS DEAD LETTERS OF clicks": "",
+    "CORRECT DEAD LETTERS OF clicks SET record = ''": "", "UNDO AMENDMENT 1 OF nothing": EVERYBODY,
     "VERIFY ": "", "ERASE FROM staff WHERE false": "",
     "VACUUM ": EVERYBODY, "ANALYZE ": EVERYBODY, "ANALYSE ": EVERYBODY, "CHECKPOINT": EVERYBODY,
     "REFRESH MATERIALIZED VIEW teams": "reader", "BEGIN; LOCK staff; COMMIT": "writer", "LOCK staff IN ACCESS SHARE MODE": "reader",

@@ -130,16 +130,16 @@ def test_an_amendment_builds_its_keys_and_sinks_follow(cluster, folder):
         assert {row["shop"]: row["total"] for row in node.sql("TABLE totals", after=token)} == totals
 
         def folded():
-            weights = collections.Counter()
-            for path in sorted(folder.glob("out-*.ndjson")):
-                for row in map(json.loads, path.read_text().splitlines()):
-                    weights[row["shop"], row["total"]] += -1 if row.get("_deleted") else 1
-            return {row: weight for row, weight in weights.items() if weight}
-        until("the sink's rows", lambda: folded() == dict.fromkeys(totals.items(), 1))
+            lines = [line for path in sorted(folder.glob("out-*.ndjson")) for line in path.read_text().splitlines()]
+            last = {row["shop"]: row for row in map(json.loads, lines)}
+            return {shop: row["total"] for shop, row in last.items() if not row.get("_deleted")}
+        until("the sink's rows", lambda: folded() == totals)
 
     check(first)
     second.sql("UPDATE sales SET amount = 1000 WHERE shop IN (5, 6)")
+    second.sql("DELETE FROM sales WHERE shop = 7")
     totals[5] = totals[6] = 1000
+    del totals[7]
     check(second)
     logs = "".join(Path(member.log_path).read_text() for member in (first, second))
     built, entries = (int(re.findall(rf"slice was joined.*\b{name}\W+(\d+)", logs)[0]) for name in ("built", "entries"))
@@ -190,8 +190,9 @@ WINDOWS = {
 }
 
 
-def test_slices_of_many_plans(bare, db, postgres):
-    with psycopg.connect(postgres, autocommit=True) as real:
+def test_slices_of_many_plans(cluster, postgres):
+    [node] = cluster.start(1)
+    with psycopg.connect(postgres, autocommit=True) as real, connect(node) as db:
         real.execute(f"CREATE TABLE {COLUMNS}; CREATE TABLE shops (shop int PRIMARY KEY, region int)")
         db.execute(f"CREATE TABLE {COLUMNS} {OPTIONS}; CREATE TABLE shops (shop int PRIMARY KEY, region int)")
         real.execute(";".join(f"CREATE VIEW {name} AS {query}" for name, query in SHAPES.items()))
@@ -211,6 +212,7 @@ def test_slices_of_many_plans(bare, db, postgres):
         insert(100)
         both("DELETE FROM sales WHERE shop = 7 AND amount > 100")
         both("UPDATE sales SET shop = 22, at = at - INTERVAL '3 hours' WHERE amount IN (41, 163)")
+        assert Path(node.log_path).read_text().count("a slice was joined") == 2
         insert(200)
         for name in SHAPES | WINDOWS:
             for condition in ["WHERE region = 1"] if name == "regions" else ["WHERE shop IN (3, 22)"] + (name == "hops") * ["FROM '2024-01-01 22:00'"]:

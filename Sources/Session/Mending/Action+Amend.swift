@@ -49,10 +49,14 @@ extension Action.Context {
         let plan: SlicePlan = SlicePlan(
             amending: table, rows: try await rows(of: changed, table, catalog), isNew: amendments.last == changed,
             catalog)
-        let lists: [(String, [RelationID])] = [("in the changed keys", plan.narrowed), ("whole", plan.whole)]
+        let lists: [(String, [RelationID])] = [
+            ("Built again in the changed keys", plan.narrowed),
+            ("Built again whole", plan.whole.filter { catalog[$0]?.kind != .sink }),
+            ("Sinks that get the difference", plan.whole.filter { catalog[$0]?.kind == .sink }),
+        ]
         let shown: Catalog = catalog.limited(to: rights)
         let built: String = lists.filter { !$0.1.isEmpty }.map {
-            " Built again \($0.0): \(shown.names(of: $0.1).joined(separator: ", "))."
+            " \($0.0): \(shown.names(of: $0.1).joined(separator: ", "))."
         }.joined()
         var draft: ReleaseDraft = ReleaseDraft(source: source, tag: "ALTER TABLE")
         draft.rebuilt = [table.id]
