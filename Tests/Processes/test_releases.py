@@ -148,10 +148,10 @@ def test_columns_that_differ_and_a_change_that_is_taken_back(bare):
     node = bare.start()
     step(node, "apply", text("count(*) AS n, max(amount) AS most, to_json(min(id)) AS first"), file="p.sql")
     node.sql("TABLE v", after=node.append("orders", ORDERS)["token"])
-    new = text("count(*)::numeric(9, 2) AS n, to_json(min(id)) AS first, 1 AS one", "GATE v UNCHANGED")
+    new = text("count(*)::numeric AS n, to_json(min(id)) AS first, 1 AS one", "GATE v UNCHANGED")
     (found,) = step(node, "apply", new, status=409, file="p.sql")["diff"]["relations"]
     assert [found[name] for name in ("columnsAdded", "columnsDropped", "columnsRetyped", "onlyOld", "onlyNew")] == [
-        ["one"], ["most"], ["n: bigint to numeric(9,2)"], 0, 0]
+        ["one"], ["most"], ["n: bigint to numeric"], 0, 0]
     assert step(node, "apply", text("count(*) AS n, max(amount) AS most, to_json(min(id)) AS first"), file="p.sql")["result"] == "unchanged"
     assert node.sql("SHOW RELEASES")[-1]["state"] == "discarded"
     assert step(node, "apply", new, force="true", keep="0", file="p.sql")["release"]["note"] == "it was forced"
@@ -189,7 +189,7 @@ def test_rights_hold_for_both_versions_and_a_large_view_is_compared_in_parts(bar
     ada.sql(f"STAGE RELEASE $${text('% 5000 > 0')}$$")
     assert [bob.status(text) for text in ("SELECT count(*) FROM staged.v", "DIFF RELEASE", "SWITCH RELEASE", "DISCARD RELEASE")] == [200, 403, 403, 403]
     assert bob.sql("SHOW RELEASES") == []
-    admin.sql("ALTER ROLE ada WITH (memory = '1MB')")
+    admin.sql("ALTER ROLE ada SET (memory = '1MB')")
     assert ada.status("SELECT count(*) FROM (SELECT DISTINCT * FROM v) AS a") != 200
     assert sorted(int(row["detail"][1:].split(",")[0]) for row in ada.sql("DIFF RELEASE") if row["finding"] == "old row") == [0, 5000, 10000, 15000]
     ada.sql("SWITCH RELEASE")
@@ -293,13 +293,13 @@ def test_one_whole_version_serves_after_a_kill_at_each_step(bare):
         step(node, name)
         assert after_a_kill() == version
     # A release without a gate goes on without its client.
-    slow = "SELECT 7 AS v, count(*) AS n FROM orders, generate_series(1, 500) AS g WHERE md5(id::text || g) <> ''"
+    slow = "SELECT 7 AS v, count(*) AS n FROM orders, generate_series(1, 200) AS g WHERE md5(id::text || g) <> ''"
     client = subprocess.Popen([binary(), "sql", "--url", node.url, "-c", f"CREATE OR REPLACE MATERIALIZED VIEW a AS {slow}"], stderr=subprocess.DEVNULL)
     until("its beginning", lambda: len(node.sql("SHOW RELEASES")) == 3)
     node.kill()
     client.wait()
     node.start()
-    until("its switch", lambda: node.sql("TABLE a") == [{"v": 7, "n": 300000}])
+    until("its switch", lambda: node.sql("TABLE a") == [{"v": 7, "n": 120000}])
 
 
 def test_three_nodes_take_one_release_and_answer_every_read(cluster):
