@@ -1,6 +1,6 @@
 """Avro, Protobuf and Parquet: their makers' libraries write what tables read, and read what sinks write."""
 
-import importlib.util
+import importlib
 import io
 import json
 import random
@@ -149,7 +149,8 @@ def test_every_type_goes_in_and_out_of_files_and_requests(form, bare, folder):
         rows = pq.read_table(io.BytesIO(data)).to_pylist() if form == "parquet" else avro.datafile.DataFileReader(io.BytesIO(data), avro.io.DatumReader())
         return sorted(rows, key=lambda row: row["id"])
 
-    bare.sql(f"""CREATE SINK files FROM pushed WITH (connector = 'file', path = '{folder}/out', format = '{form}');
+    bare.sql(f"""CREATE MATERIALIZED VIEW copied AS SELECT * FROM pushed;
+                 CREATE SINK files FROM copied WITH (connector = 'file', path = '{folder}/out', format = '{form}');
                  CREATE SINK posts FROM pushed WITH (connector = 'http', url = '{posts.url}', format = '{form}')""")
     assert read(until("a file", lambda: list(folder.glob(f"out/*.{form}")))[0].read_bytes()) == ROWS
     assert read(until("a request", lambda: posts.requests)[0].body) == ROWS
@@ -268,7 +269,7 @@ class Topics:
     def read(self, topic, count, keys, values):
         consumer = Consumer(self.client | {"group.id": "test", "enable.auto.commit": False})
         consumer.assign([TopicPartition(topic, 0, 0)])
-        found = [until("a message", lambda: consumer.poll(1) or None) for _ in range(count)] if count else []
+        found = [until("a message", lambda: consumer.consume(1, 1))[0] for _ in range(count)]
         consumer.close()
         return [(keys(one.key(), SerializationContext(topic, "key")), values(one.value(), SerializationContext(topic, "value"))) for one in found]
 

@@ -82,7 +82,9 @@ struct CreateSink: OwnStatement {
             try Optimiser.optimise(
                 ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained))
         let schema = visible.map {
-            ColumnSchema(name: columns[$0].name, type: columns[$0].type, isNullable: columns[$0].isNullable)
+            ColumnSchema(
+                name: columns[$0].name, type: columns[$0].type, modifier: columns[$0].label.modifier,
+                isNullable: columns[$0].isNullable)
         }
         return SinkSource(
             inputs: [result.id], columns: schema, key: result.bestKey ?? [], isAppendOnly: result.isAppendOnly,
@@ -138,7 +140,7 @@ struct CreateSink: OwnStatement {
             sink.formats.first { $0.name == options["format"] ?? FormatDescription.standardName }?.output
         for format in sink.formats {
             let others: [String] = (format.output?.options ?? []).map(\.name).filter { name in
-                own?.options.contains { $0.name == name } != true
+                own?.options.contains { $0.name == name } != true && !given.isOfConnection(name)
             }
             guard let option = others.lazy.compactMap({ given[$0] }).first else { continue }
             throw Failure(

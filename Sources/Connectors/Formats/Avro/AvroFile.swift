@@ -128,18 +128,20 @@ final class AvroPacker: RowPacker {
 
     init(schema: String) {
         header.append(signed: 2)
-        for text in ["avro.schema", schema, "avro.codec", "snappy"] { header.append(counted: text.utf8) }
+        for text in ["avro.schema", schema, "avro.codec", "deflate"] { header.append(counted: text.utf8) }
         header += [0] + Self.marker
     }
 
-    func pack(_ rows: [UInt8], count: Int) -> [UInt8] {
-        var size: Int = snappy_max_compressed_length(rows.count)
-        var packed: [UInt8] = [UInt8](repeating: 0, count: size)
-        snappy_compress(rows, rows.count, &packed, &size)
-        let sum: UInt32 = UInt32(crc32_z(0, rows, rows.count))
+    func pack(_ rows: [UInt8], count: Int) throws(PackingError) -> [UInt8] {
+        var size: UInt = compressBound(UInt(rows.count))
+        var packed: [UInt8] = [UInt8](repeating: 0, count: Int(size))
+        guard compress2(&packed, &size, rows, UInt(rows.count), Z_BEST_SPEED) == Z_OK else {
+            throw PackingError("zlib has no memory to compress \(rows.count) bytes")
+        }
         var bytes: [UInt8] = finish()
         bytes.append(signed: count)
-        bytes.append(counted: packed[..<size] + withUnsafeBytes(of: sum.bigEndian) { Array($0) })
+        // Without zlib's header and checksum.
+        bytes.append(counted: packed[2..<Int(size) - 4])
         return bytes + Self.marker
     }
 

@@ -90,10 +90,7 @@ private final class DelimitedMessages: Unpacker {
         do throws(RecordRefusal) {
             try schema.append(message, to: &lines)
         } catch {
-            // Its bytes may have line ends.
-            var shown: [UInt8] = []
-            RecordBuilder.appendBytea(UnsafeRawBufferPointer(rebasing: message.prefix(4096)), to: &shown)
-            shown.withUnsafeBytes { RefusedRecord.append($0, because: error.message, to: &lines) }
+            error.shown(message).withUnsafeBytes { RefusedRecord.append($0, because: error.message, to: &lines) }
         }
         lines.append(0x0A)
     }

@@ -1,3 +1,6 @@
+internal import Dataflow
+internal import Reading
+
 /// Why a record becomes a dead letter.
 struct RecordRefusal: Error {
     let message: String
@@ -5,6 +8,16 @@ struct RecordRefusal: Error {
     var isCut: Bool = false
 
     init(_ message: String) { self.message = message }
+
+    /// A binary record as its dead letter has it: the text of a `bytea`.
+    func shown(_ record: UnsafeRawBufferPointer?) -> [UInt8] {
+        var text: [UInt8] = []
+        if let record {
+            TextFormat.append(
+                .bytea, .init(rebasing: record.prefix(SourceDecoder.deadRecordBytesMax / 2 - 1)), to: &text)
+        }
+        return text
+    }
 
     static var cut: RecordRefusal {
         var refusal: RecordRefusal = RecordRefusal("it ends too early")

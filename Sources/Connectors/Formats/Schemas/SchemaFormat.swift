@@ -211,7 +211,7 @@ final class SchemaReader: FetchingReader {
                 key.withUnsafeBytes { rows.read(value, key: isDecoded ? $0 : raw, into: &builder) }
             }
         } catch {
-            return builder.addRefusal(record, because: error.message)
+            return error.shown(record).withUnsafeBytes { builder.addRefusal($0, because: error.message) }
         }
     }
 
@@ -220,7 +220,7 @@ final class SchemaReader: FetchingReader {
             let isDecoded: Bool = try decode(key: raw, &builder)
             return key.withUnsafeBytes { rows.read(onlyKey: isDecoded ? $0 : raw, into: &builder) }
         } catch {
-            return builder.addRefusal(raw ?? .init(start: nil, count: 0), because: "its key: \(error.message)")
+            return error.shown(raw).withUnsafeBytes { builder.addRefusal($0, because: "its key: \(error.message)") }
         }
     }
 }

@@ -70,7 +70,7 @@ struct TableOptions {
         options["format"] = name == logForm.rawValue ? nil : name
         for other in formats {
             for name in other.options.map(\.name) where !format.options.contains(where: { $0.name == name }) {
-                guard let option = given[name] else { continue }
+                guard let option = given[name], !given.isOfConnection(name) else { continue }
                 throw Failure(
                     .invalidParameterValue, "option \"\(name)\" is for \(other.title)", at: option.location,
                     hint: "Add format = '\(other.name)'.")
@@ -170,4 +170,9 @@ enum OptionCheck {
             at: (problem.option.flatMap { given[$0] } ?? given["connector"])?.location,
             hint: problem.hint)
     }
+}
+
+extension [String: OptionSyntax] {
+    /// Whether an option of a format may come from a connection, which also serves other formats.
+    func isOfConnection(_ name: String) -> Bool { self[Connection.option] != nil && name.hasPrefix("schema_registry") }
 }
