@@ -97,7 +97,7 @@ def later_views(node):
 
 def replace(node):
     node.stop()
-    pathlib.Path(node.pipeline).write_text((PIPELINE + LATER).replace("FROM sales;", "FROM sales WHERE true;", 1).replace("FROM stock;", "FROM stock WHERE true;"))
+    pathlib.Path(node.pipeline).write_text((PIPELINE + LATER).replace("FROM sales;", "FROM sales WHERE amount >= 0;", 1).replace("FROM stock;", "FROM stock WHERE true;"))
     command = [binary(), "dev", node.pipeline, "--data", node.data, "--http", f"127.0.0.1:{node.port}", "--replace"]
     refusal = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False).stderr
     expect(refusal, 'dataprism: "all_sales" cannot be computed again' in refusal, True)
