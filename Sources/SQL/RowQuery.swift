@@ -54,6 +54,16 @@ package struct RowQuery: Sendable {
         return ParsedStatement(text: "", position: 1, syntax: .query(query), map: map, isPlain: condition == nil)
     }
 
+    /// `SELECT columns FROM relation WHERE condition`, for a statement that has parsed these parts.
+    package static func syntax(_ columns: [String], from relation: NameSyntax, where condition: ExpressionSyntax)
+        -> QuerySyntax
+    {
+        let select: SelectSyntax = SelectSyntax(
+            isDistinct: false, items: columns.map { (expression: column($0), alias: nil) },
+            from: [.relation(relation, nil)], condition: condition, groupBy: [])
+        return QuerySyntax(with: [], body: .select(select), orderBy: [], limit: nil)
+    }
+
     /// Parses the text as one expression, as it could follow WHERE.
     private static func parse(_ text: [UInt8]) throws(Failure) -> ExpressionSyntax {
         var parser = try StatementParser(text, Lexer.tokens(text))

@@ -1,22 +1,25 @@
 """`dataprism erase`: a person's records go for good."""
 
 import contextlib
+import json
 import sqlite3
 import subprocess
 from pathlib import Path
 
+import psycopg
 import pytest
-from node import Refused
-from support import Bare
+from node import Node, Refused, binary
+from stand_ins import Server
+from support import Bare, Cluster, until
 
 NAME = "Zaphod Beeblebrox"
 WHERE = f"name = '{NAME}'"
 
 
-def copies(node: Bare) -> list[str]:
+def copies(folder: Path) -> list[str]:
     """The files that have the name, as they are or in a frame of zstd, and the log's batches that have it."""
-    contents = {str(path): path.read_bytes() for path in [*Path(node.data).rglob("*"), Path(node.log_path)] if path.is_file()}
-    with contextlib.closing(sqlite3.connect(f"file:{node.data}/log/log.sqlite?mode=ro", uri=True)) as log:
+    contents = {str(path): path.read_bytes() for path in folder.rglob("*") if path.is_file() and path.name != "reserve"}
+    with contextlib.closing(sqlite3.connect(f"file:{next(folder.rglob('log.sqlite'))}?mode=ro", uri=True)) as log:
         contents |= {f"batch {number}": content for number, content in log.execute("SELECT id, content FROM batches")}
     magic, found = b"\x28\xb5\x2f\xfd", []
     for place, content in contents.items():
@@ -28,7 +31,7 @@ def copies(node: Bare) -> list[str]:
 
 
 def check_gone(node: Bare, queries: dict[str, list[dict[str, object]]]) -> None:
-    assert copies(node) == []
+    assert copies(Path(node.data).parent) == []
     assert {query: node.sql(query) for query in queries} == queries
     node.kill()
     node.start()
@@ -47,7 +50,7 @@ def test_all_versions_of_a_key_and_its_dead_letters_go(bare: Bare) -> None:
     with pytest.raises(Refused):
         bare.command("erase", "people", "--where", WHERE)
     assert bare.request("POST", "/admin/v1/tables/people/erase", WHERE.encode())[2].count(b'"count":4') == 1
-    assert any("snapshots" in place for place in copies(bare))
+    assert any("snapshots" in place for place in copies(Path(bare.data)))
     said = bare.command("erase", "people", "--where", WHERE, "--yes")
     assert "erased records: 4" in said and "copies remain: backups" in said
     check_gone(bare, {"SELECT name FROM people": [{"name": "Bob"}], "TABLE names": [{"name": "Bob", "n": 1}],
@@ -64,3 +67,76 @@ def test_rows_without_a_key_go_and_a_late_record_stays_late(bare: Bare) -> None:
     assert "erased records: 1" in bare.command("erase", "visits", "--where", WHERE, "--yes")
     check_gone(bare, {"SELECT name FROM visits": [{"name": "Bob"}], "TABLE names": [{"name": "Bob", "n": 1}],
                       "SELECT reason FROM visits.dead": [{"reason": "late"}]})
+
+
+def trim(node: Node, table: str, below: int) -> None:
+    for _ in range(3):
+        node.command("snapshot", "create")
+    assert node.request("POST", f"/admin/v1/topics/{table}/trim?partition=0&below={below}")[0] == 200
+
+
+def test_a_row_that_only_snapshots_have_goes_and_other_state_is_kept(bare: Bare, db: psycopg.Connection) -> None:
+    bare.sql(f"""CREATE TABLE people (name text PRIMARY KEY, age int) WITH (partitions = 1, retention = '1 day');
+                 CREATE TABLE visits (name text) WITH (partitions = 1);
+                 CREATE MATERIALIZED VIEW ages AS SELECT max(name) AS name, sum(age) AS age FROM people;
+                 CREATE MATERIALIZED VIEW seen AS SELECT count(*) AS n FROM visits;
+                 INSERT INTO people VALUES ('{NAME}', 200), ('Bob', 30); INSERT INTO visits VALUES ('Bob'); TABLE ages""")
+    trim(bare, "people", 2)
+    trim(bare, "visits", 1)
+    assert ("erased rows", 1, "people") in db.execute("ERASE FROM people WHERE age = %s CONFIRM", [200]).fetchall()
+    bare.sql(f"INSERT INTO visits VALUES ('{NAME}'), ('Cy'); TABLE seen")
+    with pytest.raises(psycopg.Error, match="ACCEPT LOSS"):
+        db.execute(f"ERASE FROM visits WHERE {WHERE} CONFIRM")
+    assert NAME not in json.dumps(bare.sql("SELECT query FROM pg_stat_activity") + bare.sql("SELECT action, reason FROM dataprism.audit"))
+    assert bare.sql("TABLE seen") == [{"n": 3}]
+    bare.command("erase", "visits", "--where", WHERE, "--yes", "--accept-loss")
+    check_gone(bare, {"TABLE people": [{"name": "Bob", "age": 30}], "TABLE ages": [{"name": "Bob", "age": 30}], "TABLE seen": [{"n": 1}]})
+    assert "taken on trust" in bare.command("verify", "ages")
+
+
+def test_sinks_old_versions_and_earlier_epochs_lose_the_rows(bare: Bare) -> None:
+    good, picky = Server(lambda _: (200, "")), Server(lambda request: (422, "no") if b"people" not in request.body else (200, ""))
+    bare.start().sql(f"""CREATE TABLE people (id int PRIMARY KEY, name text); CREATE TABLE visits (id int, name text);
+        CREATE MATERIALIZED VIEW seen AS SELECT id, max(name) AS name FROM visits GROUP BY id;
+        CREATE SINK keyed FROM seen WITH (connector = 'http', url = '{good.url}', interval = '50 milliseconds');
+        CREATE SINK picky FROM people WITH (connector = 'http', url = '{picky.url}', interval = '50 milliseconds', on_error = 'skip');
+        INSERT INTO people VALUES (1, '{NAME}'), (2, 'Bob'); INSERT INTO visits VALUES (1, '{NAME}'), (2, 'Bob')""")
+    until("two dead letters", lambda: len(bare.sql("TABLE picky.dead")) == 2)
+    bare.sql("ALTER TABLE people ADD COLUMN age int")
+    epoch = bare.request("POST", "/sql", b"TABLE people")[1]["dataprism-epoch"]
+    for table in "people", "visits":
+        assert "has not written" not in bare.command("erase", table, "--where", "id = 1", "--yes")
+    assert any(json.loads(line).get("_deleted") for request in good.requests for line in request.body.splitlines())
+    assert bare.request("POST", f"/sql?as_of={epoch}", b"SELECT name FROM people")[2] == b'{"name":"Bob"}\n'
+    assert any("Bob" in letter["input"] for letter in bare.sql("TABLE picky.dead"))
+    check_gone(bare, {"TABLE seen": [{"id": 2, "name": "Bob"}], "SELECT name FROM people": [{"name": "Bob"}]})
+
+
+@pytest.mark.parametrize("key", ["PRIMARY KEY", ""])
+def test_an_erasure_that_is_killed_is_run_again_on_another_node(key: str, cluster: Cluster) -> None:
+    first, second = cluster.start(2)
+    first.sql(f"""CREATE TABLE t (id int {key}, name text); CREATE MATERIALIZED VIEW v AS SELECT name, count(*) AS n FROM t GROUP BY name;
+                  INSERT INTO t SELECT i, CASE WHEN i % 50 = 0 THEN '{NAME}' ELSE 'other' END FROM generate_series(1, 2000) i; TABLE v""")
+    second.command("snapshot", "create")
+    with subprocess.Popen([binary(), "erase", "t", "--where", WHERE, "--yes", "--url", first.url]):
+        until("the rows to go", lambda: len(second.sql("TABLE v")) == 1)
+        first.kill()
+    first.start()
+    cluster.settle()
+    until("the second run", lambda: second.command("erase", "t", "--where", WHERE, "--yes"))
+    assert copies(cluster.folder) == []
+    assert first.sql("TABLE v") == [{"name": "other", "n": 1960}] and first.sql("SELECT count(*) FROM t") == [{"count": 1960}]
+    assert {row["result"] for row in second.sql("VERIFY")} == {"equal"}
+
+
+def test_the_free_pages_of_a_large_log_are_cleared(bare: Bare) -> None:
+    bare.start().sql(f"CREATE TABLE t (id int PRIMARY KEY, name text); INSERT INTO t VALUES (1, '{NAME}'), (2, 'Bob')")
+    bare.stop()
+    # Such pages are left by deletions on a full disk.
+    with contextlib.closing(sqlite3.connect(f"{bare.data}/log/log.sqlite")) as log:
+        log.execute("PRAGMA secure_delete = OFF")
+        log.execute("CREATE TABLE gone AS SELECT ? AS text", [NAME * 2_000_000])
+        log.execute("DROP TABLE gone")
+    bare.start().command("erase", "t", "--where", WHERE, "--yes")
+    assert Path(bare.data, "log/log.sqlite").stat().st_size > 32 << 20
+    check_gone(bare, {"SELECT name FROM t": [{"name": "Bob"}]})

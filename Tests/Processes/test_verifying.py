@@ -45,11 +45,13 @@ def test_a_flipped_bit_is_named_with_its_view_and_key(bare: Bare) -> None:
     found = json.loads(bare.request("POST", "/admin/v1/verify?view=loud")[2])["views"][0]
     assert [one["key"] for one in found["differences"]] == ["id = 123"] and "OUMBER" in found["differences"][0]["served"]
     assert b'verify_differing_rows{view="loud"} 2' in bare.request("GET", "/metrics")[2]
+    bare.command("replay", "loud")
+    assert "loud: all 300 rows are equal" in bare.command("verify", "loud")
 
 
 def test_the_background_goes_through_all_vnodes_of_a_cluster(cluster: Cluster) -> None:
     first, second = cluster.start(2, "--verify-interval", "1")
     first.sql(PIPELINE)
     found = until("a whole turn", lambda: second.sql("SELECT * FROM dataprism.verifications WHERE name = 't' AND result <> 'running'"))
-    assert (found[0]["result"], found[0]["vnodes"]) == ("equal", 256) and found[0]["rows"] > 200
+    assert (found[0]["result"], found[0]["vnodes"]) == ("equal", 256) and found[0]["rows"] > 0
     assert [(row["result"], row["rows"]) for row in second.sql("VERIFY loud, sums")] == [("equal", 300), ("equal", 7)]

@@ -38,6 +38,13 @@ extension Coordinator {
     ) {
         (self.context, self.control, self.served) = (context, control, served)
         (self.holds, self.snapshots) = (holds, snapshots)
+        control.accepted.listen(self) { part, accepted in
+            guard case .change(let change) = accepted.record else { return }
+            // The rows may be a person's.
+            for case .dismiss(_, let amendment) in change.operations where amendment.kind == .erase {
+                for id in part.finished.keys { part.finished[id]?.differences = [] }
+            }
+        }
     }
 
     private var state: ControlState { control.state }

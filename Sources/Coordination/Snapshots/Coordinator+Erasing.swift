@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 package import Dataflow
 package import Log
 internal import Reading
@@ -7,7 +7,7 @@ internal import Reading
 extension Coordinator {
     /// Refuses if the table's records cannot be erased now.
     ///
-    /// - Parameter rebuilds: whether its readers must be built again.
+    /// - Parameter rebuilds: whether its readers must be built again, and may lose nothing by that.
     package func checkErasable(_ table: Relation, rebuilds: Bool) throws(CoordinationError) {
         let state: ControlState = control.state
         func refuse(_ reason: String) -> CoordinationError {
@@ -17,22 +17,36 @@ extension Coordinator {
             topic.plan.origin.isStored
         else { throw refuse("its records are not in the log; remove them at their source, and replay its views") }
         guard takesReleases else { throw refuse("a node runs an older build; upgrade it first") }
-        if let other = topic.tables.first(where: { $0.schema.id != table.id }) {
-            let name: String = state.catalog.name(of: other.schema.id)
-            throw refuse("\"\(name)\" has the same records; drop that table, or end its release")
+        guard state.catalog.releases.open == nil else {
+            throw refuse("a release is staged; switch or discard it first")
+        }
+        let tables: [RelationID] = topic.tables.map(\.schema.id).filter { state.catalog[$0]?.standby == nil }
+        if let other: RelationID = tables.first(where: { $0 != table.id }) {
+            throw refuse("\"\(state.catalog.name(of: other))\" reads the same topic; drop that table first")
         }
         for id in state.catalog.ordered.map(\.id) where state.catalog[id]?.hasShards == true {
             // Its last state is in old snapshots, and these have to go.
             if let reason: String = state.suspension(of: id) { throw refuse(reason) }
         }
-        let readers: [RelationID] = state.readers(ofTopic: topic.plan.name)
+        let readers: [RelationID] = state.readers(ofTopic: topic.plan.name).filter { state.catalog[$0]?.standby == nil }
         if let id: RelationID = readers.first(where: { served.serving?.isActive($0) != true }) {
             throw refuse("\"\(state.catalog.name(of: id))\" is not up to date; wait until it is built")
         }
         if rebuilds, let id: RelationID = readers.first(where: state.readsCutTable) {
             throw refuse(
-                "\"\(state.catalog.name(of: id))\" was made of records that were deleted, so it cannot be built again; drop it, or wait for the retention"
+                "\"\(state.catalog.name(of: id))\" was made of records that were deleted, so it cannot be built again; ACCEPT LOSS (--accept-loss) builds it of the records that are left"
             )
+        }
+    }
+
+    /// Waits until an epoch covers all records that a table has now.
+    package func catchUp(with table: TableSchema) async throws(CoordinationError) {
+        let ends: [TopicPartition: PartitionBounds] = try await context.bounds(
+            control.state.topics[table.topic]?.partitions ?? [])
+        guard await served.gate.wait(for: Frontier(ends.mapValues(\.end)), atMost: context.configuration.changeLimit)
+        else {
+            throw CoordinationError(
+                .timeout, "the table's newest records were not read in time; run the statement again")
         }
     }
 
@@ -68,13 +82,32 @@ extension Coordinator {
         }
     }
 
-    /// Appends tombstones to the partitions of their rows, also if a connector writes the topic. Returns once an epoch
-    /// covers them.
+    /// Appends tombstones to the partitions of their rows, also if a connector writes the topic.
     package func append(tombstones: [PartitionAppend]) async throws(CoordinationError) {
-        guard !tombstones.isEmpty else { return }
-        let result: AppendResult = try await appends.append(tombstones)
-        guard await served.gate.wait(for: result.frontier(of: tombstones), atMost: context.configuration.changeLimit)
-        else { throw CoordinationError(.timeout, "the rows were not deleted in time; run the statement again") }
+        if !tombstones.isEmpty { _ = try await appends.append(tombstones) }
+    }
+
+    /// Removes the texts of those of a sink's dead letters that `isErased` picks by their text. Their codes stay. Returns
+    /// false if the log cannot do that.
+    package nonisolated func eraseDeadLetters(of sink: SinkDefinition, where isErased: (String) -> Bool) async throws
+        -> Bool
+    {
+        guard let log = context.stored as? EmbeddedLog else { return false }
+        let partition: TopicPartition = TopicPartition(SinkLog.topics(of: sink, in: log).deadLetters, 0)
+        guard try await log.topics().contains(where: { $0.name == partition.topic }),
+            let bounds: PartitionBounds = try await context.bounds([partition])[partition]
+        else { return true }
+        try await forEachBatch(of: partition, in: bounds.earliest..<bounds.end) { batch in
+            var new: RecordBatch = batch
+            new.records = RecordSet()
+            for (key, value) in batch.records.records {
+                new.records.append(key: key, value: try SinkLog.erasing(key, value, where: isErased))
+            }
+            guard new != batch else { return }
+            try await context.retrying { [new] () async throws(LogError) in try await log.overwrite(new, of: partition)
+            }
+        }
+        return true
     }
 
     /// Makes a whole snapshot, and deletes all that have state from before now. Returns whether their files are gone.

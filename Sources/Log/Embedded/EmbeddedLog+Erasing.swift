@@ -22,9 +22,6 @@ extension EmbeddedLog {
         recent.removeAll()
     }
 
-    /// Forgets the batches that this process keeps in memory. Another one has overwritten records.
-    package func forgetRecentBatches() { recent.removeAll() }
-
     /// Removes what is left of overwritten and deleted records: in free pages, and in the write-ahead log.
     ///
     /// - Throws: `busy` if a reader keeps the write-ahead log from being emptied. Try again then.

@@ -24,6 +24,9 @@ struct EraseCommand: AsyncParsableCommand {
     @Flag(help: "Do not ask.")
     var yes: Bool = false
 
+    @Flag(help: "Build views again even if they lose what came of records that a retention has deleted.")
+    var acceptLoss: Bool = false
+
     @OptionGroup var flags: ClientFlags
 
     func run() async throws {
@@ -38,7 +41,7 @@ struct EraseCommand: AsyncParsableCommand {
             writeError("This cannot be undone. Type yes to erase them: ")
             guard readLine() == "yes" else { throw CommandFailure("nothing was erased") }
         }
-        show(try await node.long(statement + " CONFIRM"))
+        show(try await node.long(statement + (acceptLoss ? " CONFIRM ACCEPT LOSS" : " CONFIRM")))
     }
 
     private func show(_ answer: NodeClient.Answer) {

@@ -39,7 +39,15 @@ extension TableSchema {
     package func amended(by amendment: Amendment) -> TableSchema {
         var (table, new): (TableSchema, Amendment) = (self, amendment)
         new.number = (amendments?.last?.number ?? 0) + 1
-        table.amendments = (amendments ?? []) + [new]
+        var earlier: [Amendment] = amendments ?? []
+        // None is ever undone. So one stands for all, and their number has no limit.
+        if new.kind == .erase {
+            new.void = OffsetSet(joining: [new.void] + earlier.filter { $0.kind == .erase }.map(\.void))
+            earlier.removeAll {
+                [.erase, .dismiss].contains($0.kind) && OffsetSet(joining: [new.void, $0.void]) == new.void
+            }
+        }
+        table.amendments = earlier + [new]
         return table
     }
 }

@@ -32,12 +32,22 @@ struct RecordSearch: Sendable {
         rows.columns[column].withValues(as: Int64.self) { $0[row] }
     }
 
-    /// - Parameter deleted: the keys whose rows go. All their records are found, like those of rows that are gone.
-    func run(_ coordinator: Coordinator, deleted: Set<[UInt8]>) async throws -> Found {
+    /// - Parameters:
+    ///   - deleted: the keys whose rows go. Their records are found up to their last tombstones, like those of rows that
+    ///     are gone. In a preview they have none yet.
+    ///   - frontier: where these rows were read. A later record is a row that nobody has deleted.
+    func run(_ coordinator: Coordinator, deleted: Set<[UInt8]>, below frontier: Frontier?, isPreview: Bool) async throws
+        -> Found
+    {
         var (found, keys): (Found, Set<[UInt8]>) = (Found(), deleted)
         let column: Int = table.columns.count + 1
+        let readsKeyAlone: Bool = conditions.allSatisfy { $0.columns.isSubset(of: table.primaryKey) }
         try await scan(coordinator) { batch, partition in
-            let rows: Delta = batch.rows.kept { batch.rows.weight(at: $0) > 0 }
+            let end: Int64 = frontier?[TopicPartition(table.topic, partition)] ?? .max
+            let rows: Delta = batch.rows.kept {
+                // A tombstone has only its key.
+                (batch.rows.weight(at: $0) > 0 || readsKeyAlone) && Self.offset(batch.rows, column, $0) < end
+            }
             let plain: Delta = Delta(columns: rows.columns, count: rows.count)
             for matches in try QueryRunner.run(plan, scans: [table.id: rows.count > 0 ? [plain] : []]).batches {
                 for row in 0..<matches.count {
@@ -47,7 +57,7 @@ struct RecordSearch: Sendable {
             }
             for row in 0..<batch.dead.count {
                 guard case .text(let text) = batch.dead.columns[6].datum(at: row),
-                    Self.isNamed(.and(conditions), in: text) == true
+                    isNamed(in: text)
                 else { continue }
                 found.malformed[partition, default: []].append(Self.offset(batch.dead, 1, row))
             }
@@ -62,12 +72,23 @@ struct RecordSearch: Sendable {
                     (partition, Self.offset(batch.rows, column, row), batch.rows.weight(at: row) < 0))
             }
         }
-        for (key, all) in versions where deleted.contains(key) || all.last?.deletes == true {
+        for (key, whole) in versions {
+            // If the key has a row again, that is another person's, unless it goes too.
+            guard deleted.contains(key) || whole.last?.deletes == true else { continue }
+            let count: Int = isPreview ? whole.count : whole.lastIndex(where: \.deletes).map { $0 + 1 } ?? 0
+            let all: ArraySlice<(partition: Int, offset: Int64, deletes: Bool)> = whole.prefix(count)
             for one in all where one.deletes { found.tombstones[one.partition, default: []].append(one.offset) }
             for one in all where !one.deletes { found.rows[one.partition, default: []].append(one.offset) }
         }
+        // These must count until the snapshots are replaced.
+        let tombstones: OffsetSet = OffsetSet(offsets: found.tombstones)
+        found.rows = found.rows.reduce(into: [:]) { rest, own in
+            rest[own.key] = own.value.filter { !tombstones.contains($0, in: own.key) }
+        }
         return found
     }
+
+    func isNamed(in text: String) -> Bool { Self.isNamed(.and(conditions), in: text) == true }
 
     /// Whether a record that cannot be decoded has the texts that the condition names. nil if that names none.
     private static func isNamed(_ condition: Expression, in record: String) -> Bool? {

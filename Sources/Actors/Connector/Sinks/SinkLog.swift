@@ -218,6 +218,21 @@ package actor SinkLog {
         return rows
     }
 
+    /// The value of a record among the dead letters, without its texts if `isErased` picks them.
+    package static func erasing(_ key: [UInt8]?, _ value: [UInt8]?, where isErased: (String) -> Bool) throws(LogError)
+        -> [UInt8]?
+    {
+        guard let key, let value, !key.starts(with: withheldPrefix.utf8), var letter: Delta = try decode(value).first,
+            isErased(letter.columns.dropFirst().map { TextFormat.string($0.datum(at: 0)) }.joined(separator: " "))
+        else { return value }
+        for place in letter.columns.indices.dropFirst() {
+            letter.columns[place] = Column.repeating(.text("(erased)"), type: .text, count: 1)
+        }
+        var bytes: [UInt8] = []
+        DeltaCodec.encode(letter, to: &bytes)
+        return bytes
+    }
+
     func byteCount(leftAt epoch: Epoch) -> Int { left[epoch]?.byteCount ?? 0 }
 
     /// The rows that a sink has skipped, as rows of ``TableSchema/rowErrorColumns``. Any node can read them.

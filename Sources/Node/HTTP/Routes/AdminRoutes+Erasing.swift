@@ -1,3 +1,4 @@
+internal import Dataflow
 internal import Hummingbird
 internal import NIOCore
 internal import SQL
@@ -8,18 +9,25 @@ extension AdminRoute {
     static let erase: AdminRoute = AdminRoute(
         method: .post, path: prefix + "tables/{table}/erase", id: "erase",
         summary: "Counts the records that pass the condition in the body. With confirm=true, removes them for good.",
-        parameters: [.init(name: "confirm", schema: ["type": "boolean"])],
-        answer: "The rows of the statement ERASE, one object on each line.", rule: .admin,
+        parameters: ["confirm", "accept_loss"].map { .init(name: $0, schema: ["type": "boolean"]) },
+        answer: "What was erased, or would be, and then where copies remain.", lines: "lines", rule: .admin,
         refusals: [400, 403, 404, 421, 503]
     ) { routes, request, context in
-        try request.parameters.check(single: ["confirm"])
+        try request.parameters.check(single: ["confirm", "accept_loss"])
+        let loss: String = try AdminRoutes.flag("accept_loss", request) ? " ACCEPT LOSS" : ""
+        let ending: String = try AdminRoutes.flag("confirm", request) ? " CONFIRM" + loss : ""
         let condition: String = String(buffer: try await request.body.collect(upTo: SQLSession.textBytesMax))
-        let ending: String = request.parameters.get("confirm") == "true" ? " CONFIRM" : ""
-        var answer: RowsAnswer = RowsAnswer()
         let text: String = SQLText.erasure(of: try context.name("table"), where: condition) + ending
-        for result in try await routes.sessions.open(SessionSettings(), for: context.client).execute(text) {
-            answer.add(result)
+        var statements: StatementResults = try await routes.sessions.open(SessionSettings(), for: context.client)
+            .statements(text)
+        let rows: Rows? = try await statements.next()?.rows
+        let lines: [JSON] = (rows?.all() ?? []).flatMap { batch in
+            (0..<batch.count).map { row in
+                var bytes: [UInt8] = []
+                JSONFormat.appendRow(rows?.columns.map(\.name) ?? [], batch.columns, row: row, to: &bytes)
+                return .encoded(bytes)
+            }
         }
-        return answer.response(until: nil, context.channel)
+        return Response(["lines": .array(lines)])
     }
 }

@@ -169,7 +169,7 @@ struct AdminRoutes {
     }
 
     /// Reads `true` or `false`, and refuses anything else. A missing parameter is false.
-    private static func flag(_ name: String, _ request: Request) throws -> Bool {
+    static func flag(_ name: String, _ request: Request) throws -> Bool {
         switch request.parameters.get(name) {
         case nil, "false": return false
         case "true": return true
