@@ -174,8 +174,8 @@ def test_a_sinks_changes_rebuild_the_table(form, bare, folder):
         INSERT INTO t VALUES (1, '{{"a": [1]}}', 1e-30, '1 year 2 hours', 'infinity', '{uuid.UUID(int=5)}', '{{1,2}}'),
           (2, '"7"', 'NaN', NULL, '0044-03-15 BC', NULL, '{{}}'), (3, '7', 1, NULL, NULL, NULL, '{{}}')""")
     until("a file", lambda: list(folder.glob("out/out-*")))
-    notes = next(one for one in json.loads(bare.command("admin", "connectors", "--json"))["connectors"] if "out" in one.values()).get("notes")
-    schema = f", schema = '{notes[0].removeprefix('its schema is: ')}'" if form == "protobuf" else ""
+    shown = bare.command("status").partition("its schema is: ")[2].partition("\n")[0]
+    schema = f", schema = '{shown}'" if form == "protobuf" else ""
     bare.sql(f"""DELETE FROM t WHERE id = 3;
         CREATE SOURCE back ({columns}) WITH (connector = 'file', path = '{folder}/out/out-*', format = '{form}', follow = true{schema})""")
     until("the same rows", lambda: bare.sql("SELECT * FROM back ORDER BY id") == bare.sql("SELECT * FROM t ORDER BY id"))

@@ -102,7 +102,9 @@ enum ViewBinder {
     private static func schema(_ columns: [BoundQuery.Column], _ result: Lowered) -> [ColumnSchema] {
         columns.enumerated().map { index, column in
             ColumnSchema(
-                name: column.name, type: column.type, isNullable: column.isNullable && result.isNullable[index])
+                name: column.name, type: column.type,
+                modifier: (column.type.element ?? column.type) == .numeric ? column.label.modifier : nil,
+                isNullable: column.isNullable && result.isNullable[index])
         }
     }
 
