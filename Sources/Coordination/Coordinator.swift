@@ -102,9 +102,7 @@ package import Logging
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.watchLog() }
             group.addTask { await self.context.watchRoom() }
-            group.addTask { [reads] in
-                await self.sourceTasks.run { topic async throws(ConnectorError) in try await reads.keys(of: topic) }
-            }
+            group.addTask { await self.sourceTasks.run() }
             group.addTask { await self.ticks.run() }
             group.addTask { await self.pastReads.run() }
             group.addTask { await self.verifications.run() }

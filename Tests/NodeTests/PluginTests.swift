@@ -91,10 +91,33 @@ private struct ListConnector: ConnectorKind {
     }
 }
 
+/// Each item of its list is a split.
+private struct SplitsConnector: ConnectorKind, SplitSource {
+    let description = ConnectorDescription(
+        name: "splits",
+        source: .init(
+            help: "Reads a list in several tasks.",
+            options: [ConnectorOption("items", .text, "The messages.", example: "items = 'a;b'"), .tasks()]))
+
+    func source(for tables: [FedTable]) -> any SplitSource { self }
+
+    func run(_ task: SourceTask) async throws(ConnectorError) {
+        let (table, read) = (task.tables[0], try await task.positions())
+        for (number, item) in (table.context.options.text("items") ?? "").split(separator: ";").enumerated()
+        where task.owns(number) && read["\(number)"] == nil {
+            var batch = TaskBatch()
+            batch.add(RecordSet(reading: [Array(item.utf8)], as: table.context.format, for: table.schema), to: table)
+            batch.set("\(number)", to: [])
+            try await task.submit(batch)
+        }
+    }
+}
+
 @Suite(.timeLimit(.minutes(2))) struct PluginTests {
     private static var connectors: ConnectorRegistry {
         let standard = ConnectorRegistry.standard()
-        return ConnectorRegistry(standard.kinds + [ListConnector()], formats: standard.formats.all + [PairsFormat()])
+        return ConnectorRegistry(
+            standard.kinds + [ListConnector(), SplitsConnector()], formats: standard.formats.all + [PairsFormat()])
     }
 
     private static let columns = "(id int PRIMARY KEY, name text)"
@@ -104,6 +127,16 @@ private struct ListConnector: ConnectorKind {
     private static func create(_ statement: String, _ node: TestNode) async throws {
         let answer = try await node.sql(statement)
         try #require(answer.status == 200, "\(answer.body)")
+    }
+
+    @Test func theTasksOfANewSourceShareItsSplits() async throws {
+        try await TestNode.with(connectors: Self.connectors) { node in
+            let options = "connector = 'splits', format = 'pairs', tasks = 2, items = 'id=1;id=2;id=3'"
+            try await Self.create("CREATE TABLE t (id int) WITH (\(options))", node)
+            #expect(try await node.coordinator.waitUntilDrained())
+            #expect(try await node.sql("SELECT sum(id) AS n FROM t").body == "{\"n\":6}\n")
+            #expect(await node.coordinator.status().connectors["t"]?.tasks?.map(\.records) == [2, 1])
+        }
     }
 
     @Test func aNewFormatAndANewSourceWorkWithAllThatIsThere() async throws {

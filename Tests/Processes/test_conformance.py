@@ -12,6 +12,7 @@ import pytest
 from conformance import Feed, Side, counts, create, listed, tasks
 from node import Refused
 from support import until
+from users import User
 
 pytestmark = pytest.mark.seconds(15)
 PRODUCE = """
@@ -203,3 +204,46 @@ def test_a_pipeline_file_keeps_the_columns_that_were_found(node, folder):
         assert node.sql("TABLE events") == [{"id": 1, "note": "a"}] and len(node.sql("SHOW CONNECTIONS")) == 1
         assert node.stop() == 0
         (folder / "0.csv").write_text("other\nx\n")
+
+
+def test_a_source_goes_on_through_new_versions_and_only_the_serving_one_chooses_its_options(bare, folder):
+    side = Files(folder)
+    feed = Feed(side)
+    create(bare.start(), side, tasks="2", partitions="4")
+    feed.write()
+    feed.arrive(bare)
+    bare.sql("ALTER SOURCE events PAUSE; ALTER TABLE events ADD COLUMN more int DEFAULT 7")
+    until("only the new version", lambda: len(bare.sql("SHOW SOURCES")) == 1)
+    assert [task["state"] for task in tasks(bare)] == ["paused"] * 2
+    bare.sql("ALTER SOURCE events RESUME")
+    options = listed(side.options() | {"connector": "file", "tasks": "3", "partitions": "4"})
+    bare.sql(f"STAGE RELEASE $$ CREATE SOURCE events (id bigint, note text, more int DEFAULT 7) WITH ({options}) $$")
+    feed.write()
+    feed.arrive(bare)
+    assert len(tasks(bare)) == 2
+    bare.sql("SWITCH RELEASE")
+    until("three tasks", lambda: [task["state"] for task in tasks(bare)] == ["running"] * 3)
+    feed.write()
+    feed.arrive(bare)
+
+
+def test_a_connection_is_used_by_those_who_were_granted_it(bare):
+    bare.start().sql("CREATE TABLE t (a int); CREATE USER ada IN ROLE deployer, reader")
+    admin = User.keeper(bare)
+    ada = admin.token("FOR ada")
+    connection = "CREATE CONNECTION bus WITH (connector = 'kafka', brokers = '127.0.0.1:1', sasl_password = 'env:DATAPRISM_SECRET_BUS')"
+    source = "CREATE SOURCE {} (a int) WITH (connection = 'bus')"
+    assert "ADDRESSES" in ada.refusal(connection)
+    admin.sql(connection)
+    for statement in [source.format("s"), "CREATE SOURCE s WITH (connection = 'bus')", "CHECK CONNECTOR bus", "CHECK CONNECTOR bus WITH (topic = 't')"]:
+        assert "USAGE ON CONNECTION bus" in ada.refusal(statement)
+    assert ada.sql("SELECT name, definition FROM dataprism.connections") == [{"name": "bus", "definition": None}]
+    admin.sql("GRANT USAGE ON CONNECTION bus TO ada")
+    ada.sql(source.format("s") + "; CREATE SINK out FROM t WITH (connection = 'bus', topic = 't')")
+    for statement in ["ALTER CONNECTION bus SET (brokers = '127.0.0.1:2')", "DROP CONNECTION bus CASCADE", "GRANT USAGE ON CONNECTION bus TO public"]:
+        assert "ownership of connection bus" in ada.refusal(statement)
+    # Its owner cannot send a secret elsewhere either, without the right to it.
+    admin.sql("ALTER CONNECTION bus OWNER TO ada; GRANT USAGE ON ADDRESSES TO ada")
+    assert "SECRET" in ada.refusal("ALTER CONNECTION bus SET (brokers = '127.0.0.1:2')")
+    admin.sql("DROP CONNECTION bus CASCADE; " + connection)
+    assert "USAGE ON CONNECTION bus" in ada.refusal(source.format("later"))

@@ -1,12 +1,8 @@
-package import Dataflow
 package import Log
 
 /// Runs one task of a source, independently of all others. It restarts the task after a failure, with growing delays,
 /// and reports its status.
 package actor Connector {
-    /// See ``SourceTask/keys(of:)``.
-    package typealias KeyReader = @Sendable (_ topic: String) async throws(ConnectorError) -> [Delta]
-
     private let log: any EventLog
     private let work: @Sendable (SourceHost) async throws(ConnectorError) -> Void
     private let meter: SourceMeter = SourceMeter()
@@ -79,8 +75,8 @@ package actor Connector {
     package nonisolated func stop() { stopBell.ring() }
 
     /// Runs until the source has no more records, ``stop()`` is called or the task is cancelled.
-    package func run(keys: KeyReader? = nil) async {
-        let host: SourceHost = SourceHost(log: log, meter: meter, keys: keys ?? { _ in [] })
+    package func run() async {
+        let host: SourceHost = SourceHost(log: log, meter: meter)
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.runTries(host) }
             group.addTask { await self.stopBell.wait() }

@@ -182,7 +182,7 @@ internal import Logging
     // MARK: Running
 
     /// Runs the connectors, each in its own task, until the task is cancelled.
-    func run(keys: @escaping Connector.KeyReader) async {
+    func run() async {
         await withDiscardingTaskGroup { group in
             group.addTask { await self.findLeftSources() }
             while !Task.isCancelled {
@@ -192,7 +192,7 @@ internal import Logging
                     tasks[key]?.hasBegun = true
                     active[key.source, default: []].append(connector)
                     group.addTask {
-                        await connector.run(keys: keys)
+                        await connector.run()
                         await self.end(connector, key)
                     }
                 }

@@ -1,4 +1,3 @@
-internal import Dataflow
 internal import Log
 internal import Synchronization
 
@@ -6,7 +5,6 @@ internal import Synchronization
 struct SourceHost: Sendable {
     let log: any EventLog
     let meter: SourceMeter
-    let keys: Connector.KeyReader
 }
 
 /// What a task reports, over all its tries.

@@ -1,4 +1,4 @@
-package import Dataflow
+internal import Dataflow
 internal import Log
 package import Reading
 internal import Synchronization
@@ -103,12 +103,6 @@ package final class SourceTask: Sendable {
     }
 
     static func announcement(_ topic: String) -> String { "announced " + topic }
-
-    /// The keys that a table with a primary key has, after all appends that have returned. Each delta has the key's
-    /// columns, in the key's order.
-    package func keys(of table: FedTable) async throws(ConnectorError) -> [Delta] {
-        try await host.keys(table.schema.topic)
-    }
 
     /// Where each of a table's partitions ends, after all appends that have returned.
     package func ends(of table: FedTable) async throws(ConnectorError) -> [Int64] {
