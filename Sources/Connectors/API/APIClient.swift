@@ -123,8 +123,8 @@ final class APIClient {
         _ take: (ByteBuffer) async throws(ConnectorError) -> Void
     ) async throws(ConnectorError) {
         let (limit, watch): (Int64, Watch) = (timeout, Watch())
-        let (parts, sender) = AsyncThrowingStream<ByteBuffer, any Error>.makeStream(
-            bufferingPolicy: .bufferingOldest(1))
+        typealias Parts = AsyncThrowingStream<ByteBuffer, any Error>
+        let (parts, sender) = Parts.makeStream(bufferingPolicy: .bufferingOldest(1))
         let (turns, turn) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingOldest(1))
         let reader: Task<Void, Never> = Task {
             do {
