@@ -179,21 +179,21 @@ def test_missing_history_is_no_change_of_logic(bare):
 
 def test_rights_hold_for_both_versions_and_a_large_view_is_compared_in_parts(bare):
     def text(test):
-        return TABLE + f"CREATE MATERIALIZED VIEW v AS SELECT id, repeat('x', 100) || id AS words FROM orders WHERE id {test}"
+        return TABLE + f"CREATE MATERIALIZED VIEW v AS SELECT id, repeat('x', 500) || id AS words FROM orders WHERE id {test}"
 
     bare.start().sql("CREATE USER ada IN ROLE deployer; CREATE USER bob IN ROLE deployer")
     admin = User.keeper(bare)
     ada, bob = admin.token("FOR ada"), admin.token("FOR bob")
-    ada.sql(f"APPLY RELEASE $${text('>= 0')}$$; INSERT INTO orders SELECT generate_series(0, 19999); GRANT SELECT ON v TO bob")
+    ada.sql(f"APPLY RELEASE $${text('>= 0')}$$; INSERT INTO orders SELECT generate_series(0, 3999); GRANT SELECT ON v TO bob")
     assert bob.status(f"STAGE RELEASE $${text('> 0')}$$") == 403
-    ada.sql(f"STAGE RELEASE $${text('% 5000 > 0')}$$")
+    ada.sql(f"STAGE RELEASE $${text('% 1000 > 0')}$$")
     assert [bob.status(text) for text in ("SELECT count(*) FROM staged.v", "DIFF RELEASE", "SWITCH RELEASE", "DISCARD RELEASE")] == [200, 403, 403, 403]
     assert bob.sql("SHOW RELEASES") == []
     admin.sql("ALTER ROLE ada SET (memory = '1MB')")
     assert ada.status("SELECT count(*) FROM (SELECT DISTINCT * FROM v) AS a") != 200
-    assert sorted(int(row["detail"][1:].split(",")[0]) for row in ada.sql("DIFF RELEASE") if row["finding"] == "old row") == [0, 5000, 10000, 15000]
+    assert sorted(int(row["detail"][1:].split(",")[0]) for row in ada.sql("DIFF RELEASE") if row["finding"] == "old row") == [0, 1000, 2000, 3000]
     ada.sql("SWITCH RELEASE")
-    assert bob.sql("SELECT count(*) AS n FROM v") == [{"n": 19996}]
+    assert bob.sql("SELECT count(*) AS n FROM v") == [{"n": 3996}]
     ada.sql("REVOKE SELECT ON v FROM bob")
     assert bob.status("TABLE previous.v") == 403
     ada.sql("ROLLBACK RELEASE")
