@@ -12,6 +12,7 @@ import pytest
 from events import Ended, Events
 from node import Refused
 from outputs import OFTEN, create_topic, folded, in_files, in_kafka, posted
+from postgres_client import connect
 from stand_ins import Server
 from support import until
 
@@ -195,3 +196,32 @@ def test_kills_around_switches_over_a_trimmed_log(kills, bare, folder):
         with contextlib.suppress(Refused):
             bare.sql("DISCARD RELEASE")
     assert bare.sql("SELECT count(*) AS n FROM t WHERE k < 20") == [{"n": 20}]
+
+
+def test_cursor_and_tasks_follow_a_replaced_view(cluster, folder):
+    a, b = cluster.start(2)
+    view = "MATERIALIZED VIEW sums AS SELECT k, sum(v) AS total FROM t WHERE k {} GROUP BY k"
+    a.sql(f"""{TABLE} CREATE {view.format("< 3")};
+        CREATE SINK files FROM sums WITH (connector = 'file', path = '{folder}', tasks = 2, {OFTEN})""")
+    token = a.append("t", [{"k": k, "v": k} for k in range(5)])["token"]
+    first = until("the view", lambda: rows(b, token))
+    until("the first rows", lambda: folded(in_files(folder, "files"), "k") == first)
+
+    def epoch(db):
+        """The changes of the next epoch that has any, and its token."""
+        changes = []
+        while (row := db.execute("FETCH 1 FROM changes").fetchone())[1] or not changes:
+            changes += [(row[1], *row[3:])] if row[1] else []
+        return sorted(changes), row[2]
+
+    with connect(b) as db, db.transaction():
+        db.execute("DECLARE changes CURSOR FOR SUBSCRIBE sums")
+        _, token = epoch(db)
+        a.sql(f"CREATE OR REPLACE {view.format('BETWEEN 1 AND 3')}")
+        assert epoch(db)[0] == [(-1, 0, 0), (1, 3, 3)]
+    with connect(a) as db, db.transaction():
+        db.execute(f"DECLARE changes CURSOR FOR SUBSCRIBE sums AFTER '{token}'")
+        assert epoch(db)[0] == [(-1, 0, 0), (1, 3, 3)]
+    last = rows(a, a.append("t", [{"k": 2, "v": 5}])["token"])
+    until("the difference", lambda: folded(in_files(folder, "files"), "k") == last)
+    assert len(in_files(folder, "files")) == 3 + 2 + 1

@@ -1,5 +1,7 @@
 """How long the switch and the rollback of a release take under 1,000 reads a second, with a sink that follows."""
 
+import copy
+import http.client
 import statistics
 import tempfile
 import threading
@@ -21,6 +23,8 @@ CREATE SINK files FROM totals WITH (connector = 'file', path = '{folder}', inter
 
 def read(server: Server, ending: threading.Event) -> float:
     """Returns the reads a second. A read that fails ends the benchmark."""
+    server = copy.copy(server)
+    server.connection = http.client.HTTPConnection("127.0.0.1", server.port)
     began, count = time.monotonic(), 0
     while not ending.wait(max(0, began + count * READERS / READS_PER_SECOND - time.monotonic())):
         server.sql("SELECT total FROM totals WHERE item = 0")
