@@ -1,8 +1,12 @@
 """ALTER TABLE for columns and options. PostgreSQL says what is right."""
 
+import json
+import threading
+
 import psycopg
 import pytest
 from postgres_client import connect
+from support import until
 
 pytestmark = pytest.mark.seconds(30)
 
@@ -67,3 +71,77 @@ def test_columns_change_as_in_postgres(bare, postgres):
         db = connect(bare.start())
         assert [outcome(db, query) for query in QUERIES] == [outcome(real, query) for query in QUERIES]
         assert db.execute('SELECT count(*) FROM "t.dead"').fetchall() == [(0,)]
+
+
+def step(node, name, text=None):
+    status, _, body = node.request("POST", f"/admin/v1/releases/{name}", text and text.encode(), timeout=120)
+    assert status == 200, body
+
+
+@pytest.mark.parametrize("form", ["json", "csv"])
+def test_versions_read_each_others_records(bare, form):
+    db = connect(bare.start())
+    db.execute(f"CREATE TABLE t (id int PRIMARY KEY, a text, gone int) WITH (format = '{form}')")
+
+    def push(names, *values):
+        text = f"{','.join(names)}\n{','.join(values)}" if form == "csv" else json.dumps(dict(zip(names, values)))
+        token = json.loads(bare.request("POST", "/topics/t/records", text.encode())[2])["token"]
+        bare.sql("TABLE t", after=token)
+
+    push(["id", "a", "gone"], "1", "old", "1")
+    push(["id", "a", "gone"], "bad", "old", "1")
+    step(bare, "stage", f"CREATE TABLE t (id int PRIMARY KEY, b text, more text DEFAULT 'none') WITH (format = '{form}')")
+    push(["id", "a", "gone"], "2", "staged", "2")
+    assert db.execute('SELECT count(*) FROM "t.dead"').fetchall() == [(1,)]
+    step(bare, "switch")
+    push(["id", "b", "more"], "3", "new", "x")
+    db.execute("INSERT INTO t VALUES (4, 'a,\"b', 'y'); DELETE FROM t WHERE id = 1")
+    assert outcome(db, "TABLE t")[1] == [(2, "staged", "none"), (3, "new", "x"), (4, 'a,"b', "y")]
+    assert db.execute('SELECT count(*) FROM "t.dead"').fetchall() == [(1,)]
+    step(bare, "rollback")
+    db.execute("UPDATE t SET gone = 7 WHERE id = 3")
+    assert outcome(db, "TABLE t")[1] == [(2, "staged", 2), (3, "new", 7), (4, 'a,"b', None)]
+
+
+def test_a_source_and_a_sink_go_on(bare, folder):
+    (files := folder / "in").mkdir()
+    (files / "1.csv").write_text("id,a\n1,one\n")
+    db = connect(bare.start())
+    db.execute(f"CREATE TABLE t (id int, a text) WITH (connector = 'file', path = '{files}/*.csv', storage = 'stored')")
+    db.execute("CREATE MATERIALIZED VIEW v AS SELECT id, a FROM t")
+    db.execute(f"CREATE SINK s FROM v WITH (connector = 'file', path = '{folder}/out')")
+    until("the first file", lambda: len(outcome(db, "TABLE t")[1]) == 1)
+    db.execute("ALTER TABLE t ADD n int DEFAULT 0")
+    db.execute("ALTER TABLE t RENAME a TO b")
+    (files / ".2").write_text("n,id,a\n5,2,two\n")
+    (files / ".2").rename(files / "2.csv")
+    until("the second file", lambda: len(outcome(db, "TABLE t")[1]) > 1)
+    assert outcome(db, "TABLE t")[1] == [(1, "one", 0), (2, "two", 5)]
+
+    def written():
+        return sorted(json.loads(line)["a"] for path in (folder / "out").glob("[!.]*") for line in path.read_text().splitlines())
+
+    until("the sink", lambda: "two" in written())
+    assert written() == ["one", "two"]
+
+
+def test_reads_and_writes_never_fail(bare):
+    db = connect(bare.start())
+    db.execute("CREATE TABLE t (id serial PRIMARY KEY, a int); CREATE MATERIALIZED VIEW v AS SELECT count(a) FROM t")
+    done, outcomes = threading.Event(), []
+
+    def use():
+        with connect(bare) as own:
+            while not done.is_set():
+                outcomes.append([outcome(own, text) for text in ("INSERT INTO t (a) VALUES (1)", "TABLE v", "SELECT max(id) FROM t")])
+
+    (user := threading.Thread(target=use)).start()
+    try:
+        for number in range(3):
+            db.execute(f"ALTER TABLE t ADD b{number} int DEFAULT 1, ALTER a TYPE bigint")
+            db.execute(f"BEGIN; ALTER TABLE t ADD c{number} text; ALTER TABLE t RENAME b{number} TO d{number}; COMMIT")
+    finally:
+        done.set()
+        user.join()
+    assert [state for three in outcomes for state in three if isinstance(state, str)] == []
+    assert db.execute("TABLE v").fetchall() == [(len(outcomes),)]
