@@ -3,12 +3,12 @@
 import sys
 from dataclasses import replace
 
-from . import apis, buses, cases, clients, databases, flat, others, pushes, rounds, shop, subscribers, switches, tpch, views
+from . import apis, buses, cases, clients, databases, flat, others, pushes, rounds, sharing, shop, subscribers, switches, tpch, views
 from .common import Session
 from .job import Job
 
 OVER_FILES = {"shop": shop, "flat": flat, "tpch": tpch, "others": others}
-SERVED = {"cases": cases, "pushes": pushes, "views": views, "postgres": clients, "subscribers": subscribers, "switches": switches, "buses": buses, "apis": apis,
+SERVED = {"cases": cases, "pushes": pushes, "views": views, "sharing": sharing, "postgres": clients, "subscribers": subscribers, "switches": switches, "buses": buses, "apis": apis,
           "databases": databases}
 GROUPS = [*OVER_FILES, *SERVED]
 
