@@ -90,20 +90,7 @@ package struct Inheritance: Hashable, Sendable, Codable {
     package init(from relation: Relation) { (from, sequence) = (relation.id, relation.sequence) }
 }
 
-extension Relation {
-    /// Whether it is a table's new version that an open transaction has made.
-    package var isUncommittedVersion: Bool { sequence == 0 && schema != nil && inheritance != nil }
-}
-
 extension TableSchema {
-    /// The table as it reads records that are appended now.
-    package var present: TableSchema {
-        guard lineage?.eras.isEmpty == false else { return self }
-        var table: TableSchema = self
-        table.lineage?.eras = []
-        return table
-    }
-
     /// The table that reads the records of an era.
     package func reading(_ era: Lineage.Era) -> TableSchema {
         var table: TableSchema = present

@@ -124,6 +124,9 @@ package struct Relation: Hashable, Sendable, Codable {
         namespace.map { String(decoding: name.utf8.dropFirst($0.utf8.count + 1), as: UTF8.self) } ?? name
     }
 
+    /// Whether it is a table's new version that an open transaction has made.
+    package var isUncommittedVersion: Bool { sequence == 0 && schema != nil && inheritance != nil }
+
     /// nil if it is no table.
     package var schema: TableSchema? { if case .table(let schema) = kind { schema } else { nil } }
 

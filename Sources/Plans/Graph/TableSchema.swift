@@ -172,6 +172,14 @@ package struct TableSchema: Hashable, Sendable, Codable {
         self.rules = rules
     }
 
+    /// The table as it reads records that are appended now.
+    package var present: TableSchema {
+        guard lineage?.eras.isEmpty == false else { return self }
+        var table: TableSchema = self
+        table.lineage?.eras = []
+        return table
+    }
+
     /// How long the log keeps a record, in microseconds. nil for ever.
     package var retention: Int64? { options["retention"].flatMap(OptionType.microseconds) }
 
