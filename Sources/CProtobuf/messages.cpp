@@ -1,9 +1,11 @@
 #include "CProtobuf.h"
 
+#include <cstring>
 #include <google/protobuf/compiler/importer.h>
 #include <google/protobuf/descriptor.pb.h>
 #include <google/protobuf/dynamic_message.h>
 #include <google/protobuf/io/zero_copy_stream_impl_lite.h>
+#include <google/protobuf/stubs/strutil.h>
 #include <map>
 #include <memory>
 #include <vector>
@@ -230,7 +232,9 @@ class Printer {
 struct dp_proto : compiler::SourceTree, compiler::MultiFileErrorCollector {
     std::map<std::string, std::string> files = known_files;
     DescriptorPoolDatabase built_in{*DescriptorPool::generated_pool()};
-    compiler::SourceTreeDescriptorDatabase database{this, &built_in};
+    SimpleDescriptorDatabase compiled;
+    MergedDescriptorDatabase others{&built_in, &compiled};
+    compiler::SourceTreeDescriptorDatabase database{this, &others};
     std::unique_ptr<DescriptorPool> pool;
     DynamicMessageFactory factory;
     const FileDescriptor *file = nullptr;
@@ -242,7 +246,7 @@ struct dp_proto : compiler::SourceTree, compiler::MultiFileErrorCollector {
     io::ZeroCopyInputStream *Open(const std::string &name) override {
         const auto found = files.find(name);
         if (found != files.end()) return new io::ArrayInputStream(found->second.data(), int(found->second.size()));
-        if (!DescriptorPool::generated_pool()->FindFileByName(name)) missing = name;
+        if (FileDescriptorProto other; !others.FindFileByName(name, &other)) missing = name;
         return nullptr;
     }
 
@@ -269,7 +273,14 @@ dp_proto *dp_proto_new() {
 
 void dp_proto_free(dp_proto *schema) { delete schema; }
 
-void dp_proto_add(dp_proto *schema, const char *name, const char *text) { schema->files[name] = text; }
+void dp_proto_add(dp_proto *schema, const char *name, const char *text) {
+    std::string bytes;
+    FileDescriptorProto file;
+    if (std::strchr(text, ' ') || !Base64Unescape(text, &bytes) || !file.ParseFromString(bytes)) return void(schema->files[name] = text);
+    schema->files.erase(name);
+    file.set_name(name);
+    schema->compiled.Add(file);
+}
 
 const char *dp_proto_compile(dp_proto *schema, const char *name) {
     schema->answer.clear();

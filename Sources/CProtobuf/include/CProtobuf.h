@@ -13,7 +13,7 @@ typedef struct dp_proto dp_proto;
 dp_proto *dp_proto_new(void);
 void dp_proto_free(dp_proto *schema);
 
-// Gives it the text of a .proto file.
+// Gives it the text of a .proto file, or its descriptor in Base64, as some clients register it.
 void dp_proto_add(dp_proto *schema, const char *name, const char *text);
 // Compiles a file, with all that it imports.
 const char *dp_proto_compile(dp_proto *schema, const char *name);
