@@ -191,10 +191,13 @@ WINDOWS = {
 
 
 def test_slices_of_many_plans(cluster, postgres):
-    [node] = cluster.start(1)
+    node = cluster.add()
+    node.workers = 2
+    node.start()
+    cluster.settle()
     with psycopg.connect(postgres, autocommit=True) as real, connect(node) as db:
         real.execute(f"CREATE TABLE {COLUMNS}; CREATE TABLE shops (shop int PRIMARY KEY, region int)")
-        db.execute(f"CREATE TABLE {COLUMNS} {OPTIONS}; CREATE TABLE shops (shop int PRIMARY KEY, region int)")
+        db.execute(f"CREATE TABLE {COLUMNS} {OPTIONS.replace('= 1)', '= 2)')}; CREATE TABLE shops (shop int PRIMARY KEY, region int)")
         real.execute(";".join(f"CREATE VIEW {name} AS {query}" for name, query in SHAPES.items()))
         db.execute(";".join(f"CREATE MATERIALIZED VIEW {name} AS {query}" for name, query in (SHAPES | WINDOWS).items()))
 
