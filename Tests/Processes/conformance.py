@@ -74,7 +74,7 @@ def counts(node: Node) -> tuple[int, int]:
 
 
 def tasks(node: Node) -> list[dict]:
-    return node.sql("SELECT task, node, state, records, lag, delay, error FROM dataprism.tasks WHERE name = 'events' ORDER BY task")
+    return node.sql("SELECT task, node, state, records, lag, delay, error FROM dataprism.tasks WHERE schema = 'public' AND name = 'events' ORDER BY task")
 
 
 class Feed:

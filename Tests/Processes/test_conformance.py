@@ -213,7 +213,7 @@ def test_a_source_goes_on_through_new_versions_and_only_the_serving_one_chooses_
     feed.write()
     feed.arrive(bare)
     bare.sql("ALTER SOURCE events PAUSE; ALTER TABLE events ADD COLUMN more int DEFAULT 7")
-    until("only the new version", lambda: len(bare.sql("SHOW SOURCES")) == 1)
+    bare.sql("FINISH RELEASE")
     assert [task["state"] for task in tasks(bare)] == ["paused"] * 2
     bare.sql("ALTER SOURCE events RESUME")
     options = listed(side.options() | {"connector": "file", "tasks": "3", "partitions": "4"})

@@ -40,7 +40,8 @@ extension OwnState {
     ) { context in
         let all: [String: ConnectorStatus] = await context.coordinator.status().connectors
         return each(context) { relation in
-            all[relation.name].map { $0.state == .passive ? [] : $0.tasks ?? [$0] } ?? []
+            all[relation.name].map { $0.state == .passive || relation.standby?.serving != nil ? [] : $0.tasks ?? [$0] }
+                ?? []
         }
     }
 }
