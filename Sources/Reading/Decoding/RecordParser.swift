@@ -42,6 +42,7 @@ final class TextRecordParser: RecordParser {
         let timeUnit = TimeUnit.code(options.timeUnit)
         reader = JSONValueReader(schema.columns, lenient: isLenient ? InputText(options, rules: schema.rules) : nil)
         if readsFields { lines = schema.lineage?.fields.ofLines.map { NamedFields($0, of: schema) } }
+        // The decoder gets a column's other names behind its own.
         let aliases: [String: String] = schema.lineage?.fields.aliases ?? [:]
         let names: [[CChar]] = schema.columns.map { column in
             let all: [String] = [column.name] + aliases.filter { $0.value == column.name }.keys.sorted()
