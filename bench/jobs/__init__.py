@@ -3,7 +3,23 @@
 import sys
 from dataclasses import replace
 
-from . import apis, buses, cases, clients, databases, flat, others, pushes, rounds, sharing, shop, subscribers, switches, tpch, views
+from . import (
+    apis,
+    buses,
+    cases,
+    clients,
+    databases,
+    flat,
+    others,
+    pushes,
+    rounds,
+    sharing,
+    shop,
+    subscribers,
+    switches,
+    tpch,
+    views,
+)
 from .common import Session
 from .job import Job
 
