@@ -14,6 +14,8 @@ from .postgres import PROGRAMS, Postgres
 from .server import Server
 
 ROWS, ROWS_OF_TRANSACTION, RATE, SECONDS = 2_000_000, 100, 2000, 20
+# The source is made later, so that the start of the node does not count.
+PIPELINE = "CREATE TABLE unused (n int);"
 TABLE = "CREATE TABLE orders (id bigint PRIMARY KEY, customer int, amount decimal(10,2), note varchar(80), placed timestamp)"
 ROW = "n, n % 1000, n % 9973 / 7, md5(concat(n)), TIMESTAMP '2026-01-01 10:00:00'"
 
@@ -29,7 +31,8 @@ def rate(server: Server, statement: str, count: int) -> float:
         return sum(records or 0 for records, in server.sql("SELECT records FROM dataprism.tasks"))
     before, began = appended(), time.monotonic()
     server.request("POST", "/sql", statement)
-    while appended() < before + count:
+    # A task that goes on may count from 0 again.
+    while appended() not in (count, before + count):
         server.pause(0.01)
     return count / (time.monotonic() - began)
 
@@ -42,14 +45,14 @@ def own_rate(command: list[str], count: int) -> float:
 
 def speeds(program: str, create: str, count: int, copy: list[str], write: Callable[[], list[str]]) -> list[float]:
     """Of the first copy and of the changes: ours, and the client's. `write` adds rows, and returns the command that reads them."""
-    with Server(program, "") as server:
-        found = [own_rate(copy, count), rate(server, create, count)]
+    with Server(program, PIPELINE) as server:
+        found = [own_rate(copy, count), rate(server, create, count + 1)]
         server.request("POST", "/sql", "ALTER SOURCE orders PAUSE")
         return [*found, own_rate(write(), count), rate(server, "ALTER SOURCE orders RESUME", count)]
 
 
 def of_postgres(program: str, postgres: Postgres, count: int) -> list[float]:
-    postgres.sql(f"{TABLE}; INSERT INTO orders SELECT {ROW} FROM generate_series(1, {count}) n; CREATE PUBLICATION peer FOR TABLE orders")
+    postgres.sql(f"{TABLE}; INSERT INTO orders SELECT {ROW} FROM generate_series(0, {count}) n; CREATE PUBLICATION peer FOR TABLE orders")
     postgres.sql("VACUUM ANALYZE orders")
 
     def write() -> list[str]:
@@ -87,7 +90,7 @@ def of_mariadb(program: str, count: int) -> list[float]:
 
         def sql(text: str) -> list[str]:
             return ["mariadb", *login, "--batch", "--quick", "--delimiter=//", "test", "-e", text]
-        measured(sql(f"{TABLE} // INSERT INTO orders SELECT {ROW} FROM (SELECT seq AS n FROM seq_1_to_{count}) s // FLUSH BINARY LOGS"))
+        measured(sql(f"{TABLE} // INSERT INTO orders SELECT {ROW} FROM (SELECT seq AS n FROM seq_0_to_{count}) s // FLUSH BINARY LOGS"))
 
         def write() -> list[str]:
             measured(sql(f"""FOR k IN 0..{count // ROWS_OF_TRANSACTION - 1} DO INSERT INTO orders SELECT {ROW} FROM (
@@ -103,7 +106,7 @@ def delays(program: str, postgres: Postgres, count: int) -> tuple[list[float], f
     postgres.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active")
     script = postgres.folder / "insert.sql"
     script.write_text("INSERT INTO orders DEFAULT VALUES;\n")
-    with Server(program, "") as server:
+    with Server(program, PIPELINE) as server:
         server.request("POST", "/sql", source("postgres", postgres.port, "postgres", "postgres"))
         server.request("POST", "/sql", "CREATE MATERIALIZED VIEW counted AS SELECT count(*) AS n FROM orders")
         while not server.sql("SELECT 1 FROM dataprism.tasks WHERE delay IS NOT NULL AND coalesce(notes, '') NOT LIKE '%copying%'"):
