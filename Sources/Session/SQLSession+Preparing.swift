@@ -171,6 +171,8 @@ extension SQLSession {
         // It changes nothing, and its columns may depend on what it finds.
         case "show": return try await execute([statement]).first?.rows?.columns
         case "explain": return Self.explanation([]).rows?.columns
+        case "erase": return Erase.columns
+        case "verify": return Verify.columns
         case "subscribe": return try await bind(statement, await catalogForDescribing()).columns
         case _ where words.last == "release": return try await bind(statement, await catalogForDescribing()).columns
         default:

@@ -11,7 +11,7 @@ struct Erase: OwnStatement {
     private let isConfirmed: Bool
     private let acceptsLoss: Bool
 
-    private static let columns: [ColumnSchema] = [
+    static let columns: [ColumnSchema] = [
         ColumnSchema(name: "what", type: .text), ColumnSchema(name: "count", type: .bigint),
         ColumnSchema(name: "place", type: .text),
     ]

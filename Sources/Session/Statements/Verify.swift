@@ -8,7 +8,7 @@ struct Verify: OwnStatement {
     static let form: String = "VERIFY [name, …]"
     private var names: [NameSyntax] = []
 
-    private static let columns: [ColumnSchema] =
+    static let columns: [ColumnSchema] =
         [ColumnSchema(name: "view", type: .text), ColumnSchema(name: "result", type: .text)]
         + ["epoch", "rows", "differing_rows"].map { ColumnSchema(name: $0, type: .bigint) }
         + ["key", "served", "computed", "note"].map { ColumnSchema(name: $0, type: .text) }
