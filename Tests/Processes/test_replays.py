@@ -61,7 +61,7 @@ def go_on(node, sales):
     """Later records meet the state that the replay has left."""
     more = [sale(number) for number in range(len(sales), len(sales) + 100)]
     sales += more
-    check(node, sales, node.append("sales", more)["token"])
+    check(node, sales, [node.append("sales", more[first:first + 20])["token"] for first in range(0, 100, 20)])
 
 
 def replay(node, text):
