@@ -147,7 +147,8 @@ extension EpochDriver {
         let present: [Relation] = views.keys.compactMap { turn.fold.catalog[$0] }
         guard present.allSatisfy({ $0.standby == nil }) else { return false }
         slices.partial = nil
-        guard nodes.isSuperset(of: splice.rests.values), views.allSatisfy({ activeSince[$0.key] == $0.value }),
+        guard nodes.intersection(turn.fold.nodes.map(\.id)).isSuperset(of: splice.rests.values),
+            views.allSatisfy({ activeSince[$0.key] == $0.value }),
             present.count == views.count, turn.fold.suspended.isEmpty || splice.isRunning(in: turn.fold)
         else {
             let ids: Set<RelationID> = Set(present.map(\.id)).filter { activeSince[$0] != nil }

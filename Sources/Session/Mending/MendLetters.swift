@@ -88,7 +88,10 @@ private struct Letters {
         let void: OffsetSet = offsets(rows)
         guard !void.isEmpty else { return (0, nil) }
         // The other version may have accepted these records.
-        if await context.coordinator.catalog().0.ordered.contains(where: { $0.standby?.serving == table.id }) {
+        let catalog: Catalog = await context.coordinator.catalog().0
+        if catalog.ordered.contains(where: { $0.standby?.serving == table.id }),
+            catalog.releases.all.contains(where: { $0.isKept && ($0.isOpen || $0.keep > 0) })
+        {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState, "a release keeps another version of \"\(table.name)\"",
                 hint: "Wait until that release is over, or discard it.")

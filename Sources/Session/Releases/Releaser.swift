@@ -296,8 +296,23 @@ package struct Releaser: Sendable {
             guard let release: Release = catalog.releases[number], release.state != .discarded else {
                 throw Self.refusal("release \(number) was discarded")
             }
-            guard (release.state == .switched) != toNew else { return release }
-            guard release.isKept else { throw Self.refusal("the other version of release \(number) is no longer kept") }
+            guard (release.state == .switched) != toNew else {
+                // Another has made the change, and queries may not see it yet.
+                let ids: [RelationID] = release.members.compactMap { (toNew ? $0.new : $0.old)?.id }
+                let end: ContinuousClock.Instant = .now + .seconds(600)
+                while .now < end {
+                    let (shown, newest): (Catalog, Catalog) = (
+                        await platform.catalogForQueries(), await platform.catalog().0
+                    )
+                    if ids.allSatisfy({ id in newest[id].map { shown[named: $0.name]?.id == id } != false }) { break }
+                    do { try await Task.sleep(for: .milliseconds(2)) } catch { throw .cancelled }
+                }
+                return release
+            }
+            // The old version of an amendment has given its state away.
+            guard release.isKept, toNew || release.keep > 0 else {
+                throw Self.refusal("the other version of release \(number) is no longer kept")
+            }
             if let open: Release = catalog.releases.open, open.number != number, open.state != .blocked {
                 throw Self.busy(with: open)
             }
