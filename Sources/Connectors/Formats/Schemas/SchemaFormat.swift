@@ -27,7 +27,7 @@ extension ConnectorOption {
 
     /// For sinks.
     static let subject: ConnectorOption = ConnectorOption(
-        "subject", .text, "The registry's subject.", standard: "the topic or the sink's name, and `-value`")
+        "schema_subject", .text, "The registry's subject.", standard: "the topic or the sink's name, and `-value`")
 }
 
 extension SchemaFormat {

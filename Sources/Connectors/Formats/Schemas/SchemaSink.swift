@@ -175,7 +175,7 @@ struct SchemaSink: SinkTarget {
             layout: try format.layout(of: sink.columns.map(SinkField.init) + mark, named: name, options: sink.options))
         var key: Written?
         if let registry: SchemaRegistry = SchemaRegistry(sink.options, format.reach) {
-            let subject: String = sink.options["subject"] ?? (sink.options["topic"] ?? sink.name) + "-value"
+            let subject: String = sink.options["schema_subject"] ?? (sink.options["topic"] ?? sink.name) + "-value"
             value.prefix = SchemaRegistry.prefix(try await registry.register(value.layout.schema, as: subject))
             value.prefix += value.layout.afterID
             if hasKeys {
