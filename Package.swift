@@ -252,6 +252,13 @@ let package = Package(
     ]
 )
 
+// Importing Dataflow imports these three. SwiftPM compiles a module again only if one that it names has changed.
+for target in package.targets {
+    for case .byNameItem(name: "Dataflow", condition: _) in target.dependencies {
+        target.dependencies += ["Values", "Functions", "Plans"]
+    }
+}
+
 // SwiftPM links all test targets into one program. scripts/quick names the only ones that it wants built.
 if let wanted = Context.environment["DATAPRISM_TESTS"]?.split(separator: ",") {
     package.targets.removeAll { $0.isTest && !wanted.contains($0.name[...]) }

@@ -40,7 +40,7 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
     private func compile(_ schema: SchemaText, isRegistered: Bool, _ options: [String: String]) throws(ConnectorError)
         -> ProtobufSchema
     {
-        let message: String? = isRegistered && options["schema"] == nil ? nil : options["message"]
+        let message: String? = isRegistered ? nil : options["message"]
         return try ProtobufSchema(schema, message: message, isRegistered: isRegistered) {
             (name) throws(ConnectorError) in
             guard let own: String = options["schema"], own.hasPrefix("file:"), let slash = own.lastIndex(of: "/") else {

@@ -50,7 +50,13 @@ extension SchemaFormat {
         let registry: SchemaRegistry? = SchemaRegistry(table.options, reach)
         func columns(_ schema: SchemaText?) throws(ConnectorError) -> [ColumnSchema] {
             guard let schema, schema.language == language else { return [] }
-            return try decoder(schema, isRegistered: true, for: table).columns
+            let decoder: any MessageDecoder = try decoder(schema, isRegistered: true, for: table)
+            // Of the types in a schema, each message names its own.
+            if registry != nil, let sample: [UInt8] = findings.samples.last {
+                var text: [UInt8] = []
+                _ = sample.dropFirst(5).withUnsafeBytes { message in Result { try decoder.append(message, to: &text) } }
+            }
+            return decoder.columns
         }
         var found: [ColumnSchema] = try columns(ownSchema(table.options))
         if found.isEmpty { found = try columns(await registry?.newest(of: table.topic + "-value")) }
