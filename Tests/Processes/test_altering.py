@@ -28,17 +28,18 @@ ALTER TABLE e ALTER COLUMN id TYPE date
 BEGIN; ALTER TABLE t ADD COLUMN k int DEFAULT 5 NOT NULL; ALTER TABLE t ALTER COLUMN k DROP DEFAULT; COMMIT
 INSERT INTO t VALUES (4, 'y', 2, 4, 9)
 ALTER TABLE t RENAME COLUMN a TO b
-ALTER TABLE t DROP COLUMN junk, ADD junk text DEFAULT 'new', ALTER n TYPE int USING n * 10, ALTER id TYPE bigint
+ALTER TABLE t DROP COLUMN junk, ADD junk text DEFAULT 'new', ALTER n TYPE int USING n * 10
 UPDATE t SET b = 'z' WHERE id = 1
 ALTER TABLE e ADD COLUMN w int DEFAULT 3
 INSERT INTO e VALUES (3, 'three', 4)
 ALTER TABLE e ALTER COLUMN w SET DEFAULT 8
 INSERT INTO e (id) VALUES (4)
-ALTER TABLE t ALTER b TYPE int USING b::int
+ALTER TABLE t ALTER junk TYPE int USING junk::int
 BEGIN; ALTER TABLE t ADD f int; UPDATE t SET f = k + 1; ALTER TABLE t ALTER f SET NOT NULL; COMMIT
 BEGIN; ALTER TABLE t ADD g text; INSERT INTO t (id, k, f, g) VALUES (8, 1, 1, 'g'); COMMIT
 BEGIN; CREATE TABLE s (id serial PRIMARY KEY, a int); ALTER TABLE s ADD b int; INSERT INTO s (a) VALUES (1), (2); COMMIT
 DELETE FROM s WHERE id = 2
+ALTER TABLE s ALTER id TYPE bigint
 CREATE [MATERIALIZED ]VIEW star AS SELECT * FROM s
 ALTER TABLE s RENAME id TO number
 ALTER TABLE s ADD c varchar(3) DEFAULT 'abc'
@@ -107,7 +108,7 @@ def test_a_source_and_a_sink_go_on(bare, folder):
     (files := folder / "in").mkdir()
     (files / "1.csv").write_text("id,a\n1,one\n")
     db = connect(bare.start())
-    db.execute(f"CREATE TABLE t (id int, a text) WITH (connector = 'file', path = '{files}/*.csv', storage = 'stored')")
+    db.execute(f"CREATE TABLE t (id int, a text) WITH (connector = 'file', path = '{files}/*.csv', follow = 'true')")
     db.execute("CREATE MATERIALIZED VIEW v AS SELECT id, a FROM t")
     db.execute(f"CREATE SINK s FROM v WITH (connector = 'file', path = '{folder}/out')")
     until("the first file", lambda: len(outcome(db, "TABLE t")[1]) == 1)
