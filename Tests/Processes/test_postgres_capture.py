@@ -149,6 +149,22 @@ def test_idle_table_lost_slot_and_drop(bare: Bare, pg: Database, megabytes: int,
     until("nothing on the server", lambda: pg("SELECT slot_name FROM pg_replication_slots UNION ALL SELECT pubname FROM pg_publication") == [])
 
 
+def test_a_publication_of_the_owner_and_limits(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE t (id int PRIMARY KEY, note text, twice int GENERATED ALWAYS AS (id * 2) STORED)", "INSERT INTO t VALUES (1, 'before')",
+       "CREATE PUBLICATION mine FOR ALL TABLES", "CREATE ROLE cdc LOGIN REPLICATION", "GRANT SELECT ON t TO cdc")
+    pg.name_in(bare, "weak", user="cdc", publication="mine", transaction_memory="2MB")
+    capture(bare, "t", connection="weak", copy="false")
+    copied(bare, "t")
+    pg("INSERT INTO t VALUES (2, 'after'), (3, repeat('x', 2 << 20))")
+    same(bare, pg, "SELECT id, note FROM t WHERE id = 2", "SELECT * FROM t")
+    assert rows(bare, 'SELECT record FROM "t.dead"') == [('{"id":3}',)]
+    bare.sql("ALTER TABLE t RENAME COLUMN note TO remark")
+    pg("DELETE FROM t", "INSERT INTO t SELECT n, repeat('y', 1000) FROM generate_series(1, 3000) n")
+    says(bare, "t", "transaction_memory")
+    bare.sql("ALTER CONNECTION weak SET (transaction_memory = '1GB')")
+    same(bare, pg, "SELECT count(*), max(note) FROM t", "SELECT count(*), max(remark) FROM t")
+
+
 def test_check_names_what_is_missing_and_tls_is_verified(bare: Bare, folder: Path) -> None:
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=localhost",
                     "-keyout", folder / "key", "-out", folder / "certificate"], check=True, capture_output=True)
