@@ -119,7 +119,7 @@ def test_a_replay_that_cannot_be_narrowed_is_whole(bare):
 def flip(node, number):
     """Flips a bit wherever the node's memory has this number."""
     with open(f"/proc/{node.process.pid}/maps") as maps, open(f"/proc/{node.process.pid}/mem", "r+b", buffering=0) as memory:
-        for line in maps.readlines():
+        for line in maps.read().splitlines():
             start, end = (int(part, 16) for part in line.split()[0].split("-"))
             if line.split()[1] != "rw-p" or end - start > 1 << 28:
                 continue
