@@ -34,7 +34,7 @@ ALTER TABLE e ADD COLUMN w int DEFAULT 3
 INSERT INTO e VALUES (3, 'three', 4)
 ALTER TABLE e ALTER COLUMN w SET DEFAULT 8
 INSERT INTO e (id) VALUES (4)
-ALTER TABLE t ALTER junk TYPE int USING junk::int
+ALTER TABLE t ALTER junk DROP DEFAULT, ALTER junk TYPE int USING junk::int
 BEGIN; ALTER TABLE t ADD f int; UPDATE t SET f = k + 1; ALTER TABLE t ALTER f SET NOT NULL; COMMIT
 BEGIN; ALTER TABLE t ADD g text; INSERT INTO t (id, k, f, g) VALUES (8, 1, 1, 'g'); COMMIT
 BEGIN; CREATE TABLE s (id serial PRIMARY KEY, a int); ALTER TABLE s ADD b int; INSERT INTO s (a) VALUES (1), (2); COMMIT
@@ -106,6 +106,7 @@ def test_versions_read_each_others_records(bare, form):
 
 def test_a_source_and_a_sink_go_on(bare, folder):
     (files := folder / "in").mkdir()
+    (folder / "out").mkdir()
     (files / "1.csv").write_text("id,a\n1,one\n")
     db = connect(bare.start())
     db.execute(f"CREATE TABLE t (id int, a text) WITH (connector = 'file', path = '{files}/*.csv', follow = 'true')")
