@@ -26,6 +26,37 @@ extension SQLSession {
         }
     }
 
+    /// The committed rows with these keys. For a table that the transaction has altered, the former version has them.
+    func storedRows(of write: RunningWrite, keys: [Column]) async throws(SessionError) -> [Delta] {
+        guard write.target.relation.isUncommittedVersion, let heir: Inheritance = write.target.relation.inheritance
+        else {
+            return try await committedRows(of: write.table, keys: keys)
+        }
+        guard let former: TableSchema = write.open.work.catalog?[heir.from]?.schema, let values = heir.values,
+            former.primaryKey.map({ former.columns[$0].type }) == keys.map(\.type)
+        else {
+            throw SessionError(
+                .statement, .featureNotSupported,
+                "the key of table \"\(write.target.relation.name)\" has changed in this transaction",
+                hint: "COMMIT first.")
+        }
+        guard write.open.work.created[former.id] == nil else { return [] }
+        var compiled: [CompiledExpression] = []
+        do throws(GraphError) {
+            for value in values.prefix(write.table.columns.count) {
+                compiled.append(try CompiledExpression(value.at(clock: .timestamptz(write.open.clock))))
+            }
+        } catch { throw SessionError(.execution, .internalError, error.message) }
+        var errors: [RowError] = []
+        let found: [Delta] = try await committedRows(of: former, keys: keys).map { rows in
+            Delta(
+                columns: compiled.map { $0.evaluate(rows.columns, count: rows.count, errors: &errors) },
+                count: rows.count)
+        }
+        if let error: RowError = errors.first { throw SessionError(.execution, error.code, error.message) }
+        return found
+    }
+
     /// A transaction reads a table that it has altered through the former version. That cannot show the rows which it
     /// has written to the new one.
     func isBehindOwnRows(_ id: RelationID) -> Bool {

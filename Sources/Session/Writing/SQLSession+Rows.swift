@@ -107,7 +107,7 @@ extension SQLSession {
         }
         guard keys.isEmptied != true, !unknown.isEmpty else { return slots }
         let wanted: Delta = Delta(columns: write.table.primaryKey.map { rows.columns[$0] }, count: rows.count)
-        for found in try await committedRows(of: write.table, keys: wanted.gather(unknown).columns) {
+        for found in try await storedRows(of: write, keys: wanted.gather(unknown).columns) {
             for slot in keys.slots(of: found) { keys.marks[Int(slot)] = Mark.committed }
         }
         return slots
@@ -128,7 +128,7 @@ extension SQLSession {
         let committed: Delta = rows.kept { keys.marks[Int(slots[$0])] == Mark.committed }
         var found: [Delta] =
             committed.count == 0
-            ? [] : try await committedRows(of: table, keys: table.primaryKey.map { committed.columns[$0] })
+            ? [] : try await storedRows(of: write, keys: table.primaryKey.map { committed.columns[$0] })
         if committed.count < rows.count {
             let wanted: Set<Int32> = Set(slots)
             for change in try keys.rows(write.open.work.topics[table.topic]?.records ?? TopicRecords()).changes {
