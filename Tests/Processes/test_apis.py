@@ -103,6 +103,22 @@ def test_whole_seconds_late_records_429s_and_a_cursor_that_repeats(bare, steps):
     assert "since" in query(server.requests[-1])
 
 
+def test_a_late_record_behind_the_page_that_is_being_read(bare):
+    records = [10, 11, 12]
+
+    def answer(request):
+        given = query(request)
+        start = int(given.get("offset", 0))
+        page = [{"id": number} for number in sorted(records) if number > int(given.get("after", 0))][start:start + 2]
+        if start == 2 and len(records) == 3:
+            records.extend([9, 50, 51])
+        return 200, json.dumps(page)
+
+    bare.start().sql(f"CREATE SOURCE a (id bigint) WITH (connector = 'api', url = '{Server(answer).url}', {OFTEN}, paging = 'offset', "
+                     "cursor_field = 'id', cursor_parameter = 'after', overlap = '5')")
+    has(bare, "a", [9, 10, 11, 12, 50, 51])
+
+
 def test_paging_and_its_limits(bare):
     def answer(request):
         given, kind = query(request), request.path[1:].split("?")[0]

@@ -13,9 +13,12 @@ internal import Reading
 /// any time. The cursor moves only when a round is complete, because pages need not be in order.
 final class PolledSplit {
     private struct Place: Codable {
-        /// The highest value of the cursor's field in complete rounds, and in all.
-        var cursor: Int64?
+        /// The highest value of the cursor's field that has come.
         var highest: Int64?
+        /// What that was after this round's first page, and after that of the last complete round. Later pages do not
+        /// count: a late record may meanwhile have come into an earlier one.
+        var nextCursor: Int64?
+        var cursor: Int64?
         /// Whether these are microseconds of times that the API writes as texts.
         var isTime: Bool?
         /// The page at which a round with a cursor goes on, and when that round began.
@@ -135,6 +138,7 @@ final class PolledSplit {
             let records: [[UInt8]] = isSame ? [] : try pages.records(answer)
             var batch: TaskBatch = TaskBatch()
             for record in records { try add(record, &present, &batch) }
+            if place.next == nil { place.nextCursor = place.highest }
             let isNew: Bool = messages.count > 0
             batch.add(messages.take(), to: table, from: origin, partition: partition)
             var next: URL? = isSame ? nil : pages.next(after: url, answer, count: records.count)
@@ -175,7 +179,7 @@ final class PolledSplit {
     /// Forgets what cannot come again. In a whole state, those rows are gone.
     private func end(_ present: Set<String>, hasCursor: Bool, _ batch: inout TaskBatch) {
         // A time in the future must not take the cursor along.
-        place.cursor = place.highest.map {
+        place.cursor = place.nextCursor.map {
             max(place.cursor ?? .min, place.isTime == true ? min($0, place.began ?? $0) : $0)
         }
         let floor: Int64 = floor(place.cursor) ?? .min
