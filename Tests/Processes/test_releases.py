@@ -109,6 +109,26 @@ def test_renames_refusals_and_what_the_file_never_had(node):
     assert "no table or view" in refusal(node, "PLAN RELEASE $$CREATE TABLE t (a int); GATE nothing UNCHANGED$$")
 
 
+def test_what_was_renamed_is_renamed_again_and_keeps_its_topic_to_itself(bare):
+    def text(table, view, columns="a int, b text, c int"):
+        return f"CREATE TABLE {table} ({columns}); CREATE MATERIALIZED VIEW {view} AS SELECT sum(a) AS n FROM {table};"
+
+    def changes(*given):
+        found = [line["change"] for line in step(bare, "plan", text(*given), file="f.sql")["relations"]]
+        step(bare, "apply", text(*given), file="f.sql")
+        return found
+
+    step(bare.start(), "apply", text("t", "v"), file="f.sql")
+    bare.sql("INSERT INTO t VALUES (1, 'x', 2)")
+    assert changes("t2", "v2") == changes("t3", "v3") == ["renamed"] * 2
+    assert changes("t3", "v4") == ["renamed"]
+    notes = step(bare, "apply", text("t3", "v4", "a int, email text"), file="f.sql")["notes"]
+    assert [note.split(",")[0] for note in notes] == ['column "b" of "t3" is renamed to "email"', 'column "c" of "t3" is dropped']
+    assert changes("t4", "v5", "a int, email text") == changes("t5", "v6", "a int, email text") == ["renamed"] * 2
+    assert 'has kept the topic "t"' in refusal(bare, "CREATE TABLE t (q int)")
+    assert bare.sql("TABLE v6") == [{"n": 1}]
+
+
 def test_one_view_is_replaced_and_its_readers_follow(db):
     db.execute(SHOP.format(">="))
     db.execute("CREATE VIEW plain AS TABLE revenue; CREATE MATERIALIZED VIEW top AS SELECT max(total) FROM plain")

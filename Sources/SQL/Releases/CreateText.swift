@@ -58,9 +58,12 @@ extension Relation {
     fileprivate func namesItsInputs(in catalog: Catalog) -> Bool {
         dependencies.allSatisfy { id in
             guard let input: Relation = catalog[id] else { return true }
-            return bindings?.first { $0.value == id }?.key ?? id.label == input.name
+            return writtenName(of: id) == input.name
         }
     }
+
+    /// The name that its statement has for an input.
+    func writtenName(of id: RelationID) -> String { bindings?.first { $0.value == id }?.key ?? id.label }
 
     fileprivate func presentStatement(in catalog: Catalog) -> String {
         SQLText.orWritten(self) { () throws(Failure) in try Definition(self, catalog).create() }

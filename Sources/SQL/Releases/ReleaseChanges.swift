@@ -112,7 +112,13 @@ struct ReleaseChanges {
                 if let topic: String = old.schema?.topic, new.text.option("topic") == topic { return true }
                 // The name of such a table says what it reads.
                 if old.schema?.connector == "kafka", new.text.option("topic") == nil { return false }
-                return was.body == new.text.body || was.body.map { names[$0] ?? $0 } == new.text.body
+                // Its inputs may have been renamed before.
+                var own: [String: String] = names
+                for input in old.dependencies.compactMap({ catalog[$0] }) {
+                    let present: String = SQLText.typed(input.localName)
+                    own[SQLText.typed(old.writtenName(of: input.id))] = names[present] ?? present
+                }
+                return was.body == new.text.body || was.body.map { own[$0] ?? $0 } == new.text.body
             }
             guard fitting.count == 1 else { continue }
             (found[place], names[SQLText.typed(fitting[0].localName)]) = (fitting[0], SQLText.typed(new.name.name))
@@ -192,8 +198,9 @@ struct ReleaseChanges {
         let inputs: [Relation] = old.dependencies.compactMap { named[$0] }
         let columns: Set<String> = Set((inputs.flatMap(\.columns) + old.columns).map { SQLText.typed($0.name) })
         var names: [String: String] = [:]
-        for input in inputs where input.id.label != input.name && input.schemaName == Namespace.standard {
-            names[SQLText.typed(input.id.label)] = SQLText.typed(input.name)
+        for input in inputs where old.writtenName(of: input.id) != input.name && input.schemaName == Namespace.standard
+        {
+            names[SQLText.typed(old.writtenName(of: input.id))] = SQLText.typed(input.name)
         }
         return !names.isEmpty && columns.isDisjoint(with: Array(names.keys) + names.values)
             && was.body.map { names[$0] ?? $0 } == text.body

@@ -30,9 +30,10 @@ package struct ReleaseExchange {
         try check(pairs, toNew: toNew, created: Set(creating?.map(\.relation.id) ?? []))
         for other in catalog.releases.all where other.isKept && other.number != release.number {
             // The versions from before the transaction serve until it has taken effect.
-            if creating != nil, other.members.contains(where: { $0.new?.id.flatMap { catalog[$0] }?.sequence == 0 }) {
-                continue
+            let heirs: [RelationID?] = other.members.flatMap { member in
+                [member.new?.id, member.old?.id.flatMap { catalog[$0]?.standby?.serving }]
             }
+            if creating != nil, heirs.contains(where: { $0.flatMap { catalog[$0] }?.sequence == 0 }) { continue }
             add(catalog.ending(other))
         }
         let role: Standby.Role = toNew ? .previous : .staged

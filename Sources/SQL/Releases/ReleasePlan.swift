@@ -151,6 +151,7 @@ package struct ReleasePlan: Sendable {
         } else if let old {
             new.succeeds = old.id
             notes += new.relation.inherit(from: old, isSame: isSame)
+            if statement.position != nil { notes += new.relation.fates(ofColumnsOf: old) }
         }
         if new.relation.kind != .sink { try draft.adjust?(&new, old, after) }
         if let notice: String = new.notice, old != nil, new.relation.kind == .sink { notes.append(notice) }
@@ -235,6 +236,17 @@ extension Release {
 }
 
 extension Relation {
+    /// A file does not say what has become of the columns that a table no longer has.
+    fileprivate func fates(ofColumnsOf old: Relation) -> [String] {
+        guard let lineage: Lineage = schema?.lineage else { return [] }
+        return old.columns.map(\.name).filter { former in !columns.contains { $0.name == former } }.map { former in
+            let subject: String = "column \"\(former)\" of \"\(name)\""
+            guard let new: String = lineage.renamed[former] else { return "\(subject) is dropped" }
+            return
+                "\(subject) is renamed to \"\(new)\", which gets its values. If that is another column, drop \"\(former)\" first"
+        }
+    }
+
     /// Takes over what was added to the old version after its CREATE statement. Returns what it cannot take.
     fileprivate mutating func inherit(from old: Relation, isSame: Bool) -> [String] {
         comment = old.comment

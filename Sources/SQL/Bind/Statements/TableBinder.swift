@@ -291,7 +291,8 @@ enum TableBinder {
                     at: location, hint: "Drop that table, or name this one's topic with topic = '…'.")
             }
             // The two would share their records, and nobody has asked for that.
-            if relation.name != other.name, other.name == other.topic,
+            let firstName: String = other.lineage?.first?.label ?? other.name
+            if relation.name != other.topic, [other.name, firstName].contains(other.topic),
                 !create.options.contains(where: { $0.name == "topic" })
             {
                 throw Failure(
