@@ -49,6 +49,7 @@ def test_a_recorded_case_passes_and_has_no_masked_value(node: Single, folder: Pa
     node.deploy((EXAMPLES / "shop.sql").read_text())
     node.sql("""INSERT INTO customers VALUES (70001, 'Ada Secret', 'a|''b'), (70002, 'Bob Secret', NULL);
                 INSERT INTO orders VALUES (1, 70001, 10, now()), (2, 70001, 5, now()), (3, 70002, 1, now())""")
+    node.sql("UPDATE orders SET placed = placed - INTERVAL '10 minutes' WHERE id = 1")
     text = node.command("test", "record", node.pipeline, "--mask", "name", "--mask", "customers.id", "--mask", "customer")
     assert "Secret" not in text and "| 7000" not in text
     assert "| 'a|''b' | 2      | 15    |" in text

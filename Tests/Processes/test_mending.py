@@ -243,6 +243,9 @@ def test_trimmed_records_refuse_and_a_kill_does_not_stop_it(cluster):
     assert node.sql("TABLE totals") == [{"shop": 0, "total": 305}]
     node.sql("SET accept_loss = on; UPDATE sales SET amount = 6")
     assert node.sql("TABLE totals") == [{"shop": 0, "total": 6}]
+    last = node.sql("SELECT max(number) AS n FROM dataprism.amendments")[0]["n"]
+    node.sql(f"SET accept_loss = on; UNDO AMENDMENT {last} OF sales")
+    assert node.sql("TABLE totals") == [{"shop": 0, "total": 5}]
 
 
 def test_a_table_with_a_key_takes_corrections(bare, db):

@@ -50,6 +50,15 @@ extension Coordinator {
         }
     }
 
+    /// The topics that have records, but no table: it was dropped, or its rows were copied to another topic.
+    package func unreadTopics() async throws -> [String] {
+        let unread: [TopicPartition] = try await (context.stored?.topics() ?? []).filter {
+            control.state.topics[$0.name] == nil && !$0.name.contains("_dataprism")
+        }.flatMap { topic in (0..<topic.configuration.partitions).map { TopicPartition(topic.name, $0) } }
+        return Set(try await context.bounds(unread).filter { $0.value.earliest < $0.value.end }.map(\.key.topic))
+            .sorted()
+    }
+
     /// Passes on all records that the log has of a table.
     package nonisolated func forEachBatch(of table: TableSchema, _ body: (RecordBatch, _ partition: Int) throws -> Void)
         async throws

@@ -68,7 +68,7 @@ struct RecordCaseCommand: AsyncParsableCommand {
             let rows: [[String?]] = try await records(of: table)
             guard let last: [String?] = rows.last else { continue }
             newest = max(newest ?? "", last[table.columns.count] ?? "")
-            let cells: [[String?]] = rows.map { row in
+            let cells: [[String?]] = Self.inTime(rows, of: table).map { row in
                 zip(table.columns, row).map { isMasked($0, of: table) ? masks.mask($1, of: $0.type) : $1 }
             }
             given += Self.block("given \(table.name)", table.columns.map(\.name), cells)
@@ -116,7 +116,19 @@ struct RecordCaseCommand: AsyncParsableCommand {
         }
     }
 
-    /// The oldest first. Each ends with its append time.
+    /// A case has one partition and no amendments. If a row would be late there, all come in the order of their times.
+    private static func inTime(_ rows: [[String?]], of table: Relation) -> [[String?]] {
+        guard let lateness: Int64 = table.schema?.eventTime?.lateness else { return rows }
+        let times: [Double] = rows.map { $0[table.columns.count + 1].flatMap { Double($0) } ?? 0 }
+        var newest: Double = -.infinity
+        let hasLate: Bool = times.contains {
+            newest = max(newest, $0)
+            return newest - $0 > Double(lateness) / 1e6
+        }
+        return hasLate ? rows.indices.sorted { (times[$0], $0) < (times[$1], $1) }.map { rows[$0] } : rows
+    }
+
+    /// The oldest first. Each ends with its append time, and with its event time in seconds if it has one.
     private func records(of table: Relation) async throws -> [[String?]] {
         var terms: [String] = conditions.filter { $0.hasPrefix(table.name + ":") }.map {
             "(\($0.dropFirst(table.name.count + 1))\n)"
@@ -124,9 +136,9 @@ struct RecordCaseCommand: AsyncParsableCommand {
         for case (let time?, let sign) in [(from, ">="), (to, "<")] where table.schema?.primaryKey.isEmpty == true {
             terms.append("_append_time \(sign) '\(time.replacingScalars { $0 == "'" ? "''" : nil })'::timestamptz")
         }
-        let columns: [String] = (table.columns.map(\.name) + ["_append_time"]).enumerated().map {
-            "\(SQLText.identifier($1))::text AS \"\($0)\""
-        }
+        var values: [String] = (table.columns.map(\.name) + ["_append_time"]).map { SQLText.identifier($0) }
+        if let time: Int = table.schema?.eventTime?.column { values.append("extract(epoch FROM \(values[time]))") }
+        let columns: [String] = values.enumerated().map { "\($1)::text AS \"\($0)\"" }
         let query: String = """
             SELECT \(columns.joined(separator: ", ")) FROM \(SQLText.relation(table.name))
             WHERE \((terms + ["true"]).joined(separator: " AND "))

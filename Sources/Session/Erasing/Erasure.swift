@@ -55,7 +55,9 @@ struct Erasure: Sendable {
             coordinator, deleted: keys, below: frontier, isPreview: false)
         let answer: [[Datum]] = counts("erased", max(0, found.all.count - Int64(keys.count)), keys.count)
         // This may be the second run of an erasure whose records are overwritten, or were in snapshots only.
-        guard !found.all.isEmpty || !schema.erased.isEmpty || table.cut != nil else { return answer }
+        guard !found.all.isEmpty || !schema.erased.isEmpty || table.cut != nil else {
+            return answer + remaining(try await unsearched(found))
+        }
         let counted: OffsetSet = OffsetSet(offsets: without(schema.erased, found.rows))
         let isRebuilt: Bool = mustRebuild && !counted.isEmpty
         try await coordinator.checkErasable(table, rebuilds: isRebuilt && !acceptsLoss)
@@ -72,13 +74,42 @@ struct Erasure: Sendable {
         if try await !coordinator.replaceSnapshots() {
             copies.append("files of snapshots that a backup or a query still reads; run ERASE again when it is done")
         }
-        try await amend(.erase, found.all.ranges.mapValues { $0.flatMap { $0 } })
+        try await amend(.erase, withReplaced(found.all).ranges.mapValues { $0.flatMap { $0 } })
         let now: Relation = try await current().table
         if try await !coordinator.overwriteErased(of: now.schema ?? schema) {
             copies.append("topic \"\(schema.topic)\" of the log in Kafka, until its retention; no table reads them")
         }
-        copies += await otherCopies(now)
-        return answer + copies.map { [.text("copies remain"), .null, .text($0)] }
+        copies += try await unsearched(found) + otherCopies(now)
+        return answer + remaining(copies)
+    }
+
+    private func remaining(_ copies: [String]) -> [[Datum]] {
+        copies.map { [.text("copies remain"), .null, .text($0)] }
+    }
+
+    /// Adds the former versions of updated rows. Nothing says which record a row has replaced, so all go that its
+    /// amendment has made void. They could never count again: with an erased row, the amendment cannot be undone.
+    private func withReplaced(_ found: OffsetSet) -> OffsetSet {
+        (schema.amendments ?? []).reversed().reduce(found) { all, amendment in
+            amendment.admitted.overlaps(all) ? OffsetSet(joining: [all, amendment.void]) : all
+        }
+    }
+
+    /// Where the condition cannot be asked.
+    private func unsearched(_ found: RecordSearch.Found) async throws -> [String] {
+        var copies: [String] = []
+        if found.undecided > 0 {
+            copies.append(
+                "perhaps in \(found.undecided) refused records that cannot be decoded; a condition must name a text in them"
+            )
+        }
+        let topics: [String] = try await coordinator.unreadTopics()
+        if !topics.isEmpty {
+            let names: String = topics.prefix(10).joined(separator: ", ") + (topics.count > 10 ? ", …" : "")
+            copies.append(
+                "perhaps in topics that no table reads any more (\(names)); `dataprism admin trim` empties them")
+        }
+        return copies
     }
 
     private func without(_ known: OffsetSet, _ offsets: [Int: [Int64]]) -> [Int: [Int64]] {
@@ -203,6 +234,9 @@ struct Erasure: Sendable {
             copies.append("rows of views that were made of records which the retention has deleted")
         }
         if coordinator.connectors.hasTask(schema) { copies.append("the source of the \(schema.connector) connector") }
-        return copies + ["backups and exported snapshots from before now", "what clients and subscribers have read"]
+        return copies + [
+            "backups and exported snapshots from before now", "what clients and subscribers have read",
+            "what nodes have printed of refused records",
+        ]
     }
 }

@@ -14,6 +14,8 @@ struct RecordSearch: Sendable {
         /// Records that could not be decoded, and tombstones.
         var malformed: [Int: [Int64]] = [:]
         var tombstones: [Int: [Int64]] = [:]
+        /// How many records could not be decoded, and do not have the condition's texts.
+        var undecided: Int = 0
 
         var all: OffsetSet { OffsetSet(joining: [rows, malformed, tombstones].map { OffsetSet(offsets: $0) }) }
     }
@@ -56,10 +58,12 @@ struct RecordSearch: Sendable {
                 }
             }
             for row in 0..<batch.dead.count {
-                guard case .text(let text) = batch.dead.columns[6].datum(at: row),
-                    isNamed(in: text)
-                else { continue }
-                found.malformed[partition, default: []].append(Self.offset(batch.dead, 1, row))
+                guard case .text(let text) = batch.dead.columns[6].datum(at: row) else { continue }
+                if isNamed(in: text) {
+                    found.malformed[partition, default: []].append(Self.offset(batch.dead, 1, row))
+                } else {
+                    found.undecided += 1
+                }
             }
         }
         guard !keys.isEmpty else { return found }
@@ -88,14 +92,30 @@ struct RecordSearch: Sendable {
         return found
     }
 
-    func isNamed(in text: String) -> Bool { Self.isNamed(.and(conditions), in: text) == true }
+    func isNamed(in text: String) -> Bool { Self.isNamed(.and(conditions), in: Self.plain(text)) == true }
+
+    /// A text in lower case, with JSON's escapes resolved.
+    private static func plain(_ text: String) -> String {
+        var (units, rest): ([UInt16], ArraySlice<UInt16>) = ([], Array(text.utf16)[...])
+        while let unit: UInt16 = rest.popFirst() {
+            if unit == 0x5C, rest.first == 0x75,
+                let code: UInt16 = UInt16(String(decoding: rest.dropFirst().prefix(4), as: UTF16.self), radix: 16)
+            {
+                units.append(code)
+                rest = rest.dropFirst(5)
+            } else if unit != 0x5C {
+                units.append(unit)
+            }
+        }
+        return String(decoding: units, as: UTF16.self).lowercased()
+    }
 
     /// Whether a record that cannot be decoded has the texts that the condition names. nil if that names none.
     private static func isNamed(_ condition: Expression, in record: String) -> Bool? {
         let parts: [Bool] = condition.children.compactMap { isNamed($0, in: record) }
         switch condition {
         case .literal(.text(let text), _), .literal(.character(let text), _):
-            let core: [Substring] = text.split(separator: "%")
+            let core: [Substring] = plain(text).split(separator: "%")
             return core.isEmpty ? nil : core.allSatisfy { record.contains($0) }
         case .not: return nil
         case .call(let key, _, _) where key.hasPrefix("<") || key.hasPrefix(">") || key.hasPrefix("!"): return nil

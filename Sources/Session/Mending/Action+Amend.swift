@@ -55,8 +55,9 @@ extension Action.Context {
             ("Sinks that get the difference", plan.whole.filter { catalog[$0]?.kind == .sink }),
         ]
         let shown: Catalog = catalog.limited(to: rights)
-        let built: String = lists.filter { !$0.1.isEmpty }.map {
-            " \($0.0): \(shown.names(of: $0.1).joined(separator: ", "))."
+        let built: String = lists.map { title, ids in
+            let serving: [RelationID] = ids.filter { catalog[$0]?.standby == nil }
+            return serving.isEmpty ? "" : " \(title): \(shown.names(of: serving).joined(separator: ", "))."
         }.joined()
         var draft: ReleaseDraft = ReleaseDraft(source: source, tag: "ALTER TABLE")
         draft.rebuilt = [table.id]
@@ -70,7 +71,7 @@ extension Action.Context {
             if newest.dependents(of: table.id).map(\.id) == readers { new.splice = plan.splice }
         }
         try await rebuild(draft, acceptsLoss: acceptsLoss || changed.kind == .truncate)
-        return built
+        return built + (catalog.endedRollback.map { " " + $0 } ?? "")
     }
 
     /// The rows that come or go. nil if the views must be built whole.
@@ -121,6 +122,13 @@ extension Action.Context {
 }
 
 extension Catalog {
+    /// What to tell a client whose release has taken the place of one that could still be rolled back.
+    var endedRollback: String? {
+        releases.all.last { $0.file != nil && $0.keep > 0 && $0.state == .switched && $0.isKept }.map {
+            "Release \($0.number) can no longer be rolled back."
+        }
+    }
+
     fileprivate func readsDeletedRecords(_ relation: Relation) -> Bool {
         relation.dependencies.compactMap { self[$0] }.contains {
             $0.kind == .view ? readsDeletedRecords($0) : $0.lostRows != nil

@@ -60,7 +60,7 @@ struct LetterOrder: Sendable {
     }
 
     /// What the session hands to the action.
-    private final class Found: Sendable {
+    fileprivate final class Found: Sendable {
         let value: Mutex<([Delta], Bool)> = Mutex(([], false))
     }
 }
@@ -231,16 +231,23 @@ struct UndoAmendment: OwnStatement {
         if let later: Amendment = all.last(where: { $0.number > number && $0.void.overlaps(undone.admitted) }) {
             throw Failure(
                 .dependentObjectsStillExist, "amendment \(later.number) has changed rows of amendment \(number)",
-                hint: "Undo that one first.")
+                hint: later.kind == .erase ? "That is an erasure, so neither can be undone." : "Undo that one first.")
         }
-        return .action("UNDO AMENDMENT", needs: [.own(table.id)]) { [number] context in
+        let found: LetterOrder.Found = LetterOrder.Found()
+        var action: Action = Action(name: "UNDO AMENDMENT", needs: [.own(table.id)], isReadOnly: false) {
+            [number] context in
             var changed: Amendment = undone
             if changed.kind == .truncate, table.cut != nil { changed.kind = .delete }
             let built: String = try await context.replace(
                 table, with: all.filter { $0.number != number }, changing: changed,
-                source: "UNDO AMENDMENT \(number) OF \(table.name)", acceptsLoss: false)
+                source: "UNDO AMENDMENT \(number) OF \(table.name)", acceptsLoss: found.value.withLock { $0.1 })
             return StatementResult(.session("UNDO AMENDMENT"), notice: built.isEmpty ? nil : String(built.dropFirst()))
         }
+        action.onSession = { session throws(SessionError) in
+            let acceptsLoss: Bool = session.settings.acceptsLoss
+            found.value.withLock { $0.1 = acceptsLoss }
+        }
+        return .action(action)
     }
 }
 

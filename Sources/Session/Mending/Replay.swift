@@ -44,7 +44,11 @@ struct Replay: OwnStatement {
             var draft: ReleaseDraft = ReleaseDraft(source: "REPLAY \(view.name)", tag: "REPLAY")
             draft.rebuilt = plan.splice == nil ? [view.id] : Set(plan.whole)
             draft.prepare = { _, catalog in catalog.sharing = .nothing }
-            if !draft.rebuilt.isEmpty { try await context.rebuild(draft, acceptsLoss: false) }
+            if !draft.rebuilt.isEmpty {
+                let ended: String? = await context.coordinator.catalog().0.endedRollback
+                try await context.rebuild(draft, acceptsLoss: false)
+                if let ended { notes.append(ended) }
+            }
             return StatementResult(
                 .rows(Rows(Self.columns, [row]), of: .show), notice: notes.isEmpty ? nil : notes.joined(separator: " "))
         }
