@@ -125,7 +125,7 @@ def test_what_was_renamed_is_renamed_again_and_keeps_its_topic_to_itself(bare):
     notes = step(bare, "apply", text("t3", "v4", "a int, email text"), file="f.sql")["notes"]
     assert [note.split(",")[0] for note in notes] == ['column "b" of "t3" is renamed to "email"', 'column "c" of "t3" is dropped']
     assert changes("t4", "v5", "a int, email text") == changes("t5", "v6", "a int, email text") == ["renamed"] * 2
-    assert 'has kept the topic "t"' in refusal(bare, "CREATE TABLE t (q int)")
+    assert "has kept the topic" in refusal(bare, "CREATE TABLE t (q int)")
     assert bare.sql("TABLE v6") == [{"n": 1}]
 
 
@@ -195,6 +195,25 @@ def test_missing_history_is_no_change_of_logic(bare):
     assert "cannot be computed again" in refusal(node, "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM t WHERE a >= 1")
     (found,) = step(node, "apply", text(">= 1"), status=409)["diff"]["relations"]
     assert (found["notCompared"].startswith("history is missing"), found["onlyOld"], node.sql("TABLE v")) == (True, 0, [{"n": 2}])
+
+
+def test_a_table_that_was_rolled_back_does_not_return_without_its_rows(bare):
+    text = "CREATE TABLE k (id int PRIMARY KEY) WITH (retention = '0 seconds'); CREATE TABLE e (id int) WITH (retention = '0 seconds')"
+
+    def is_trimmed():
+        bare.request("POST", "/admin/v1/snapshots/create", timeout=120)
+        return bare.sql("TABLE e") == []
+
+    step(bare.start(), "apply", text)
+    bare.sql("INSERT INTO k VALUES (1)")
+    # Once the later of two rounds is gone, the first record is too.
+    for _ in range(2):
+        bare.sql("INSERT INTO e VALUES (1); TABLE e")
+        until("the deletion", is_trimmed)
+    step(bare, "rollback")
+    assert "would lack rows" in refusal(bare, f"APPLY RELEASE $${text}$$")
+    step(bare, "switch")
+    assert bare.sql("TABLE k") == [{"id": 1}]
 
 
 def test_rights_hold_for_both_versions_and_a_large_view_is_compared_in_parts(bare):

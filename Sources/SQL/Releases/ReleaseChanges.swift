@@ -155,7 +155,10 @@ struct ReleaseChanges {
         }
         var (changes, others): ([Int: Release.Member.Change], [Item]) = ([:], [])
         var renewed: Set<RelationID> = []
-        for old in catalog.ordered where old.standby == nil {
+        // What the open transaction has made has no number yet, and may read all others.
+        let inputsFirst: [Relation] =
+            catalog.ordered.filter { $0.sequence > 0 } + catalog.ordered.filter { $0.sequence == 0 }
+        for old in inputsFirst where old.standby == nil {
             let input: RelationID? = old.dependencies.first(where: renewed.contains)
             var change: Release.Member.Change? = draft.rebuilt.contains(old.id) ? .rebuilt : input.map { _ in .follows }
             if let place: Int = places[old.id] {

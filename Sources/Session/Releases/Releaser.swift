@@ -40,6 +40,22 @@ package struct Releaser: Sendable {
             hint: "To begin with the records that are left, add --force, or use APPLY RELEASE '…' WITH (force = true).")
     }
 
+    /// A table that was added and rolled back may have rows whose records are gone. Added again, it would lack them.
+    private static func checkReturn(after other: Release, _ plan: ReleasePlan, _ catalog: Catalog) throws(SessionError)
+    {
+        let topics: [String] = plan.versions.filter { $0.old == nil }.compactMap(\.new.relation.schema?.topic)
+        for member in other.members where member.change == .added {
+            guard let table: Relation = member.new?.id.flatMap({ catalog[$0] }), table.cut != nil, !table.key.isEmpty,
+                let topic: String = table.schema?.topic, topics.contains(topic)
+            else { continue }
+            throw refusal(
+                "\"\(member.name)\" would lack rows that it had in release \(other.number), because records were deleted",
+                hint:
+                    "SWITCH RELEASE \(other.number) brings it back with its rows. FINISH RELEASE \(other.number) drops them."
+            )
+        }
+    }
+
     /// Runs `step` on the newest catalog, and again if another change came first or if it returns nil.
     private func retrying<Value>(
         _ step: (Catalog, Int64) async throws(SessionError) -> Value?
@@ -168,6 +184,7 @@ package struct Releaser: Sendable {
                 try await require(open, catalog)
             }
             if let other: Release = catalog.releases.all.last(where: { $0.isKept && $0.state != .switched }) {
+                if other.state == .rolledBack, !draft.acceptsLoss { try Self.checkReturn(after: other, plan, catalog) }
                 try await change(catalog.ending(other), after: version)
                 return nil
             }
