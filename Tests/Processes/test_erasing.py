@@ -75,7 +75,9 @@ def test_former_versions_and_other_spellings_go_and_the_rest_is_named(bare: Bare
     for statement in "UPDATE t SET name = 'Z' WHERE id = 1", "UPDATE t SET name = 'Jürgen' WHERE id = 1", "DROP TABLE gone":
         bare.sql(statement)
     bare.request("POST", "/topics/t/records", b'{"name": "J\\u00fcrgen",}\n{"name": "Cy",}\n')
-    said = bare.command("erase", "t", "--where", "lower(name) = 'jürgen'", "--yes")
+    for others in "name = 'C'", "name IS DISTINCT FROM 'Cy' AND id = 0", "to_jsonb(name) ->> 'name' = 'x'":
+        assert bare.sql(f"ERASE FROM t WHERE {others}")[0]["count"] == 0
+    said = bare.command("erase", "t", "--where", "lower(name) IN ('jürgen', 'x')", "--yes")
     assert "perhaps in 1 refused" in said and "(gone)" in said
     check_gone(bare, {"TABLE t": [{"id": 2, "name": "Bob"}], "SELECT record FROM t.dead": [{"record": '{"name": "Cy",}'}]})
 

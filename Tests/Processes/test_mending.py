@@ -254,3 +254,13 @@ def test_a_table_with_a_key_takes_corrections(bare, db):
     assert [db.execute("""CORRECT DEAD LETTERS OF sales SET record = replace(record, '"x"', '3')""").statusmessage for _ in range(2)] == [
         "CORRECT 1", "CORRECT 0"]
     assert (rows(db, "SELECT shop, amount FROM sales"), letters(db)) == ([(1, 3)], [])
+
+
+def test_amendments_at_once_wait_for_each_other_and_none_is_lost(bare):
+    bare.start().sql("""CREATE TABLE a (id int); CREATE TABLE b (id int);
+        CREATE MATERIALIZED VIEW v AS SELECT id, count(*) AS n FROM (TABLE a UNION ALL TABLE b) u GROUP BY id;
+        INSERT INTO a VALUES (1), (2), (3), (4); INSERT INTO b VALUES (1), (2), (3), (4)""")
+    with ThreadPoolExecutor(6) as pool:
+        list(pool.map(lambda s: until(s, lambda: bare.sql(s) is not None),
+                      [f"DELETE FROM {table} WHERE id = {n}" for table in "ab" for n in (1, 2, 3)]))
+    assert bare.sql("TABLE v") == [{"id": 4, "n": 2}]

@@ -112,15 +112,35 @@ struct RecordSearch: Sendable {
 
     /// Whether a record that cannot be decoded has the texts that the condition names. nil if that names none.
     private static func isNamed(_ condition: Expression, in record: String) -> Bool? {
-        let parts: [Bool] = condition.children.compactMap { isNamed($0, in: record) }
         switch condition {
-        case .literal(.text(let text), _), .literal(.character(let text), _):
-            let core: [Substring] = plain(text).split(separator: "%")
-            return core.isEmpty ? nil : core.allSatisfy { record.contains($0) }
-        case .not: return nil
-        case .call(let key, _, _) where key.hasPrefix("<") || key.hasPrefix(">") || key.hasPrefix("!"): return nil
-        case .and: return parts.isEmpty ? nil : !parts.contains(false)
-        default: return parts.isEmpty ? nil : parts.contains(true)
+        // Other texts, such as the name of a JSON field, are in everybody's records.
+        case .call(let key, let operands, _) where key.hasPrefix("=(") || key.hasPrefix("~~"):
+            for operand in operands {
+                switch operand {
+                case .literal(.text(let text), _), .literal(.character(let text), _):
+                    guard key.hasPrefix("~~") else { return text.isEmpty ? nil : has(word: plain(text), record) }
+                    let core: [Substring] = plain(text).split(separator: "%")
+                    return core.isEmpty ? nil : core.allSatisfy { record.contains($0) }
+                default: continue
+                }
+            }
+            return nil
+        case .and(let terms):
+            let parts: [Bool] = terms.compactMap { isNamed($0, in: record) }
+            return parts.isEmpty ? nil : !parts.contains(false)
+        case .or(let terms):
+            let parts: [Bool] = terms.compactMap { isNamed($0, in: record) }
+            return parts.isEmpty ? nil : parts.contains(true)
+        default: return nil
+        }
+    }
+
+    /// "Ann" is not in "Anna".
+    private static func has(word: String, _ record: String) -> Bool {
+        record.ranges(of: word).contains { place in
+            [record[..<place.lowerBound].last, record[place.upperBound...].first].allSatisfy {
+                $0?.isLetter != true && $0?.isNumber != true
+            }
         }
     }
 

@@ -41,10 +41,7 @@ extension Action.Context {
     ) async throws(SessionError) -> String {
         let catalog: Catalog = await coordinator.catalog().0
         guard catalog[table.id]?.kind == table.kind, catalog[table.id]?.standby == nil else {
-            throw SessionError(
-                .node(.conflict), .serializationFailure,
-                "could not serialize access: \"\(table.name)\" was changed meanwhile",
-                hint: "Run the statement again.")
+            throw Self.changedMeanwhile("\"\(table.name)\"")
         }
         let plan: SlicePlan = SlicePlan(
             amending: table, rows: try await rows(of: changed, table, catalog), isNew: amendments.last == changed,
@@ -103,7 +100,7 @@ extension Action.Context {
         var draft: ReleaseDraft = given
         // Old versions may give their state to the new ones, so nothing can go back to them.
         (draft.keep, draft.acceptsLoss) = (0, acceptsLoss)
-        let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
+        let catalog: Catalog = await coordinator.catalog().0
         let all: [Relation] = draft.rebuilt.flatMap { [catalog[$0]].compactMap { $0 } + catalog.dependents(of: $0) }
         let losing: Set<RelationID> = Set(all.filter { $0.node != nil && catalog.readsDeletedRecords($0) }.map(\.id))
         guard acceptsLoss || losing.isEmpty else {
@@ -114,10 +111,28 @@ extension Action.Context {
                     "For an amendment, SET accept_loss = on allows that. A replay of a later range of time needs no such records."
             )
         }
-        try await Action.Context(
-            coordinator: coordinator, sessions: sessions, caller: caller, rights: rights, version: version,
-            connection: connection
-        ).release(draft)
+        while true {
+            do throws(SessionError) {
+                // Nothing is left to build if another release has replaced these versions.
+                let now: Catalog = await coordinator.catalog().0
+                guard draft.rebuilt.allSatisfy({ now[$0]?.kind == catalog[$0]?.kind && now[$0]?.standby == nil }),
+                    try await release(draft) != nil
+                else { throw Self.changedMeanwhile("what it builds") }
+                return
+            } catch {
+                // One that switches by itself is soon over.
+                guard error.code == .objectInUse,
+                    await coordinator.catalog().0.releases.all.last?.isAutomatic == true
+                else { throw error }
+                do { try await Task.sleep(for: .milliseconds(100)) } catch { throw .cancelled }
+            }
+        }
+    }
+
+    private static func changedMeanwhile(_ what: String) -> SessionError {
+        SessionError(
+            .node(.conflict), .serializationFailure, "could not serialize access: \(what) was changed meanwhile",
+            hint: "Run the statement again.")
     }
 }
 
