@@ -190,6 +190,9 @@ def check_columns(node: Node, db: Database) -> None:
     # The default of the old rows is not in the database's log.
     node.sql("ALTER TABLE b ADD COLUMN size integer")
     same(node, db, "SELECT * FROM b ORDER BY id")
+    if db.connector == "mysql":
+        db("ALTER TABLE b CHANGE remark words text AFTER size", "INSERT INTO b VALUES (4, 10, 'four')")
+        same(node, db, "SELECT id, words FROM b ORDER BY id", "SELECT id, note FROM b ORDER BY id")
     db("DROP TABLE c", "INSERT INTO a VALUES (3, 'three')")
     says(node, "c", "has no table c")
     same(node, db, "SELECT * FROM a ORDER BY id")

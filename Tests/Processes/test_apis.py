@@ -160,6 +160,9 @@ def test_a_whole_state_with_etags(bare):
     state["rows"] = [{"id": 2, "v": "c"}, {"id": 3, "v": None}]
     bare.start()
     until("the new state", lambda: bare.sql("SELECT * FROM t ORDER BY id") == state["rows"])
+    state.update(rows=None, errors=["over the quota"])
+    fails(bare, "t", "over the quota")
+    assert ids(bare, "t") == [2, 3]
 
 
 def test_log_ins_stay_with_their_server(bare):
@@ -172,6 +175,8 @@ def test_log_ins_stay_with_their_server(bare):
             assert shown == "Basic " + base64.b64encode(b"me:word").decode() and b"client_credentials" in request.body
             tokens.append(f"t{len(tokens)}")
             return 200, json.dumps({"access_token": tokens[-1], "expires_in": 3600})
+        if request.path == "/echo":
+            return 403, f"{shown} is wrong"
         if request.path == "/moved":
             return (302, "", {"Location": other.url}) if shown == "Bearer word" else (401, "")
         # The first token is revoked early.
@@ -185,6 +190,8 @@ def test_log_ins_stay_with_their_server(bare):
     bare.sql(f"CREATE SOURCE b (id bigint) WITH (connector = 'api', url = '{server.url}/moved', token = 'env:DATAPRISM_SECRET_A')")
     has(bare, "a", [1, 2])
     has(bare, "b", [2])
+    bare.sql(f"CREATE SOURCE c (id bigint) WITH (connector = 'api', url = '{server.url}/echo', token = 'env:DATAPRISM_SECRET_A')")
+    fails(bare, "c", "Bearer *** is wrong")
     assert not any(request.headers["Authorization"] or request.headers["X-Key"] for request in other.requests)
 
 

@@ -71,7 +71,8 @@ def test_a_batch_whose_commit_was_not_heard_of_is_not_written_again(bare: Bare) 
 
 
 def test_refused_rows_become_dead_letters(bare: Bare, target: Database) -> None:
-    target("CREATE TABLE prices (id int PRIMARY KEY, amount decimal(4,1) CHECK (amount > 0), own int DEFAULT 7)")
+    numbered = "GENERATED ALWAYS AS IDENTITY" if target.connector == "postgres" else "AUTO_INCREMENT"
+    target(f"CREATE TABLE prices (id int {numbered} PRIMARY KEY, amount decimal(4,1) CHECK (amount > 0), own int DEFAULT 7)")
     target.name_in(bare.start())
     bare.sql("CREATE TABLE prices (id int PRIMARY KEY, amount numeric, more text)")
     bare.sql("INSERT INTO prices SELECT n, CASE n WHEN 4 THEN -1 WHEN 17 THEN 1e9 ELSE n END FROM generate_series(1, 30) n")

@@ -165,6 +165,23 @@ def test_a_publication_of_the_owner_and_limits(bare: Bare, pg: Database) -> None
     same(bare, pg, "SELECT count(*), max(note) FROM t", "SELECT count(*), max(remark) FROM t")
 
 
+def test_a_publication_with_some_columns_or_rows(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE t (id int PRIMARY KEY, private text, note text)", "INSERT INTO t VALUES (1, 'mine', 'a')", "CREATE TABLE u (id int PRIMARY KEY)",
+       "CREATE TABLE plain (n int)", "INSERT INTO plain VALUES (1)", "CREATE PUBLICATION some_of FOR TABLE t (id, note), u WHERE (id < 10), plain")
+    pg.name_in(bare, "narrow", publication="some_of")
+    for name in ("t", "u", "plain"):
+        capture(bare, name, connection="narrow")
+    says(bare, "u", "without WHERE")
+    same(bare, pg, "SELECT id, note FROM t", "SELECT * FROM t")
+    pg("UPDATE t SET note = 'b'")
+    same(bare, pg, "SELECT id, note FROM t", "SELECT * FROM t")
+    says(bare, "plain", "only inserted rows")
+    assert "only inserted rows" not in str(bare.sql("SELECT * FROM dataprism.tasks WHERE name = 't'"))
+    same(bare, pg, "SELECT * FROM plain")
+    bare.sql("ALTER SOURCE plain RESET")
+    says(bare, "plain", "may be there twice")
+
+
 def test_check_names_what_is_missing_and_tls_is_verified(bare: Bare, folder: Path) -> None:
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=localhost",
                     "-keyout", folder / "key", "-out", folder / "certificate"], check=True, capture_output=True)
@@ -175,7 +192,7 @@ def test_check_names_what_is_missing_and_tls_is_verified(bare: Bare, folder: Pat
         pg("CREATE ROLE cdc LOGIN", "CREATE TABLE t (id int PRIMARY KEY)")
         pg.name_in(bare, user="cdc")
         found = str(bare.sql("CHECK CONNECTOR WITH (connection = 'shop', table = 't')"))
-        for mending in ("SET wal_level = logical", 'ALTER ROLE "cdc" REPLICATION', "GRANT CREATE ON DATABASE", "GRANT dataprism TO", "GRANT SELECT ON"):
+        for mending in ("SET wal_level = logical", 'ALTER ROLE "cdc" REPLICATION', "GRANT CREATE ON DATABASE", "CREATE PUBLICATION dataprism FOR TABLE", "GRANT SELECT ON"):
             assert mending in found
         with pytest.raises(Refused, match="no table nothing"):
             capture(bare, "nothing")

@@ -55,7 +55,7 @@ package actor Connector {
             status.records += Int64(count.records)
             status.bytes += Int64(count.bytes)
         }
-        var notes: [String] = figures.notes
+        var notes: [String] = (figures.notes[nil] ?? []) + (topic.flatMap { figures.notes[$0] } ?? [])
         if let shown = topic.flatMap({ figures.shown[$0] }), status.state == .running {
             if shown.isFailure { (status.state, status.lastError) = (.waiting, shown.text) }
             if !shown.isFailure { notes.append(shown.text) }

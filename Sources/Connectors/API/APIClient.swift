@@ -43,6 +43,17 @@ final class APIClient {
     /// The address without its query, which may hold a token.
     static func shown(_ url: URL) -> String { String(url.absoluteString.prefix { $0 != "?" }) }
 
+    /// The beginning of a refusal, which may repeat the token that it refuses.
+    private static func shown(_ body: [UInt8], without secrets: HTTPHeaders) -> String {
+        var text: String = String(decoding: body.prefix(16 << 10), as: UTF8.self)
+        for header in secrets {
+            if let word: Substring = header.value.split(separator: " ").last, word.count >= 4 {
+                text.replace(word, with: "***")
+            }
+        }
+        return String(text.prefix(200))
+    }
+
     private func secret(_ name: String) throws(ConnectorError) -> String? {
         try options.text(name).map { (reference) throws(ConnectorError) in try reach.secrets.value(reference) }
     }
@@ -187,7 +198,8 @@ final class APIClient {
         for attempt in 0..<Self.triesMax {
             try await pace()
             let isHome: Bool = url.scheme == home.scheme && url.host == home.host && url.port == home.port
-            var headers: HTTPHeaders = isHome ? try await logIn() : [:]
+            let secrets: HTTPHeaders = isHome ? try await logIn() : [:]
+            var headers: HTTPHeaders = secrets
             headers.add(contentsOf: more)
             let response: HTTPClientResponse = try await send(url, headers)
             status = response.status.code
@@ -209,7 +221,7 @@ final class APIClient {
                 try await task.append(batch)
             } else {
                 throw ConnectorError(
-                    "\(Self.shown(url)) answers \(status): \(String(decoding: answer.body.prefix(200), as: UTF8.self))",
+                    "\(Self.shown(url)) answers \(status): \(Self.shown(answer.body, without: secrets))",
                     isMissing: status == 404)
             }
         }

@@ -40,7 +40,7 @@ struct APIPages: Sendable {
             guard let value: UnsafeRawBufferPointer = path.find(in: body) else { return nil }
             if fields.read(array: value) { return fields.fields.map { Array($0.value) } }
             if fields.read(value) { return [Array(value)] }
-            guard path.text.isEmpty else { return value.elementsEqual("null".utf8) ? [] : nil }
+            guard path.text.isEmpty else { return value.elementsEqual("null".utf8) && !Self.hasError(body) ? [] : nil }
             let lines: [[UInt8]] = value.split(whereSeparator: { $0 == 0x0A || $0 == 0x0D }).map { Array($0) }
             return !lines.isEmpty && lines.allSatisfy { $0.withUnsafeBytes { fields.read($0) } } ? lines : nil
         }
@@ -50,6 +50,15 @@ struct APIPages: Sendable {
         throw ConnectorError(
             "\(APIClient.shown(answer.url)) has no JSON records\(place): \(String(decoding: answer.body.prefix(200), as: UTF8.self))"
         )
+    }
+
+    /// Some APIs tell a failure only in the body. Their `null` must not count as a state without rows.
+    private static func hasError(_ body: UnsafeRawBufferPointer) -> Bool {
+        ["error", "errors"].contains { (name: String) in
+            var path: JSONPath = JSONPath(name)
+            guard let value: UnsafeRawBufferPointer = path.find(in: body) else { return false }
+            return !["null", "false", "0", "\"\"", "[]", "{}"].contains(String(decoding: value, as: UTF8.self))
+        }
     }
 
     /// The page after one that was asked for and had so many records. nil after the last.

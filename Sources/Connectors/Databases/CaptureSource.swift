@@ -232,6 +232,11 @@ private final class Capture {
                 try await task.flush()
                 progress = CaptureState.Copy(order: copy.order.map(\.id), ends: try await task.ends(of: table.fed))
                 table.state?.copy = progress
+                if !table.rows.hasKey, progress.ends?.contains(where: { $0 > 0 }) == true {
+                    task.note(
+                        "it has no key, and its topic had records before this copy, so rows may be there twice. "
+                            + "To begin without these, create it with a new topic = '…'", of: table.fed)
+                }
             }
             table.copy = copy
             copy.readChunk(after: progress.after, with: idle.popLast() ?? DatabaseLink(source.access))

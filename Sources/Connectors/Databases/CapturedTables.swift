@@ -146,7 +146,8 @@ final class CapturedTables {
     }
 
     func copyAgain(_ table: CapturedTable, because reason: String) {
-        task.note("\(table.name) \(table.rows.hasKey ? "is copied again" : "may lack changes"): \(reason)")
+        task.note(
+            "\(table.name) \(table.rows.hasKey ? "is copied again" : "may lack changes"): \(reason)", of: table.fed)
         table.copyAgain(because: reason)
     }
 
@@ -208,23 +209,24 @@ final class CapturedTables {
     private func tell(of table: CapturedTable, was old: RemoteTable) {
         guard let binding: TableBinding = table.state?.binding else { return }
         let (new, own): (RemoteTable, TableSchema) = (binding.table, table.fed.schema)
-        if let caveat: String = new.caveat { task.note(caveat) }
-        for name in binding.unfed(of: own) { task.note("\(new.fullName) has no column for \"\(name)\" of \(own.name)") }
+        func note(_ text: String) { task.note(text, of: table.fed) }
+        if let caveat: String = new.caveat { note(caveat) }
+        for name in binding.unfed(of: own) { note("\(new.fullName) has no column for \"\(name)\" of \(own.name)") }
         for column in new.columns where column.isLogged {
             let was: RemoteColumn? = old.columns.first { $0.id == column.id }
             let type: String = TypeModifier.describe(column.type, column.modifier)
             guard let field: TableBinding.Field = table.rows.fields.first(where: { $0.remote.id == column.id }) else {
                 guard was == nil else { continue }
-                task.note(
+                note(
                     "\(new.fullName) has a new column. To read it, run "
                         + "ALTER TABLE \(own.name) ADD COLUMN \"\(column.name)\" \(type)")
                 continue
             }
             if let was, was.name != column.name {
-                task.note("\"\(field.own.name)\" of \(own.name) is now called \"\(column.name)\" in \(new.fullName)")
+                note("\"\(field.own.name)\" of \(own.name) is now called \"\(column.name)\" in \(new.fullName)")
             }
             if let was, was.declared != column.declared, field.own.typeName != type {
-                task.note(
+                note(
                     "\"\(column.name)\" of \(new.fullName) is now \(type). Rows that do not fit \(field.own.typeName) "
                         + "become dead letters")
             }
@@ -235,13 +237,22 @@ final class CapturedTables {
 extension RemoteTable {
     /// For a database that does not number its columns: those with the same name are the same. So is one with a new
     /// name that has taken the place of another, unless that one may have been dropped.
-    mutating func keepIDs(of old: RemoteTable, mayHaveDropped: Bool = true) {
+    ///
+    /// - Parameter renamed: former names by new ones, in capitals.
+    mutating func keepIDs(of old: RemoteTable, mayHaveDropped: Bool = true, renamed: [String: String] = [:]) {
         guard id == 0 else { return }
         var next: Int = old.columns.map(\.id).max() ?? 0
         for place in columns.indices {
             if let same: RemoteColumn = old[columns[place].name] {
                 columns[place].id = same.id
-            } else if !mayHaveDropped, place < old.columns.count, self[old.columns[place].name] == nil {
+            } else if let was: RemoteColumn = renamed[columns[place].name.uppercased()].flatMap({ old[$0] }),
+                self[was.name] == nil
+            {
+                columns[place].id = was.id
+            } else if !mayHaveDropped, place < old.columns.count, self[old.columns[place].name] == nil,
+                !renamed.values.contains(old.columns[place].name.uppercased())
+                    || renamed.keys.allSatisfy({ self[$0] == nil })
+            {
                 columns[place].id = old.columns[place].id
             } else {
                 next += 1

@@ -43,13 +43,18 @@ struct DatabaseAccess: Sendable {
             options.text("sslmode").flatMap(Security.init) ?? (options.text("ssl_ca_pem") == nil ? .prefer : .verify)
     }
 
+    /// The user's own publication in PostgreSQL.
+    var publication: String? { options.text("publication") }
+
     /// Call it on an ``OwnThread``.
     func connect() async throws(ConnectorError) -> any DatabaseSession { try kind.init(self, hosts: await hosts()) }
 
     func hosts() async throws(ConnectorError) -> [String] {
         // Libraries take other texts for lists of hosts, or for sockets of the node's own machine.
         guard host.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || ".-_:".contains($0)) }) else {
-            throw ConnectorError("\"\(host)\" is no name or address of a host", isFinal: true)
+            // It may be a URL with a password, so it is not shown.
+            throw ConnectorError(
+                "the option host must be one name or address, without a scheme, a user or a path", isFinal: true)
         }
         return try await reach.addresses(of: host, port: port)
     }

@@ -142,7 +142,7 @@ struct TableBinding: Sendable, Equatable, Codable {
         if let obstacle: String = table.obstacle { return obstacle }
         if let field: Field = fields.first(where: { !$0.remote.isLogged }) {
             return "the database's log has no values of the column \"\(field.remote.name)\" of \(table.fullName): "
-                + "leave it out, and compute it in a view"
+                + "leave it out. Compute a generated column in a view"
         }
         guard let field: Field = fields.first(where: { $0.isKey && !table.identity.contains($0.remote.name) }) else {
             return nil

@@ -98,8 +98,10 @@ struct SinkTable: Sendable {
             }
         }
         send(deletion)
+        // For a column that is GENERATED ALWAYS AS IDENTITY.
+        let overriding: String = session.isMySQL ? "" : " OVERRIDING SYSTEM VALUE"
         let insertion: (String) -> String = {
-            "INSERT INTO \(name) (\(names.joined(separator: ", "))) VALUES \($0)\(clause)"
+            "INSERT INTO \(name) (\(names.joined(separator: ", ")))\(overriding) VALUES \($0)\(clause)"
         }
         rows.forEach(in: range) { _, line, isRemoved in
             guard !isRemoved else { return }

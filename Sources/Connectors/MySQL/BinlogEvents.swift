@@ -274,7 +274,9 @@ final class BinlogEvents {
         }
         let alters: Bool = statement.alters(state.binding.table)
         guard alters || statement.mayChangeRows(of: state.binding.table) else { return }
-        try tables.look(at: table) { $0.keepIDs(of: $1, mayHaveDropped: statement.has("DROP")) }
+        try tables.look(at: table) {
+            $0.keepIDs(of: $1, mayHaveDropped: statement.has("DROP"), renamed: statement.renamed)
+        }
         if statement.mayChangeRows(of: state.binding.table) {
             tables.copyAgain(table, because: "a statement may have changed rows that are not in the binary log")
         } else if position.offset < state.described {

@@ -37,6 +37,19 @@ struct LoggedStatement {
     func begins(with word: String) -> Bool { words.first == word }
     func has(_ word: String) -> Bool { words.contains(word) }
 
+    /// The former names of the columns that it renames, by their new ones.
+    var renamed: [String: String] {
+        var found: [String: String] = [:]
+        for place in words.indices where words[place] == "CHANGE" || words[place...].starts(with: ["RENAME", "COLUMN"])
+        {
+            let names: [String] = words[(place + 1)...].prefix(6).filter {
+                !["COLUMN", "IF", "EXISTS", "TO"].contains($0)
+            }
+            if names.count >= 2 { found[names[1]] = names[0] }
+        }
+        return found
+    }
+
     /// Where the table's name is, with its database if that is written.
     private func places(of table: RemoteTable) -> [Int] {
         let (schema, name): (String, String) = (table.schema.uppercased(), table.name.uppercased())

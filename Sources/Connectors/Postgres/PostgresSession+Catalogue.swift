@@ -39,8 +39,14 @@ extension PostgresSession {
     }
 
     private func columns(of id: UInt32) throws(ConnectorError) -> [RemoteColumn] {
+        var isLogged: String = "attgenerated = ''"
+        if let publication: String = access.publication, PQserverVersion(handle) >= 150_000 {
+            isLogged +=
+                " AND NOT EXISTS (SELECT FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid "
+                + "WHERE prrelid = attrelid AND pubname = \(literal(publication)) AND attnum <> ALL (prattrs::int2[]))"
+        }
         // Follows domains and one array down to a plain type.
-        try query(
+        return try query(
             """
             WITH RECURSIVE steps AS (
                 SELECT attnum, atttypid AS type, atttypmod AS modifier, false AS is_array, 0 AS depth
@@ -51,7 +57,7 @@ extension PostgresSession {
                 FROM steps JOIN pg_type t ON t.oid = type
                 WHERE typtype = 'd' OR typinput = 'array_in'::regproc AND typdelim = ',' AND NOT is_array)
             SELECT DISTINCT ON (attnum) attnum, attname, format_type(atttypid, atttypmod), format_type(type, NULL),
-                modifier, is_array, attgenerated = '', a.xmin
+                modifier, is_array, \(isLogged), a.xmin
             FROM steps JOIN pg_attribute a USING (attnum) WHERE attrelid = \(id) ORDER BY attnum, depth DESC
             """
         ).map { row in
@@ -142,21 +148,24 @@ extension PostgresSession {
         guard let table else { return missing }
         if let publication { return missing + (try lacks(table, in: publication).map { [$0] } ?? []) }
         let owner: [String] = try row(
-            "SELECT pg_has_role(relowner, 'USAGE'), relowner::regrole FROM pg_class WHERE oid = \(table.id)", count: 2)
+            "SELECT pg_has_role(relowner, 'USAGE'), relowner::regrole, rolsuper "
+                + "FROM pg_class c JOIN pg_roles r ON r.oid = relowner WHERE c.oid = \(table.id)", count: 3)
         guard owner[0] != "t" else { return missing }
-        return missing + [
-            "only the owner may publish \(table.fullName): run GRANT \(owner[1]) TO \(user), "
-                + "or name a publication in the option publication"
-        ]
+        // A member of a superuser's role can do everything.
+        let mending: String =
+            owner[2] == "t"
+            ? "run CREATE PUBLICATION dataprism FOR TABLE \(name(of: table)) WITH (publish_via_partition_root), and name it"
+            : "run GRANT \(owner[1]) TO \(user), or name a publication"
+        return missing + ["only the owner may publish \(table.fullName): \(mending) in the option publication"]
     }
 
     /// What is wrong with a publication of the database's owner. nil if it has all changes of the table.
     func lacks(_ table: RemoteTable, in publication: String) throws(ConnectorError) -> String? {
         let found: [String?]? = try query(
             """
-            SELECT pubinsert AND (pubupdate AND pubdelete AND pubtruncate OR \(table.identity.isEmpty)), EXISTS (
-                SELECT FROM pg_publication_tables t WHERE t.pubname = p.pubname
-                AND schemaname = \(literal(table.schema)) AND tablename = \(literal(table.name)))
+            SELECT pubinsert AND (pubupdate AND pubdelete AND pubtruncate OR \(table.identity.isEmpty)), (
+                SELECT to_jsonb(t) ->> 'rowfilter' IS NULL FROM pg_publication_tables t WHERE t.pubname = p.pubname
+                AND schemaname = \(literal(table.schema)) AND tablename = \(literal(table.name)) LIMIT 1)
             FROM pg_publication p WHERE pubname = \(literal(publication))
             """
         ).first
@@ -170,6 +179,9 @@ extension PostgresSession {
                 "\(own) leaves out changes: run ALTER PUBLICATION \(own) SET (publish = 'insert, update, delete, truncate')"
         }
         guard found[1] != "t" else { return nil }
+        guard found[1] == nil else {
+            return "\(own) leaves out some rows of \(table.fullName): publish it without WHERE, and filter in a view"
+        }
         return "\(own) lacks \(table.fullName): run ALTER PUBLICATION \(own) ADD TABLE \(full)"
             + (table.excludesChildren ? "" : ", and ALTER PUBLICATION \(own) SET (publish_via_partition_root)")
     }

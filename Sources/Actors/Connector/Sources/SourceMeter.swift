@@ -22,7 +22,8 @@ final class SourceMeter: Sendable {
         /// By topic.
         var counts: [String: Count] = [:]
         var shown: [String: (text: String, isFailure: Bool)] = [:]
-        var notes: [String] = []
+        /// By topic. Those under nil are about all tables.
+        var notes: [String?: [String]] = [:]
         var lag: SourceLag?
         /// Whether the present try has come as far as the source's own code.
         var hasBegun: Bool = false
@@ -35,7 +36,7 @@ final class SourceMeter: Sendable {
     private let state: Mutex<Figures> = Mutex(Figures())
     /// Rings when a try works after one that has failed.
     let recovered: Doorbell = Doorbell()
-    /// How many notes are kept.
+    /// How many of a table's newest notes are kept.
     private static let notesMax: Int = 20
 
     var figures: Figures { state.withLock { $0 } }
@@ -60,7 +61,10 @@ final class SourceMeter: Sendable {
         state.withLock { $0.shown[topic] = shown }
     }
 
-    func note(_ text: String) {
-        state.withLock { if $0.notes.count < Self.notesMax, !$0.notes.contains(text) { $0.notes.append(text) } }
+    func note(_ text: String, of topic: String? = nil) {
+        state.withLock { figures in
+            let known: [String] = figures.notes[topic] ?? []
+            if !known.contains(text) { figures.notes[topic] = Array(known.suffix(Self.notesMax - 1)) + [text] }
+        }
     }
 }

@@ -129,6 +129,9 @@ package final class SourceTask: Sendable {
     /// Adds a note for the user to the status.
     package func note(_ text: String) { host.meter.note(text) }
 
+    /// Adds a note to the status of one table of the group.
+    package func note(_ text: String, of table: FedTable) { host.meter.note(text, of: table.schema.topic) }
+
     // MARK: Appending
 
     /// Returns when the batch and all earlier ones are safely in the log. Only then may the other side be told.
