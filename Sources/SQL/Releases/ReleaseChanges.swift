@@ -142,6 +142,18 @@ struct ReleaseChanges {
 
     // MARK: Changes
 
+    /// All relations, each behind its inputs. The catalog's own order begins with what the open transaction has made.
+    private var inputsFirst: [Relation] {
+        var (order, seen): ([Relation], Set<RelationID>) = ([], [])
+        func visit(_ id: RelationID) {
+            guard seen.insert(id).inserted, let relation: Relation = catalog[id] else { return }
+            relation.dependencies.forEach(visit)
+            order.append(relation)
+        }
+        for relation in catalog.ordered { visit(relation.id) }
+        return order
+    }
+
     private mutating func compare(_ draft: ReleaseDraft, _ dropped: Set<RelationID>) throws(SQLError) {
         // The relations with the names that they will have.
         var named: Catalog = catalog
@@ -155,9 +167,6 @@ struct ReleaseChanges {
         }
         var (changes, others): ([Int: Release.Member.Change], [Item]) = ([:], [])
         var renewed: Set<RelationID> = []
-        // What the open transaction has made has no number yet, and may read all others.
-        let inputsFirst: [Relation] =
-            catalog.ordered.filter { $0.sequence > 0 } + catalog.ordered.filter { $0.sequence == 0 }
         for old in inputsFirst where old.standby == nil {
             let input: RelationID? = old.dependencies.first(where: renewed.contains)
             var change: Release.Member.Change? = draft.rebuilt.contains(old.id) ? .rebuilt : input.map { _ in .follows }
