@@ -103,8 +103,10 @@ final class PolledSplit {
         do throws(ConnectorError) {
             try await round(client, task)
         } catch {
-            // The address of a page may have expired. What was not appended is forgotten with this object.
-            guard !Task.isCancelled, let bytes: [UInt8] = try await task.positions()["split " + parameter] else {
+            // After a 4xx, the page's address may have expired. Other failures go on at the same page. What was not appended is forgotten with this object.
+            guard error.message.contains(" answers 4"),
+                let bytes: [UInt8] = try await task.positions()["split " + parameter]
+            else {
                 throw error
             }
             var batch: TaskBatch = TaskBatch()
