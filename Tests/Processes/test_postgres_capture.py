@@ -180,6 +180,8 @@ def test_a_publication_with_some_columns_or_rows(bare: Bare, pg: Database) -> No
     same(bare, pg, "SELECT * FROM plain")
     bare.sql("ALTER SOURCE plain RESET")
     says(bare, "plain", "may be there twice")
+    pg("CREATE TABLE more (n int)")
+    assert "REPLICA IDENTITY FULL, then run ALTER PUBLICATION" in str(bare.sql("CHECK CONNECTOR narrow WITH (table = 'more')"))
 
 
 def test_check_names_what_is_missing_and_tls_is_verified(bare: Bare, folder: Path) -> None:

@@ -154,9 +154,14 @@ extension PostgresSession {
         // A member of a superuser's role can do everything.
         let mending: String =
             owner[2] == "t"
-            ? "run CREATE PUBLICATION dataprism FOR TABLE \(name(of: table)) WITH (publish_via_partition_root), and name it"
+            ? "\(before(publishing: table))run CREATE PUBLICATION dataprism FOR TABLE \(name(of: table)) WITH (publish_via_partition_root), and name it"
             : "run GRANT \(owner[1]) TO \(user), or name a publication"
         return missing + ["only the owner may publish \(table.fullName): \(mending) in the option publication"]
+    }
+
+    /// The server refuses to update a published table that has no identity.
+    private func before(publishing table: RemoteTable) -> String {
+        table.identity.isEmpty ? "run ALTER TABLE \(name(of: table)) REPLICA IDENTITY FULL, then " : ""
     }
 
     /// What is wrong with a publication of the database's owner. nil if it has all changes of the table.
@@ -172,7 +177,7 @@ extension PostgresSession {
         let (own, full): (String, String) = (quoted(publication), name(of: table))
         guard let found else {
             return
-                "there is no publication \(own): run CREATE PUBLICATION \(own) FOR TABLE \(full) WITH (publish_via_partition_root)"
+                "there is no publication \(own): \(before(publishing: table))run CREATE PUBLICATION \(own) FOR TABLE \(full) WITH (publish_via_partition_root)"
         }
         guard found[0] == "t" else {
             return
@@ -182,7 +187,8 @@ extension PostgresSession {
         guard found[1] == nil else {
             return "\(own) leaves out some rows of \(table.fullName): publish it without WHERE, and filter in a view"
         }
-        return "\(own) lacks \(table.fullName): run ALTER PUBLICATION \(own) ADD TABLE \(full)"
+        return
+            "\(own) lacks \(table.fullName): \(before(publishing: table))run ALTER PUBLICATION \(own) ADD TABLE \(full)"
             + (table.excludesChildren ? "" : ", and ALTER PUBLICATION \(own) SET (publish_via_partition_root)")
     }
 
