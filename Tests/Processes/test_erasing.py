@@ -71,7 +71,7 @@ def test_rows_without_a_key_go_and_a_late_record_stays_late(bare: Bare) -> None:
 
 def test_former_versions_and_other_spellings_go_and_the_rest_is_named(bare: Bare) -> None:
     bare.start().sql("CREATE TABLE t (id int, name text); CREATE TABLE gone (id int); INSERT INTO gone VALUES (1)")
-    bare.sql(f"INSERT INTO t VALUES (1, '{NAME}'), (2, 'Bob')")
+    bare.sql(f"CREATE MATERIALIZED VIEW v AS SELECT name FROM t; INSERT INTO t VALUES (1, '{NAME}'), (2, 'Bob')")
     for statement in "UPDATE t SET name = 'Z' WHERE id = 1", "UPDATE t SET name = 'Jürgen' WHERE id = 1", "DROP TABLE gone":
         bare.sql(statement)
     bare.request("POST", "/topics/t/records", b'{"name": "J\\u00fcrgen",}\n{"name": "Cy",}\n')
