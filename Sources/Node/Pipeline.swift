@@ -29,12 +29,17 @@ struct Pipeline: Sendable {
         (self.path, text) = (path, try Self.read(path))
         do throws(SQLError) {
             draft = try ReleaseDraft(text: text, file: Self.name(of: path), own: SQLSession.ownStatements)
-            // Only a node asks sources for their columns.
-            guard draft.lackingColumns.isEmpty else { return }
-            var catalog: Catalog = Catalog()
+            let connectors: [ConnectorDescription] = ConnectorRegistry.shared.descriptions
+            var (catalog, checked): (Catalog, ReleaseDraft) = (Catalog(), draft)
             catalog.numbersIDs = true
-            _ = try ReleasePlan(
-                draft, catalog, ConnectorRegistry.shared.descriptions, by: Release.Act(user: "", time: 0))
+            // Only a node asks sources for their columns. So the check ends before the first source that must be asked.
+            for (place, statement) in draft.lackingColumns.sorted(by: { $0.key < $1.key }) {
+                guard try statement.draft(draft.withPrelude(catalog, connectors), connectors) != nil else { continue }
+                checked.statements.removeSubrange(place...)
+                (checked.additions, checked.rules) = ([], [])
+                break
+            }
+            _ = try ReleasePlan(checked, catalog, connectors, by: Release.Act(user: "", time: 0))
         } catch {
             throw CommandFailure(Self.describe(error, path, text))
         }
