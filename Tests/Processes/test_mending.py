@@ -264,3 +264,10 @@ def test_amendments_at_once_wait_for_each_other_and_none_is_lost(bare):
         list(pool.map(lambda s: until(s, lambda: bare.sql(s) is not None),
                       [f"DELETE FROM {table} WHERE id = {n}" for table in "ab" for n in (1, 2, 3)]))
     assert bare.sql("TABLE v") == [{"id": 4, "n": 2}]
+
+
+def test_an_amendment_finds_what_another_client_has_just_sent(bare):
+    bare.start().sql("CREATE TABLE t (id int); CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM t")
+    for number in range(8):
+        bare.append("t", [{"id": -1}] * 2000 + [{"id": number}])
+        assert bare.sql(f"DELETE FROM t WHERE id = {number}")[0] == {"result": "DELETE 1"}

@@ -52,6 +52,7 @@ struct LetterOrder: Sendable {
             return StatementResult(.wrote(tag, Int(count)), notice: notice)
         }
         action.onSession = { session throws(SessionError) in
+            try await session.platform.coordinator.catchUp(beforeAmending: schema)
             let rows: [Delta] = try await session.rows(of: query).all().filter { $0.count > 0 }
             let acceptsLoss: Bool = session.settings.acceptsLoss
             found.value.withLock { $0 = (rows, acceptsLoss) }

@@ -46,6 +46,14 @@ struct PendingAmendment {
     }
 }
 
+extension Coordinator {
+    /// An amendment must find all records that were acknowledged before it, whoever has sent them.
+    func catchUp(beforeAmending table: TableSchema) async throws(SessionError) {
+        guard topic(of: table)?.plan.origin.isStored == true else { return }
+        do throws(CoordinationError) { try await catchUp(with: table) } catch { throw SessionError(error) }
+    }
+}
+
 extension Delta {
     /// The records of rows whose partition is in this column, and whose offset is in the next one.
     func places(at column: Int) -> [(partition: Int, offset: Int64)] {

@@ -50,7 +50,12 @@ extension SQLSession {
         let write: RunningWrite = RunningWrite(plan, target, in: open, replaces: settings.replacesRows)
         if !write.isPush { open.work.awaitsReaders = true }
         if !write.uniques.isEmpty || !write.arbiters.isEmpty { try await takeTurn(on: target.schema, in: open) }
-        guard !target.schema.primaryKey.isEmpty else { return write }
+        guard !target.schema.primaryKey.isEmpty else {
+            if [.update, .delete, .truncate].contains(plan.verb), open.work.created[target.schema.id] == nil {
+                try await platform.coordinator.catchUp(beforeAmending: target.schema)
+            }
+            return write
+        }
         let onlyAdds: Bool = [.insert, .copy, .create].contains(plan.verb) && plan.conflict == nil
         // What it writes may depend on the rows that are there.
         let readsTable: Bool =
