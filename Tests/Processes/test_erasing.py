@@ -136,7 +136,8 @@ def test_an_erasure_that_is_killed_is_run_again_on_another_node(key: str, cluste
         first.kill()
     first.start()
     cluster.settle()
-    until("the second run", lambda: second.command("erase", "t", "--where", WHERE, "--yes"))
+    # A node that has just begun from a snapshot still holds its files, and the answer then says so.
+    until("a run that leaves no snapshot", lambda: "files of snapshots" not in second.command("erase", "t", "--where", WHERE, "--yes"))
     assert copies(cluster.folder) == []
     assert first.sql("TABLE v") == [{"name": "other", "n": 1960}] and first.sql("SELECT count(*) FROM t") == [{"count": 1960}]
     assert {row["result"] for row in second.sql("VERIFY")} == {"equal"}
