@@ -31,7 +31,7 @@ def copies(folder: Path) -> list[str]:
 
 
 def check_gone(node: Bare, queries: dict[str, list[dict[str, object]]]) -> None:
-    # A node's output quotes its first refused record, as the answer says. It never has the condition.
+    # A node's output quotes its first refused record, as the manual says. It never has the condition.
     output = Path(node.log_path).read_text()
     assert WHERE not in output
     assert [place for place in copies(Path(node.data).parent) if place != node.log_path or " refused" not in output] == []
