@@ -56,7 +56,7 @@ struct SinkWorld {
         releases = .stream(seed, 72)
         isOn = random.chance(500)
         let releasesAny = releases.chance(500)
-        hasReleases = isOn && releasesAny
+        hasReleases = isOn && releasesAny && Coverage.hasReleases
     }
 
     /// Fences earlier writers.

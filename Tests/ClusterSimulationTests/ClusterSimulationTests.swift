@@ -10,6 +10,7 @@ import Testing
         let count: UInt64 = getenv("SIMULATION_SEEDS").flatMap { UInt64(String(cString: $0)) } ?? 2_000
         let (coverage, failures) = SimulationRun.all(1_000..<(1_000 + count))
         print(coverage.text)
+        if getenv("SIMULATION_RELEASES") == nil { print("without releases: see Coverage.hasReleases") }
         if !failures.isEmpty { print("these seeds fail: \(failures.prefix(50))") }
         for seed in failures.prefix(4) { print(Simulation.report(seed: seed)) }
         #expect(failures.isEmpty)
