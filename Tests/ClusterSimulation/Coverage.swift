@@ -65,15 +65,17 @@ package struct Coverage: Sendable {
         if reassignments.count < 100_000 { reassignments += other.reassignments }
     }
 
-    /// What has not occurred although it must.
-    /// Releases are simulated only with `SIMULATION_RELEASES=1`, because the seeds 1052 and 1061 then fail.
+    /// Releases are simulated only with `SIMULATION_RELEASES=1`, because seed 1061 then fails.
     static let hasReleases = getenv("SIMULATION_RELEASES") != nil
 
+    /// What has not occurred although it must.
     package var missing: [String] {
         var missing: [String] = []
         for kind in Fault.Kind.allCases where faults[kind.rawValue] == 0 { missing.append("fault \(kind)") }
         for kind in Remnant.allCases where remnants[kind.rawValue] == 0 { missing.append("remnant \(kind)") }
-        let ofReleases: [RareState] = [.releaseSwitched, .releaseRolledBack, .secondReleaseRefused, .killedInRelease]
+        let ofReleases: [RareState] = [
+            .sinkHandedOver, .releaseSwitched, .releaseRolledBack, .secondReleaseRefused, .killedInRelease,
+        ]
         for state in RareState.allCases where rare[state.rawValue] == 0 {
             if Self.hasReleases || !ofReleases.contains(state) { missing.append("state \(state)") }
         }

@@ -10,6 +10,8 @@ internal import Log
 extension EpochDriver {
     /// How a sink that is not installed yet would get the changes of the one that it follows. nil if it needs a course.
     private func handover(to id: RelationID, _ fold: ControlState) -> SinkHandover? {
+        // Only for releases. Without this line, seed 1052 of the simulation fails at an exchange right after CREATE SINK.
+        guard switching.values.contains(where: { $0.versions != nil && $0.ids.contains(id) }) else { return nil }
         guard fold.cluster.speaks(WireVersions.releases, in: generation), let sink: Relation = fold.catalog[id],
             let history: SinkHistory = sink.history, let input: SinkInput = history.inputs.last,
             let last: GraphNode = input.nodes.last, last.owner != id, activeSince[last.owner] != nil,
