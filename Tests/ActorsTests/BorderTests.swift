@@ -108,7 +108,8 @@ import Testing
             try Data(bytes).write(to: URL(filePath: path))
             let time = random.pick([Int.min, -1, Int.max])
             utimensat(AT_FDCWD, path, [timespec(tv_sec: time, tv_nsec: 0), timespec(tv_sec: time, tv_nsec: 0)], 0)
-            let format = random.pick(Self.registry.formats.all)
+            // The seeds are texts, which binary formats refuse at the first byte.
+            let format = random.pick(Self.registry.formats.all.filter(\.description.isText))
             var table = Self.table(format, &random)
             table.options.merge(["path": path, "follow": random.pick(["true", "false"])]) { $1 }
             table.options["encoding"] = random.pick([nil, "utf-16", "latin1"])

@@ -188,6 +188,9 @@ enum GoldenCalls {
             try asking("sink", [generation, argument(SinkRequest.example, isStruct: true)], SinkAnswer()) {
                 try await $0.sink(number, .example)
             },
+            try asking("replay", [argument(Splice(), isStruct: true), argument(Int64(5))], SpliceReport()) {
+                try await $0.replay(Splice(), after: 5)
+            },
             commit,
             try asking(
                 "change", [argument(change, isStruct: true)], ChangeAnswer(version: 7, notice: notice)

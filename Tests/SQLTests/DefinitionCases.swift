@@ -74,7 +74,7 @@ enum DefinitionCases {
             "option \"partitions\" is \"0\", but must be an integer from 1 to 1024"),
         Case(
             "CREATE TABLE t (a bigint) WITH («format = 'jsno')", "22023",
-            "option \"format\" is \"jsno\", but must be one of json, csv, raw, debezium",
+            "option \"format\" is \"jsno\", but must be one of json, csv, raw, debezium, avro, protobuf, parquet, json_schema, debezium_avro",
             hint: "Perhaps you meant \"json\"."),
         Case(
             "CREATE TABLE t (a bigint) WITH («lateness = '1 second')", "22023",
