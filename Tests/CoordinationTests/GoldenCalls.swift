@@ -191,6 +191,12 @@ enum GoldenCalls {
             try asking("replay", [argument(Splice(), isStruct: true), argument(Int64(5))], SpliceReport()) {
                 try await $0.replay(Splice(), after: 5)
             },
+            try asking(
+                "splice", [generation, argument(Splice(), isStruct: true), argument(lane, isStruct: true)],
+                reports, isStruct: false
+            ) {
+                try await $0.splice(number, Splice(), from: lane)
+            },
             commit,
             try asking(
                 "change", [argument(change, isStruct: true)], ChangeAnswer(version: 7, notice: notice)
