@@ -26,7 +26,8 @@ let plain: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
 let package = Package(
     name: "dataprism",
     products: [
-        .executable(name: "dataprism", targets: ["Node"])
+        .executable(name: "dataprism", targets: ["Node"]),
+        .library(name: "DataprismKit", targets: ["DataprismKit"]),
     ],
     dependencies: [
         .package(url: "https://github.com/apple/swift-argument-parser.git", from: "1.8.2"),
@@ -61,6 +62,9 @@ let package = Package(
             cxxSettings: [.unsafeFlags(["-O2", "-std=c++17"])],
             linkerSettings: [.linkedLibrary("protobuf"), .linkedLibrary("stdc++")]
         ),
+        .systemLibrary(name: "CPlugin"),
+        .target(name: "DataprismKit", dependencies: ["CPlugin"]),
+        .target(name: "CConsole"),
         .target(name: "CFutex"),
         .target(name: "CMalloc"),
         .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),
@@ -121,6 +125,9 @@ let package = Package(
             swiftSettings: strict
         ),
         .target(
+            name: "Plugins", dependencies: ["CPlugin", "Log", "Dataflow", "Reading", "Actors", "Connectors"],
+            swiftSettings: strict + unchecked),
+        .target(
             name: "Coordination",
             dependencies: [
                 "Log", "Dataflow", "Reading", "Cluster", "Actors", "CCrypto", "CUTF8Proc",
@@ -146,7 +153,7 @@ let package = Package(
             name: "Node",
             dependencies: [
                 "Log", "Dataflow", "Reading", "Cluster", "SQL", "Actors", "Connectors", "Coordination", "Session",
-                "Postgres", "CCrypto", "CEdit",
+                "Postgres", "Plugins", "CConsole", "CCrypto", "CEdit",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "AsyncHTTPClient", package: "async-http-client"),
                 .product(name: "Configuration", package: "swift-configuration"),
