@@ -62,6 +62,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var tappedUpTo: Epoch?
     /// Whether new views get the row errors of their ``LaneSetup/donors``. nil if not.
     package var copiesErrors: Bool?
+    /// The expectations that hold views. nil for none.
+    package var watched: Set<RelationID>?
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {
@@ -140,6 +142,8 @@ package struct StepReport: Hashable, Sendable, Codable {
     package var slow: Set<RelationID>?
     /// Whether one of the lane's ``LaneSetup/donors`` has row errors. nil if not.
     package var donorsErr: Bool?
+    /// Those of ``StepPlan/watched`` that have rows on this worker. nil for none.
+    package var violated: Set<RelationID>?
 
     /// Only in the answer to a splice.
     package var spliced: SpliceReport?

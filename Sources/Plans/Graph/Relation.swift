@@ -92,6 +92,12 @@ package struct Relation: Hashable, Sendable, Codable {
     /// nil if it takes nothing from a former version.
     package var inheritance: Inheritance?
 
+    /// nil unless it is one.
+    package var expectation: Expectation?
+    package var alert: Alert?
+    /// The expectations that keep rows of its inputs from it. nil if there are none.
+    package var exclusions: [RelationID]?
+
     package struct Cut: Hashable, Sendable, Codable {
         /// Operators with lower ids have seen the deleted records.
         package var nextOperator: Int

@@ -67,6 +67,8 @@ package struct Release: Hashable, Sendable, Codable {
         package var isPercent: Bool
         /// As it was written.
         package var text: String
+        /// Whether it limits the violations of an expectation instead. nil for no.
+        package var isExpectation: Bool?
 
         package init(relation: String?, condition: String?, limit: Double, isPercent: Bool, text: String) {
             (self.relation, self.condition, self.text) = (relation, condition, text)

@@ -1,0 +1,60 @@
+/// Marks a materialized view whose rows are violations of a rule.
+package struct Expectation: Hashable, Sendable, Codable {
+    package enum Action: String, Sendable, Codable, CaseIterable {
+        case count
+        /// What reads the target does not get the violating rows.
+        case exclude
+        /// While there is a violation, what is behind the targets shows its last epoch without one.
+        case hold
+    }
+
+    package var action: Action
+    /// The relations that it is about, among its inputs. A `CHECK` has one.
+    package var targets: [RelationID]
+    /// The condition of a `CHECK`. nil for a query.
+    package var check: String?
+
+    package init(action: Action, targets: [RelationID], check: String?) {
+        (self.action, self.targets, self.check) = (action, targets, check)
+    }
+}
+
+/// Marks a table that has the states of an alert. The coordinator runs the query, and writes them.
+package struct Alert: Hashable, Sendable, Codable {
+    /// As it was written, and what its names stood for then.
+    package var query: String
+    package var inputs: [String: RelationID] = [:]
+    /// The columns that tell one firing from another, and the other ones.
+    package var labels: [String] = []
+    package var annotations: [String] = []
+    package var severity: String?
+    package var summary: String?
+    /// For how many microseconds a row must be there before it fires.
+    package var pending: Int64 = 0
+    /// Microseconds between two runs of the query.
+    package var interval: Int64 = 1_000_000
+    /// Microseconds after which a firing is told again. nil for never.
+    package var repeats: Int64? = 3_600_000_000
+
+    package init(query: String) { self.query = query }
+}
+
+extension Catalog {
+    /// The expectations that keep rows of a relation from a new reader, in order of creation.
+    package func exclusions(on id: RelationID) -> [Relation] {
+        ordered.filter { $0.expectation?.action == .exclude && $0.standby == nil && $0.expectation?.targets == [id] }
+    }
+
+    /// The materialized views and sinks that an expectation holds while it is violated. Expectations go on, so that they
+    /// see the mending.
+    package func behind(_ expectation: Relation) -> Set<RelationID> {
+        guard let own: Expectation = expectation.expectation, own.action == .hold else { return [] }
+        var (reached, held): (Set<RelationID>, Set<RelationID>) = (Set(own.targets), [])
+        for relation in ordered where relation.expectation == nil {
+            guard relation.dependencies.contains(where: reached.contains) else { continue }
+            reached.insert(relation.id)
+            if relation.kind != .view { held.insert(relation.id) }
+        }
+        return held
+    }
+}
