@@ -64,7 +64,7 @@ let package = Package(
         ),
         .systemLibrary(name: "CPlugin"),
         .target(name: "DataprismKit", dependencies: ["CPlugin"]),
-        .target(name: "CConsole"),
+        .target(name: "CConsole", exclude: ["web"]),
         .target(name: "CFutex"),
         .target(name: "CMalloc"),
         .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),

@@ -70,7 +70,8 @@ def test_the_first_user_closes_the_node_and_its_file_gets_back_in(bare):
 def test_every_route_has_a_rule(admin, users):
     allowed = {"a log-in": set(ROLES), "the role monitor": {"monitor", "operator", "admin"},
                "the role operator": {"operator", "admin"}, "the role admin": {"admin"}}
-    of_relations = {"/views/{view}": {"reader", "admin"}, "/views/{view}/changes": {"reader", "admin"},
+    of_relations = {"/admin/v1/describe": {"deployer", "admin"},
+                    "/views/{view}": {"reader", "admin"}, "/views/{view}/changes": {"reader", "admin"},
                     "/topics/{topic}/records": {"writer", "admin"}, "/admin/v1/views/{view}/replay": {"admin"}}
     paths = json.loads(admin.request("GET", "/openapi.json")[2])["paths"]
     assert len(paths) > 25

@@ -51,6 +51,21 @@ struct BackupWriter {
         return outcome
     }
 
+    /// Tells the nodes, for `dataprism.backups`. The backup counts without that.
+    func note(_ made: Outcome) async {
+        let backup: Backup = made.backup
+        let note: BackupNote = BackupNote(
+            place: store.records.bucket == nil ? SnapshotStore.absolute(store.address) : store.address,
+            number: backup.number, time: backup.time, epoch: backup.epoch.rawValue, bytes: backup.bytes)
+        do {
+            let log: any StoredLog = try await settings.log.open()
+            try await note.write(to: log, deleted: made.deleted)
+            await log.close()
+        } catch {
+            complain("notice: dataprism.backups will not show this backup, because the log took no note: \(error)")
+        }
+    }
+
     /// A bucket has no locks.
     private func lock() throws -> LockFile? {
         guard store.records.bucket == nil else { return nil }

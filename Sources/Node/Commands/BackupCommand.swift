@@ -72,6 +72,7 @@ struct BackupCommand: AsyncParsableCommand {
             let store = try BackupStore(place)
             let writer = BackupWriter(store: store, settings: try await flags.settings(), isFull: full)
             let made = try await reporting { try await writer.write(keeping: keep) }
+            await writer.note(made)
             var report = BackupReport(made.backup, made.check, made.findings)
             report.add("copiedBytes", JSON(made.copiedBytes), "copied \(Display.count(Int64(made.copiedBytes))) bytes")
             if !made.deleted.isEmpty {

@@ -36,6 +36,7 @@ struct DescribeCommand: AsyncParsableCommand {
 
     /// How many rows are shown.
     private static let rowsMax = 3
+    private static let sentRowsMax: Int = 10
 
     func run() async throws {
         guard let file else {
@@ -71,7 +72,11 @@ struct DescribeCommand: AsyncParsableCommand {
     }
 
     /// The report about a file.
-    static func report(on file: String, options: [String: String] = [:], json: Bool = false) throws(CommandFailure)
+    ///
+    /// - Parameter name: the name under which a client has sent it. The table then takes pushes.
+    static func report(
+        on file: String, options: [String: String] = [:], json: Bool = false, pushedAs name: String? = nil
+    ) throws(CommandFailure)
         -> String
     {
         let path = URL(fileURLWithPath: file).standardizedFileURL.path
@@ -79,12 +84,12 @@ struct DescribeCommand: AsyncParsableCommand {
         var rows: SourceBatch?
         do throws(ConnectorError) {
             found = try FileLook.describe(path, options: options)
-            if let found { rows = try FileLook.rows(of: path, found, count: rowsMax) }
+            if let found { rows = try FileLook.rows(of: path, found, count: name == nil ? rowsMax : sentRowsMax) }
         } catch {
             throw CommandFailure(error.message)
         }
         guard let found else { throw CommandFailure("\(file): the file holds no records") }
-        let statement = statement(found, path: path)
+        let statement = statement(found, path: name ?? path, isPushed: name != nil)
         return json ? self.json(statement, found, rows).text : text(statement, found, rows)
     }
 
@@ -94,7 +99,7 @@ struct DescribeCommand: AsyncParsableCommand {
         return ColumnName.written(name.isEmpty ? "records" : name)
     }
 
-    private static func statement(_ found: InputDescription, path: String) -> String {
+    private static func statement(_ found: InputDescription, path: String, isPushed: Bool) -> String {
         let width = found.columns.map { TableText.width($0.name) }.max() ?? 0
         var lines = ["CREATE TABLE \(tableName(path)) ("]
         for (index, column) in found.columns.enumerated() {
@@ -103,7 +108,8 @@ struct DescribeCommand: AsyncParsableCommand {
             let reason = column.reason.map { "  -- " + $0 } ?? ""
             lines.append("    \(column.name)\(blanks) \(column.type.name)\(comma)\(reason)")
         }
-        var settings = [("connector", "file"), ("path", path), ("format", found.schema.formatName)]
+        var settings =
+            (isPushed ? [] : [("connector", "file"), ("path", path)]) + [("format", found.schema.formatName)]
         settings += found.schema.options.filter { $0.key != "format" }.sorted { $0.key < $1.key }.map {
             ($0.key, $0.value)
         }

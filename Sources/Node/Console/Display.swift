@@ -91,7 +91,7 @@ struct Display: Sendable {
         if json {
             print(json: ["event": JSON(event), "http": JSON(url), "postgres": JSON(postgres), "pid": JSON(getpid())])
         } else if !isTerminal {
-            print("\(event): \(url) (pid \(getpid()))" + (postgres.map { ", \($0)" } ?? ""))
+            print("\(event): \(url) (pid \(getpid()))" + (postgres.map { ", \($0)" } ?? "") + ", console at \(url)/")
         }
         var round = 0
         while !Task.isCancelled {
@@ -174,7 +174,7 @@ struct Display: Sendable {
             value.map { $0 < 10_000 ? "\(Double($0 / 100) / 10) ms" : "\($0 / 1000) ms" } ?? "–"
         }
         var head = [
-            bold("Dataprism") + "  \(TableText.printable(settings.data))  \(url)",
+            bold("Dataprism") + "  \(TableText.printable(settings.data))  console and API: \(url)",
             "\(bold(Self.count(Int64(status.recordsPerSecond)))) events/s   epoch \(bold(Self.count(status.committedEpoch.rawValue)))   \(Int(status.epochsPerSecond)) epochs/s   \(Self.count(status.refused)) refused   \(status.memoryBytes >> 20) MB",
             Self.delay(status, milliseconds),
         ]

@@ -13,7 +13,9 @@ struct FailureMiddleware: RouterMiddleware {
 
     init(settings: NodeSettings) {
         self.settings = settings
-        origins = OriginCheck(allowed: settings.allowedOrigins, host: settings.host, scheme: settings.scheme)
+        origins = OriginCheck(
+            allowed: settings.allowedOrigins, host: settings.host, scheme: settings.scheme,
+            isClosed: settings.needsLogIn)
     }
 
     func handle(
@@ -22,6 +24,10 @@ struct FailureMiddleware: RouterMiddleware {
     ) async throws -> Response {
         var response = try await answer(request, context, next)
         if let page = origins.page(of: request) { OriginCheck.admit(page, &response.headers) }
+        // For Basic, a browser would open a dialog of its own over the page's.
+        if response.status == .unauthorized, OriginCheck.isOfScript(request) {
+            response.headers[.wwwAuthenticate] = "Bearer realm=\"dataprism\""
+        }
         return response
     }
 

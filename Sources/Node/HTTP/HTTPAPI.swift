@@ -36,6 +36,7 @@ struct HTTPAPI {
         bodies.roomBytes = coordinator.memory.others
         if !settings.proxies.isEmpty { router.add(middleware: ProxyMiddleware()) }
         router.add(middleware: RequestMetricsMiddleware(metrics: requests))
+        router.add(middleware: ConsoleMiddleware(gate: gate, settings: settings))
         router.add(middleware: FailureMiddleware(settings: settings))
         router.add(middleware: GateMiddleware(gate: gate, coordinator: coordinator))
         router.add(middleware: StartMiddleware(coordinator: coordinator))

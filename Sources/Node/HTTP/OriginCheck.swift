@@ -10,6 +10,8 @@ struct OriginCheck: Sendable {
     /// The host that the node serves.
     let host: String
     var scheme: String = "http"
+    /// Whether every request needs a log-in, which comes only through TLS.
+    var isClosed: Bool = false
 
     private static let site = HTTPField.Name("Sec-Fetch-Site")
     private static let mode = HTTPField.Name("Sec-Fetch-Mode")
@@ -52,8 +54,9 @@ struct OriginCheck: Sendable {
     }
 
     /// Whether the origin is this node, by its IP address. A name is not accepted: it may point here today and belong
-    /// to another site.
+    /// to another site. Only with TLS does a certificate prove the name.
     func isOwn(_ origin: String, _ authority: String?) -> Bool {
+        if isClosed, let authority, origin == "https://\(authority.lowercased())" { return true }
         guard let authority = authority?.lowercased(), origin == "\(scheme)://\(authority)"
         else {
             return false
@@ -75,6 +78,9 @@ struct OriginCheck: Sendable {
         request.method == .get && Self.header(Self.mode, request) == "navigate"
             && Self.header(Self.target, request) == "document"
     }
+
+    /// Whether a page's script has sent the request.
+    static func isOfScript(_ request: Request) -> Bool { header(target, request) == "empty" }
 
     private static func header(_ name: HTTPField.Name?, _ request: Request) -> String? {
         name.flatMap { request.headers[$0] }

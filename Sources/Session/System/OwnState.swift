@@ -5,7 +5,8 @@ internal import SQL
 
 /// The schema `dataprism`: what the node knows about itself. docs/operating.md lists its relations.
 enum OwnState {
-    static let tables: [SystemTable] = ofCatalog + [releases] + ofPipeline + ofConnectors + ofNodes + ofAccess
+    static let tables: [SystemTable] =
+        ofCatalog + [releases] + ofPipeline + ofConnectors + ofNodes + ofAccess + ofOperating
 
     /// A column, and how an item of its table gives its value.
     struct Field<Item>: Sendable {

@@ -122,7 +122,7 @@ struct AdminRoutes {
             answer: "It counts; epoch says of when it is, and lost lists other snapshots that lack files.",
             takesFile: true, rule: .admin, refusals: [400, 403, 409, 421, 503, 507]
         ) { try await $0.importSnapshot($1, $2) },
-        .verify, .erase,
+        .verify, .erase, .describe,
         .act(
             "topics/{topic}/trim", "trim",
             "Deletes a partition's records below an offset; refused while a start may need them.",

@@ -1,0 +1,47 @@
+internal import FoundationEssentials
+package import Log
+
+/// That a backup was made. The command notes it in the log, because nodes know nothing else of backups.
+/// The last record of `_dataprism.backups` has the newest notes, as JSON.
+package struct BackupNote: Sendable, Codable {
+    package var place: String
+    package var number: Int
+    /// Microseconds since 1970.
+    package var time: Int64
+    package var epoch: Int64
+    package var bytes: Int
+
+    private static let partition: TopicPartition = TopicPartition(PlatformTopic.prefix + "backups", 0)
+    private static let keptMax: Int = 100
+
+    package init(place: String, number: Int, time: Int64, epoch: Int64, bytes: Int) {
+        (self.place, self.number, self.time, self.epoch, self.bytes) = (place, number, time, epoch, bytes)
+    }
+
+    static func all(in log: any EventLog) async throws -> [BackupNote] {
+        guard try await log.topics().contains(where: { $0.name == partition.topic }),
+            let bytes: [UInt8] = try await log.last(1, of: partition).last?.records.records.last?.value
+        else { return [] }
+        return try JSONDecoder().decode([BackupNote].self, from: Data(bytes))
+    }
+
+    /// - Parameter deleted: the numbers of the backups that its place no longer has.
+    package func write(to log: any EventLog, deleted: [Int]) async throws {
+        let others: [BackupNote] = try await Self.all(in: log).filter {
+            $0.place != place || $0.number < number && !deleted.contains($0.number)
+        }
+        var records: RecordSet = RecordSet()
+        records.append(value: Array(try JSONEncoder().encode(others.suffix(Self.keptMax - 1) + [self] as [BackupNote])))
+        try await log.createTopic(Self.partition.topic, TopicConfiguration(partitions: 1))
+        _ = try await log.openAppender(Self.partition.topic).append(
+            [PartitionAppend(partition: Self.partition, records: records, neededFrom: .max)], idempotency: nil)
+    }
+}
+
+extension Coordinator {
+    package func backupNotes() async throws(CoordinationError) -> [BackupNote] {
+        do { return try await BackupNote.all(in: context.log) } catch {
+            throw CoordinationError(.notReady, "the notes of backups cannot be read: \(error)")
+        }
+    }
+}
