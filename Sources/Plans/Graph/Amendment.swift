@@ -4,6 +4,10 @@
 package struct Amendment: Hashable, Sendable, Codable {
     package enum Kind: String, Hashable, Sendable, Codable {
         case delete, update, truncate, backfill, retry, correct, dismiss, erase
+        /// It names no records, and only keeps the number of one that was undone from being used again.
+        case undo
+        /// It names no records. The table's first rows were copied from ``Amendment/topic``.
+        case copy
     }
 
     /// From 1, within its table.
@@ -18,6 +22,7 @@ package struct Amendment: Hashable, Sendable, Codable {
     /// When it was made, in microseconds since 1970.
     package var time: Int64
     package var user: String?
+    package var topic: String?
 
     /// All amendments of a table may have so many ranges of offsets, and there may be so many.
     package static let (rangesMax, countMax): (Int, Int) = (250_000, 1_000)
@@ -39,7 +44,7 @@ extension TableSchema {
     package func amended(by amendment: Amendment) -> TableSchema {
         var (table, new): (TableSchema, Amendment) = (self, amendment)
         new.number = (amendments?.last?.number ?? 0) + 1
-        var earlier: [Amendment] = amendments ?? []
+        var earlier: [Amendment] = (amendments ?? []).filter { $0.kind != .undo }
         // None is ever undone. So one stands for all, and their number has no limit.
         if new.kind == .erase {
             new.void = OffsetSet(joining: [new.void] + earlier.filter { $0.kind == .erase }.map(\.void))

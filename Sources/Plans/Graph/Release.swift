@@ -11,6 +11,10 @@ package struct Release: Hashable, Sendable, Codable {
         case rolledBack = "rolled back"
         /// It has never served.
         case discarded
+        /// A partial replay, which needs no new versions.
+        case replaying, replayed
+        /// An erasure. The driver carries it out.
+        case erasing, erased
     }
 
     /// A relation that the release adds, drops or changes.
@@ -92,6 +96,18 @@ package struct Release: Hashable, Sendable, Codable {
         package init(name: String, relations: [String]) { (self.name, self.relations) = (name, relations) }
     }
 
+    /// What is left to do of an erasure. It names offsets, and never values.
+    package struct Erasure: Hashable, Sendable, Codable {
+        package var topic: String
+        /// The records that go.
+        package var records: OffsetSet = OffsetSet()
+        /// Those of the topic that the table was copied from.
+        package var formerRecords: OffsetSet = OffsetSet()
+        package var acceptsLoss: Bool
+
+        package init(topic: String, acceptsLoss: Bool) { (self.topic, self.acceptsLoss) = (topic, acceptsLoss) }
+    }
+
     package var number: Int
     package var state: State = .staged
     /// The name of its file, or the first words of its statement.
@@ -117,6 +133,8 @@ package struct Release: Hashable, Sendable, Codable {
     package var rolledBack: Act?
     /// What else there is to say, such as why it was blocked.
     package var note: String?
+    /// nil unless it is an erasure that is not finished.
+    package var erasure: Erasure?
 
     /// Older ones are forgotten.
     package static let keptMax: Int = 100
@@ -163,7 +181,7 @@ package struct Releases: Hashable, Sendable, Codable {
     package subscript(number: Int) -> Release? { all.last { $0.number == number } }
 
     /// There is one at most.
-    package var open: Release? { all.last { $0.isOpen } }
+    package var open: Release? { all.last { $0.isOpen || $0.state == .replaying } }
 
     mutating func set(_ release: Release) {
         let place: Int? = all.lastIndex { $0.number == release.number }
@@ -173,7 +191,7 @@ package struct Releases: Hashable, Sendable, Codable {
             if let file: Release.File = serves ? release.file : release.formerFile { files.append(file) }
         }
         if let place { all[place] = release } else { all.append(release) }
-        if all.count > Release.keptMax, let oldest: Int = all.firstIndex(where: { !$0.isKept }) {
+        if all.count > Release.keptMax, let oldest: Int = all.firstIndex(where: { !$0.isKept && $0.erasure == nil }) {
             all.remove(at: oldest)
         }
     }
