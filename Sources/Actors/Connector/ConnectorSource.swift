@@ -30,6 +30,8 @@ package struct ConnectorError: Error, Sendable, Equatable, CustomStringConvertib
     package var isMissing: Bool
     /// The rows that a sink's target will not take as they are. nil for any other failure.
     package var refusal: SinkRefusal?
+    /// The status with which an HTTP server has refused a request.
+    package var status: UInt?
     /// Whether another writer has taken the place of the task's.
     var isFenced: Bool = false
 

@@ -36,7 +36,7 @@ struct DatabaseConnector: ConnectorKind {
                         "overlap", .text,
                         "How far each poll goes back: an interval or a number, as the cursor. By default, 1 minute or 1000."
                     ),
-                ], hasFormat: false, rules: ReadingRules.origins, check: Self.check),
+                ], hasFormat: false, copiesTables: true, rules: ReadingRules.origins, check: Self.check),
             sink: .init(
                 help: "Keeps a table of \(kind.product.name) [equal to its input](databases.md#sinks), exactly once.",
                 options: [table, .interval("100 milliseconds"), .onError, .sinkTasks], hasFormat: false),

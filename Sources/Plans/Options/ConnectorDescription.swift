@@ -48,6 +48,8 @@ package struct ConnectorDescription: Sendable {
         package var isPushed: Bool
         /// Whether it moves bytes, which a format reads. Its tables then have the options of all formats.
         package var hasFormat: Bool
+        /// Whether it copies the declared columns of another system's table, and can do that again.
+        package var copiesTables: Bool
         /// The formats that it may have. The registry fills this in.
         package var formats: [FormatDescription] = []
         /// The options that name a column which the connector fills itself.
@@ -66,13 +68,14 @@ package struct ConnectorDescription: Sendable {
 
         package init(
             help: String, options: [ConnectorOption] = [], storages: [Storage] = [.stored], isPushed: Bool = false,
-            hasFormat: Bool = true, columnOptions: [String] = [], rules: Int = ReadingRules.lenient,
+            hasFormat: Bool = true, copiesTables: Bool = false, columnOptions: [String] = [],
+            rules: Int = ReadingRules.lenient,
             columns: (@Sendable ([String: String]) -> FixedColumns)? = nil,
             complete: (@Sendable (inout [String: String], String) throws(OptionProblem) -> Void)? = nil,
             check: (@Sendable (TableSchema) throws(OptionProblem) -> Void)? = nil,
             notice: (@Sendable (TableSchema) -> String?)? = nil
         ) {
-            self.notice = notice
+            (self.notice, self.copiesTables) = (notice, copiesTables)
             self.help = help
             self.options = options
             self.storages = storages

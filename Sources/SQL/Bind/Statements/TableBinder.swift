@@ -63,6 +63,12 @@ enum TableBinder {
         if catalog.emptiesNewTables, options.source.isPushed, options.topic == nil, version == nil {
             deployment.beginsEmpty = true
         }
+        // Without a key, the copy would come on top of what a dropped table has left in the topic.
+        if options.source.copiesTables, primaryKey.isEmpty, version == nil,
+            OptionValues(schema, options.source).isOn("copy")
+        {
+            deployment.beginsEmpty = true
+        }
         try ConstraintBinder.add(create, to: &deployment, statement, catalog)
         if let notice { deployment.notice = deployment.notice.map { "\($0); \(notice)" } ?? notice }
         return (deployment, lowering)
