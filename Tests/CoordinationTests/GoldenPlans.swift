@@ -91,6 +91,7 @@ enum GoldenPlans {
         .records(table: "t"),
         .versions(.init(key: [0], newestBy: 1, time: .init(column: 2, lateness: 3, skew: 4), width: 5)),
         .watermark(tables: ["t"]), .gate(.init(kind: .closes, moments: [.init(column: 1, offset: 5)])),
+        .process(.init(key: "p@1", partitionBy: [0], time: 1, arguments: [2], types: [.text])),
     ]
 
     private static let join = OperatorKind.join(
@@ -181,7 +182,7 @@ enum GoldenPlans {
     /// fails before it has a sample.
     private enum Name: String, CaseIterable {
         case source, scan, values, filter, project, unionAll, upsert, join, aggregate, topN, expand, session, over,
-            temporal, asOf, records, versions, watermark, gate, exchange, broadcast, repeated, view, sink
+            temporal, asOf, records, versions, watermark, gate, process, exchange, broadcast, repeated, view, sink
         case table, materializedView, inlinedView, sinkRelation
         case numericModifier, length, fraction, fields
         case column, literal, call, and, or, not, isNull, branches, coalesce
@@ -212,6 +213,7 @@ enum GoldenPlans {
                 case .versions: .versions
                 case .watermark: .watermark
                 case .gate: .gate
+                case .process: .process
                 case .exchange: .exchange
                 case .broadcast: .broadcast
                 case .repeated: .repeated

@@ -103,6 +103,9 @@ struct GraphCheck {
             expectColumns(session.partitionBy + [session.time, session.until ?? session.time], of: input)
             expect(input + [DataType](repeating: input[session.time], count: session.emitsEnd ? 2 : 1))
             expectExpiry(session.expiry, among: [session.time], of: input)
+        case .process(let process):
+            expectColumns(process.partitionBy + [process.time] + process.arguments, of: input)
+            expect(input + [.bigint] + process.types)
         case .over(let over):
             expectColumns(over.partitionBy + over.orderBy.map(\.column) + over.calls.flatMap(\.columnsRead), of: input)
             expect(input + over.calls.map(\.type))

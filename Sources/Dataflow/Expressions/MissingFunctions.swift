@@ -2,6 +2,9 @@
 extension GraphNode {
     /// The key of the first of them; nil if there is none.
     package var missingFunction: String? {
+        if case .process(let process) = kind, ProcessorRegistry.processor(key: process.key) == nil {
+            return process.key
+        }
         if case .expand(let expand) = kind {
             for call in expand.functions where TableFunctionRegistry.function(key: call.key) == nil { return call.key }
         }

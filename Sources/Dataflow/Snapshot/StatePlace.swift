@@ -66,6 +66,9 @@ struct RowPlaces {
             if temporal.bounds.contains(where: { $0.kind == .before || $0.kind == .until }) {
                 output.isAppendOnly = false
             }
+        case .process(let process):
+            output.lists = output.lists.filter { $0.allSatisfy(process.partitionBy.contains) }
+            output.isAppendOnly = true
         case .versions: output.isAppendOnly = true
         case .asOf(let join): output.isAppendOnly = output.isAppendOnly && join.waits
         case .gate(let gate): output.isAppendOnly = gate.kind == .closes || gate.kind == .waits && output.isAppendOnly
@@ -105,6 +108,7 @@ struct RowPlaces {
 
     /// The place of a table that a node keeps.
     func place(ofTable table: Int, _ node: GraphNode) -> StatePlace {
+        if case .process = node.kind { return place(of: node.id) }
         guard case .aggregate(let aggregate) = node.kind else { return place(of: node.inputs[table]) }
         if aggregate.apart != nil { return .vnode(column: aggregate.groupBy.count) }
         let place = place(of: node.inputs[0]) { aggregate.groupBy.firstIndex(of: $0) }

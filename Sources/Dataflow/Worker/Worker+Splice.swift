@@ -68,6 +68,7 @@ extension Worker {
     /// The slice of each table of a node, from those of its inputs.
     private static func slices(_ inputs: [RowSlice], ofTablesOf node: Node) -> [RowSlice] {
         let count: Int = node.operation.tables.count
+        if case .process = node.spec.kind { return Array(repeating: inputs.first ?? RowSlice(), count: count) }
         guard case .aggregate(let aggregate) = node.spec.kind, var slice: RowSlice = inputs.first else {
             return (0..<count).map { $0 < inputs.count ? inputs[$0] : RowSlice() }
         }

@@ -192,6 +192,7 @@ package final class Worker {
         case .repeated(let count): return RepeatOperator(count: count)
         case .expand(let expand): return try ExpandOperator(expand, types: inputs.first ?? [])
         case .session(let session): return SessionOperator(session, types: inputs.first ?? [])
+        case .process(let process): return try ProcessOperator(process, types: inputs.first ?? [])
         case .over(let over): return try OverOperator(over, types: inputs.first ?? [])
         case .temporal(let temporal): return TemporalOperator(temporal, types: inputs.first ?? [])
         case .asOf(let join):

@@ -65,6 +65,8 @@ package enum OperatorKind: Hashable, Sendable, Codable {
     case expand(Expand)
     /// The session window that each row belongs to.
     case session(Session)
+    /// What a processor of a plug-in makes of the rows of each key.
+    case process(Process)
     /// Results over the rows around each row.
     case over(Over)
     /// Rows that are visible at the time of the clock.

@@ -42,7 +42,7 @@ package struct KnownNodes: Sendable {
         var isShareable = inputs.contains(true)
         switch node.kind {
         case .view, .sink, .scan, .watermark, .records: return
-        case .aggregate, .join, .topN, .session, .over, .temporal, .asOf: isShareable = true
+        case .aggregate, .join, .topN, .session, .over, .temporal, .asOf, .process: isShareable = true
         default: break
         }
         guard inputs.count == node.inputs.count else { return }

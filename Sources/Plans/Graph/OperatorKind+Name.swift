@@ -22,6 +22,7 @@ extension OperatorKind {
         case .topN: "top-n"
         case .expand: "expand"
         case .session: "session"
+        case .process: "processor"
         case .over: "over"
         case .temporal: "temporal filter"
         case .asOf: "asof join"

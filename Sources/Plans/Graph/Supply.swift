@@ -148,7 +148,7 @@ package struct Supply: Sendable {
 extension OperatorKind {
     package var keepsState: Bool {
         switch self {
-        case .aggregate, .join, .topN, .session, .over, .temporal, .asOf, .upsert, .versions, .gate: true
+        case .aggregate, .join, .topN, .session, .over, .temporal, .asOf, .upsert, .versions, .gate, .process: true
         default: false
         }
     }
@@ -172,7 +172,7 @@ extension GraphNode {
                 ![.count, .min, .max, .boolAnd, .boolOr].contains(call.function)
                     && !([.sum, .avg].contains(call.function) && [.bigint, .numeric].contains(type))
             }
-        case .over, .expand, .session: true
+        case .over, .expand, .session, .process: true
         default: kind.expressions.contains(where: \.mayFail)
         }
     }

@@ -2,10 +2,11 @@ internal import Dataflow
 
 /// Lowers operators with one input: functions that return sets, sessions, window functions and filters by the clock.
 extension Lowering {
-    func analytic(_ input: Lowered, _ analytic: Analytic) -> Lowered {
+    func analytic(_ input: Lowered, _ analytic: Analytic) throws(Failure) -> Lowered {
         switch analytic {
         case .expand(let expand): self.expand(input, expand)
         case .session(let session): self.session(input, session)
+        case .process(let process): try self.process(input, process)
         case .over(let over): self.over(input, over)
         case .temporal(let temporal): self.temporal(input, temporal)
         case .top(let top):
@@ -15,7 +16,7 @@ extension Lowering {
 
     // MARK: sets
 
-    private func expand(_ input: Lowered, _ expand: OperatorKind.Expand) -> Lowered {
+    func expand(_ input: Lowered, _ expand: OperatorKind.Expand) -> Lowered {
         var result = input
         result.types = Analytic.expand(expand).types(input.types)
         // One row becomes several, so keys are no longer unique. But of a time's spans, the filter above shows only one

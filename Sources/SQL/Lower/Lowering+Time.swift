@@ -88,13 +88,18 @@ extension Lowering {
         return bounds.isEmpty ? input.eventTimes : bounds
     }
 
-    /// Filters rows by the earliest of some moments. These are then all that is known of the rows' times.
-    func gate(_ kind: OperatorKind.Gate.Kind, _ input: Lowered, _ moments: [EventTimeColumn]) -> Lowered {
-        let tables: [RelationID] = Set(moments.flatMap(\.sources)).sorted()
+    /// The node that tells each worker how far all workers have read these tables.
+    func watermark(of tables: [RelationID]) -> OperatorID {
         let (names, types): ([String], [DataType]) = (catalog.names(of: tables), tables.map { _ in .bigint })
         let marks: OperatorID = node(
             .watermark(tables: tables), [], types, "Watermark of \(names.joined(separator: ", "))")
-        let all: OperatorID = node(.broadcast, [marks], types, "Broadcast to all workers")
+        return node(.broadcast, [marks], types, "Broadcast to all workers")
+    }
+
+    /// Filters rows by the earliest of some moments. These are then all that is known of the rows' times.
+    func gate(_ kind: OperatorKind.Gate.Kind, _ input: Lowered, _ moments: [EventTimeColumn]) -> Lowered {
+        let tables: [RelationID] = Set(moments.flatMap(\.sources)).sorted()
+        let all: OperatorID = watermark(of: tables)
         let gate: OperatorKind.Gate = OperatorKind.Gate(
             kind: kind, moments: moments.map { OperatorKind.Gate.Moment(column: $0.column, offset: $0.offset) })
         let until: String = expiryText(

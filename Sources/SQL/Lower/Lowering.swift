@@ -108,7 +108,7 @@ final class Lowering {
             var lowered: [Lowered] = []
             for input in inputs { lowered.append(try lower(input)) }
             return union(lowered)
-        case .analytic(let input, let analytic): return self.analytic(try lower(input), analytic)
+        case .analytic(let input, let analytic): return try self.analytic(try lower(input), analytic)
         }
     }
 

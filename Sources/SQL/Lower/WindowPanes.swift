@@ -74,7 +74,7 @@ extension Lowering {
         }
         var expand = parts.expand
         expand.panes = panes
-        let expanded = self.analytic(input, .expand(expand))
+        let expanded = self.expand(input, expand)
         guard parts.columns != Array(expanded.types.indices) else { return expanded }
         return project(expanded, parts.columns.map { Expression.column($0, type: expanded.types[$0]) })
     }

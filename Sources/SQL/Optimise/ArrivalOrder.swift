@@ -40,6 +40,7 @@ struct ArrivalOrder {
         case .rowNumber, .topN, .analytic(_, .over), .analytic(_, .top): numbered(plan, isOrdered: false).own
         case .aggregate(let input, let groupBy, let calls): aggregate(input, groupBy, calls)
         case .asOf(let left, let right, let join): asOf(left, right, join, isOrdered: false).own
+        case .analytic(let input, .process(let process)): self.process(input, process).own
         default: plan.with(inputs: plan.inputs.map(apply))
         }
     }
@@ -124,6 +125,7 @@ struct ArrivalOrder {
             rows.keys = rows.keys.filter { $0.column != count }.map { $0.mappingColumn(moved) }
             return rows
         case .analytic(let input, .expand(let expand)): return self.expand(ordered(input), expand)
+        case .analytic(let input, .process(let process)): return self.process(input, process)
         case .analytic(let input, let analytic):
             var rows = ordered(input)
             let (place, width) = (rows.place, rows.plan.types.count)

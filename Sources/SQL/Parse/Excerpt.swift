@@ -5,7 +5,7 @@ import Glibc
 /// Some tokens of a statement, for libpg_query to parse. That is PostgreSQL 15's own grammar.
 ///
 /// Three things are added to the grammar of queries: the ``TimeJoins``, and a sub-query in FROM needs no alias, as in
-/// PostgreSQL 16. And `session(t PARTITION BY a, …)` is read as `session(t, a, …)`. All places in the tree and in errors are bytes of the
+/// PostgreSQL 16. And `session(t PARTITION BY a, …)` is read as `session(t, a, …)`, also for processors. All places in the tree and in errors are bytes of the
 /// statement as typed.
 struct Excerpt {
     private let text: [UInt8]
@@ -20,14 +20,15 @@ struct Excerpt {
         self.tokens = tokens
         range = (tokens.first?.range.lowerBound ?? text.count)..<(tokens.last?.range.upperBound ?? text.count)
         if !lead.isEmpty { replace(range.lowerBound..<range.lowerBound, with: lead + " ") }
-        // For each open bracket, whether it belongs to a session.
+        // For each open bracket, whether it may belong to a session or a processor, and not to a window function.
         var open: [Bool] = []
         let joins: TimeJoins = TimeJoins(tokens: tokens, text: text)
         for index in tokens.indices {
             let token = tokens[index]
             for edit in joins.edits(at: index) { replace(edit.range, with: edit.replacement) }
             if token.isSymbol("(") {
-                open.append(index > tokens.startIndex && tokens[index - 1].isWord("session", in: text))
+                open.append(
+                    index > tokens.startIndex && !["over", "as"].contains { tokens[index - 1].isWord($0, in: text) })
             } else if token.isSymbol(")") {
                 _ = open.popLast()
             } else if open.last == true, token.isWord("partition", in: text), index + 1 < tokens.endIndex,

@@ -5,6 +5,7 @@ internal import Dataflow
 enum Analytic: Hashable {
     case expand(OperatorKind.Expand)
     case session(OperatorKind.Session)
+    case process(OperatorKind.Process)
     case over(OperatorKind.Over)
     case temporal(OperatorKind.Temporal)
     /// The first rows by rank. Equal rows share a rank. (For row numbers there is a separate plan.)
@@ -17,6 +18,7 @@ enum Analytic: Hashable {
             input + expand.functions.flatMap(\.types) + (expand.hasOrdinality ? [.bigint] : [])
         case .session(let session):
             input + [DataType](repeating: input[session.time], count: session.emitsEnd ? 2 : 1)
+        case .process(let process): input + [.bigint] + process.types
         case .over(let over): input + over.calls.map(\.type)
         case .temporal: input
         case .top(let top): input + (top.emitsRowNumber ? [.bigint] : [])
@@ -27,7 +29,7 @@ enum Analytic: Hashable {
     var rowsPerRow: Double {
         switch self {
         case .expand: 10
-        case .session, .over: 1
+        case .session, .over, .process: 1
         case .temporal: 0.5
         case .top: 0.1
         }
@@ -39,6 +41,7 @@ enum Analytic: Hashable {
         switch self {
         case .expand: return used.allSatisfy { $0 < inputCount }
         case .session(let session): return !used.isEmpty && used.isSubset(of: session.partitionBy)
+        case .process(let process): return !used.isEmpty && used.isSubset(of: process.partitionBy)
         case .over(let over): return !used.isEmpty && used.isSubset(of: over.partitionBy)
         case .temporal: return true
         case .top(let top): return !used.isEmpty && used.isSubset(of: top.partitionBy)
@@ -52,6 +55,8 @@ enum Analytic: Hashable {
         case .expand(let expand):
             return expand.functions.flatMap(\.arguments).reduce(into: Set(own)) { $0.formUnion($1.columnsUsed) }
         case .session(let session): return Set(own).union(session.partitionBy).union([session.time])
+        case .process(let process):
+            return own.union(process.partitionBy + [process.time] + process.arguments + process.tieBy.map(\.column))
         case .over(let over): return over.tieBy.map { _ in own.union(over.columnsRead) }
         case .temporal(let temporal): return Set(own).union(temporal.bounds.map(\.column))
         case .top(let top): return Set(own).union(top.partitionBy).union(top.orderBy.map(\.column))
@@ -70,6 +75,11 @@ enum Analytic: Hashable {
             session.partitionBy = session.partitionBy.map(number)
             session.time = number(session.time)
             return .session(session)
+        case .process(var process):
+            (process.partitionBy, process.time) = (process.partitionBy.map(number), number(process.time))
+            process.arguments = process.arguments.map(number)
+            process.tieBy = process.tieBy.map { $0.mappingColumn(number) }
+            return .process(process)
         case .over(var over):
             over.partitionBy = over.partitionBy.map(number)
             over.orderBy = over.orderBy.map { $0.mappingColumn(number) }

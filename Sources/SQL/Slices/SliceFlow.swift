@@ -32,6 +32,7 @@ struct SliceFlow {
         switch kind {
         case .filter, .exchange, .broadcast, .view, .unionAll, .expand: return input
         case .temporal, .gate: return port == 0 ? input : [:]
+        case .process(let process): return port == 0 ? moved(process.partitionBy, to: process.partitionBy) : [:]
         case .project(let values):
             var output: Known = [:]
             for (place, value) in values.enumerated() where !value.columns.isEmpty && value.columns.isSubset(of: all) {

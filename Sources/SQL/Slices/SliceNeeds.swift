@@ -78,6 +78,7 @@ struct SliceNeeds {
         case .aggregate(let aggregate):
             let groups: [Int] = aggregate.groupBy
             return [groups.isEmpty ? [] : Self.terms(terms, on: Array(groups.indices), as: groups)]
+        case .process(let process): return [Self.terms(terms, on: process.partitionBy, as: process.partitionBy), []]
         case .join(let join): return Self.sides(of: join, terms, width)
         case .asOf(let join):
             return [join.leftKeys, join.rightKeys].map { Self.terms(terms, on: join.leftKeys, as: $0) }
@@ -187,7 +188,8 @@ extension OperatorKind {
     /// Whether it is a view, or has state.
     var keepsRows: Bool {
         switch self {
-        case .view, .upsert, .join, .aggregate, .topN, .session, .over, .temporal, .asOf, .versions, .gate: true
+        case .view, .upsert, .join, .aggregate, .topN, .session, .over, .temporal, .asOf, .versions, .gate, .process:
+            true
         default: false
         }
     }

@@ -57,7 +57,7 @@ package struct SlicePlan: Sendable {
             let reason: String =
                 "a \(node.kind.name) of \"\(catalog.name(of: node.owner))\" needs all rows of one input"
             let isWide: Bool =
-                found.sieves[node.id]?.prefix(node.kind.isGate ? 1 : 2).contains { $0.terms.isEmpty } ?? true
+                found.sieves[node.id]?.prefix(node.kind.takesWatermarks ? 1 : 2).contains { $0.terms.isEmpty } ?? true
             if isWide, !reasons.contains(reason) { reasons.append(reason) }
         }
         follow(sinksOf: Set(roots.keys), &splice, catalog)
@@ -178,7 +178,12 @@ extension RowSlice.Test {
 }
 
 extension OperatorKind {
-    fileprivate var isGate: Bool { if case .gate = self { true } else { false } }
+    fileprivate var takesWatermarks: Bool {
+        switch self {
+        case .gate, .process: true
+        default: false
+        }
+    }
 }
 
 extension Catalog {

@@ -88,7 +88,9 @@ extension QueryBinder {
                 }
                 throw Failure(
                     .undefinedFunction, "function \(call.name) in FROM does not exist", at: location,
-                    hint: Suggestion.hint(for: call.name, among: TableFunctionRegistry.names + Self.windowNames))
+                    hint: Suggestion.hint(
+                        for: call.name,
+                        among: TableFunctionRegistry.names + Self.windowNames + ProcessorRegistry.all.map(\.name)))
             }
             let (function, arguments) = try binder.tableFunction(call, location)
             calls.append(

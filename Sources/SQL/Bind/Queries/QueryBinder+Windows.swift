@@ -6,7 +6,8 @@ extension QueryBinder {
 
     static func isWindow(_ function: TableFunctionSyntax) -> Bool {
         function.calls.count == 1
-            && (windowNames.contains(function.calls[0].name) || function.calls[0].name == "cumulate")
+            && (windowNames.contains(function.calls[0].name) || function.calls[0].name == "cumulate"
+                || ProcessorRegistry.processor(named: function.calls[0].name) != nil)
     }
 
     /// An example of each call.
@@ -20,6 +21,9 @@ extension QueryBinder {
         plan: Plan, scope: Scope
     ) {
         let call = syntax.calls[0]
+        if let processor: any KeyedProcessor = ProcessorRegistry.processor(named: call.name) {
+            return try process(processor, syntax, alias, location)
+        }
         if syntax.hasOrdinality { throw .unsupported("WITH ORDINALITY of a window", at: location) }
         let counts: ClosedRange<Int> =
             switch call.name {
@@ -120,7 +124,7 @@ extension QueryBinder {
 
     // MARK: Arguments
 
-    private func windowInput(_ syntax: ExpressionSyntax) throws(Failure) -> (
+    func windowInput(_ syntax: ExpressionSyntax, of caller: String = "a window") throws(Failure) -> (
         plan: Plan, columns: [Scope.Column], name: String?
     ) {
         switch syntax.kind {
@@ -132,7 +136,7 @@ extension QueryBinder {
             return (plan, columns, nil)
         default:
             throw Failure(
-                .syntaxError, "the first argument of a window must be a table, a view or a sub-query",
+                .syntaxError, "the first argument of \(caller) must be a table, a view or a sub-query",
                 at: syntax.location)
         }
     }

@@ -395,6 +395,9 @@ struct Unnesting {
         case .session(var session):
             session.partitionBy += inner.carried.map(\.column)
             moved = .session(session)
+        case .process(var process):
+            process.partitionBy += inner.carried.map(\.column)
+            moved = .process(process)
         case .top(var top):
             top.partitionBy += inner.carried.map(\.column)
             moved = .top(top)

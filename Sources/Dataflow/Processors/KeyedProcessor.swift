@@ -1,0 +1,79 @@
+import Synchronization
+
+/// A user's logic that takes the rows of each key in order, keeps a state for the key, and gives rows.
+///
+/// It keeps nothing itself: each call gets the states of its keys as bytes, and returns the new ones. Its timers are
+/// part of the state. The operator knows only when the next one is due.
+package protocol KeyedProcessor: Sendable {
+    var name: String { get }
+    /// What plans know it by. It tells versions apart.
+    var key: String { get }
+    var arguments: [ColumnSchema] { get }
+    var columns: [ColumnSchema] { get }
+
+    /// Any worker's thread may call it. If it throws, all rows of the call have failed.
+    func run(_ call: ProcessorCall) throws(RowFailure) -> ProcessorAnswer
+}
+
+/// Some keys, each with its state and its next rows. The keys are numbered from 0.
+package struct ProcessorCall {
+    /// A bytea for each key. It is empty if the key has no state.
+    package var states: Column
+    /// For each key, where its rows end. They begin where those of the key before it end.
+    package var ends: [Int32]
+    /// The time of each row. Within a key they ascend.
+    package var times: Column
+    package var arguments: [Column]
+    /// After a key's last row, its timers up to this time fire.
+    package var until: Int64
+}
+
+/// What a processor has made of a ``ProcessorCall``.
+package struct ProcessorAnswer {
+    /// A row or a timer that has failed, and has changed nothing.
+    package struct Failure {
+        package var key: Int
+        package var time: Int64
+        /// Among all rows of the call. nil for a timer.
+        package var row: Int?
+        package var reason: RowFailure
+
+        package init(key: Int, time: Int64, row: Int?, reason: RowFailure) {
+            (self.key, self.time, self.row, self.reason) = (key, time, row, reason)
+        }
+    }
+
+    /// The new state of each key, as bytea. An empty one is forgotten, with its timers.
+    package var states: Column
+    /// For each key, the time of its next timer. `Int64.max` for none.
+    package var wakes: [Int64]
+    /// For each key, how many of its rows were taken. A processor that stops early is called again for the rest.
+    package var taken: [Int32]
+    /// The key and the time of each row that it gives. Within a key, the times ascend.
+    package var keys: [Int32]
+    package var times: [Int64]
+    package var columns: [Column]
+    package var failures: [Failure]
+
+    package init(
+        states: Column, wakes: [Int64], taken: [Int32], keys: [Int32], times: [Int64], columns: [Column],
+        failures: [Failure]
+    ) {
+        (self.states, self.wakes, self.taken) = (states, wakes, taken)
+        (self.keys, self.times, self.columns, self.failures) = (keys, times, columns, failures)
+    }
+}
+
+/// The processors of this process. Plug-ins add theirs before the node starts.
+package enum ProcessorRegistry {
+    private static let known: Mutex<[any KeyedProcessor]> = Mutex([])
+
+    /// Of several with one name, new plans get the one that was added last.
+    package static func add(_ processor: any KeyedProcessor) { known.withLock { $0.append(processor) } }
+
+    package static var all: [any KeyedProcessor] { known.withLock { $0 } }
+
+    package static func processor(key: String) -> (any KeyedProcessor)? { all.first { $0.key == key } }
+
+    package static func processor(named name: String) -> (any KeyedProcessor)? { all.last { $0.name == name } }
+}

@@ -1,0 +1,244 @@
+/// Runs a ``KeyedProcessor``. Rows wait until the watermark has made their time final. At the barrier, each key then
+/// takes its rows and timers up to that time, in order. So the rows that come out depend only on the watermark, and
+/// not on where epochs or batches are cut.
+final class ProcessOperator: Operator {
+    private let spec: OperatorKind.Process
+    private let types: [DataType]
+    private let processor: any KeyedProcessor
+    private let waiting: WaitingRows
+    private let states: KeyStates
+    /// All rows of a query, some of which may be taken back before its end.
+    private var unsettled: (rows: [Delta], bytes: Int) = ([], 0)
+    private var tally: WatermarkTally = WatermarkTally()
+    /// For ``KeyedRows``.
+    private var places: [Int32] = []
+
+    /// A call has at most so many rows and keys.
+    private static let (callRowsMax, callKeysMax): (Int32, Int) = (8192, 1024)
+    /// At the end of a query, keys may be called so often for their timers alone.
+    private static let lastCallsMax: Int = 256
+
+    init(_ spec: OperatorKind.Process, types: [DataType]) throws(GraphError) {
+        guard let processor: any KeyedProcessor = ProcessorRegistry.processor(key: spec.key) else {
+            throw GraphError("this node has no processor \(spec.key)")
+        }
+        guard processor.arguments.map(\.type) == spec.arguments.map({ types[$0] }),
+            processor.columns.map(\.type) == spec.types
+        else { throw GraphError("processor \(spec.key) has other columns than it had; give it a new version") }
+        (self.spec, self.types, self.processor) = (spec, types, processor)
+        waiting = WaitingRows(types: types, time: spec.time)
+        states = KeyStates(keyTypes: spec.partitionBy.map { types[$0] })
+    }
+
+    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        guard port == 0 else { return tally.add(delta) }
+        guard spec.delay == nil else { return keep(delta) }
+        unsettled.rows.append(delta)
+        unsettled.bytes += delta.byteCount
+    }
+
+    private func keep(_ delta: Delta) {
+        guard delta.weights != nil || delta.columns[spec.time].validity != nil else { return waiting.add(delta) }
+        var (copies, timeless): ([Int32], [RowError]) = ([], [])
+        func pass() {
+            let rows: Delta = Delta(columns: delta.columns, count: delta.count)
+            waiting.add(copies.withUnsafeBufferPointer { rows.gather($0) })
+            copies.removeAll(keepingCapacity: true)
+        }
+        for row in 0..<delta.count {
+            guard !delta.columns[spec.time].isNull(row) else {
+                let message: String = "processor \(processor.name) got a row whose time is NULL"
+                timeless.append(RowError(row: row, code: .nullValueNotAllowed, message: message))
+                continue
+            }
+            for _ in 0..<max(0, delta.weight(at: row)) {
+                copies.append(Int32(row))
+                guard copies.count == Delta.rowsMax else { continue }
+                pass()
+                if stop?.endsWork() == true { return }
+            }
+        }
+        if !copies.isEmpty { pass() }
+        let shown: [Column] = (spec.partitionBy + [spec.time] + spec.arguments).map { delta.columns[$0] }
+        report(timeless, of: Delta(columns: shown, weights: delta.weights, count: delta.count))
+    }
+
+    // MARK: barrier
+
+    override func flush(_ emit: (Delta) -> Void) {
+        guard let limit: Int64 = finalTime() else { return }
+        while stop?.endsWork() != true {
+            let (parts, until): ([Delta], Int64) = waiting.take(through: limit)
+            var rows: KeyedRows = KeyedRows(parts, spec, types: types, states, places: &places, until: until)
+            run(&rows, until: until, emit)
+            states.dropEmpty(rows.groups.lazy.map(\.slot))
+            if until == limit { return }
+        }
+    }
+
+    /// No more rows come up to this time. nil if there is none.
+    private func finalTime() -> Int64? {
+        guard let delay: Int64 = spec.delay else {
+            let rows: [Delta] = unsettled.rows
+            unsettled = ([], 0)
+            let isPlain: Bool = rows.allSatisfy { $0.weights == nil }
+            for delta in isPlain ? rows : Consolidation.consolidate(rows, types: types) { keep(delta) }
+            return .max
+        }
+        let watermark: Int64 = tally.take()
+        let (limit, overflow): (Int64, Bool) = watermark.subtractingReportingOverflow(delay)
+        return watermark == .min || overflow ? nil : min(limit, .max - 1)
+    }
+
+    /// Calls the processor until all keys have taken their rows and timers.
+    private func run(_ rows: inout KeyedRows, until: Int64, _ emit: (Delta) -> Void) {
+        var (open, next, lastCalls): ([Int], Int, Int) = ([], 0, 0)
+        while next < rows.groups.count || !open.isEmpty, stop?.endsWork() != true {
+            if open.isEmpty {
+                var count: Int32 = 0
+                while next < rows.groups.count, open.count < Self.callKeysMax {
+                    count += rows.groups[next].end - rows.groups[next].next
+                    if count > Self.callRowsMax, !open.isEmpty { break }
+                    open.append(next)
+                    next += 1
+                }
+                lastCalls = 0
+            }
+            if open.allSatisfy({ rows.groups[$0].next == rows.groups[$0].end }) { lastCalls += 1 }
+            call(open, &rows, until: until, isEndless: until == .max && lastCalls > Self.lastCallsMax, emit)
+            open.removeAll { place in
+                let (group, wake): (KeyedRows.Group, Int64) = (
+                    rows.groups[place], states.wake(of: rows.groups[place].slot)
+                )
+                return group.next == group.end && (wake > until || wake == .max)
+            }
+        }
+    }
+
+    /// One call for some groups. A key with too many rows is alone in it, and gets the first of them.
+    private func call(_ open: [Int], _ rows: inout KeyedRows, until: Int64, isEndless: Bool, _ emit: (Delta) -> Void) {
+        var (picked, ends, isWhole): ([Int32], [Int32], Bool) = ([], [], true)
+        for place in open {
+            let group: KeyedRows.Group = rows.groups[place]
+            let end: Int32 = min(group.end, group.next + Self.callRowsMax)
+            if end < group.end { isWhole = false }
+            for item in Int(group.next)..<Int(end) { picked.append(rows.items[item].row) }
+            ends.append(Int32(picked.count))
+        }
+        let slots: [Int32] = open.map { rows.groups[$0].slot }
+        let call: ProcessorCall = picked.withUnsafeBufferPointer { picked in
+            ProcessorCall(
+                states: slots.withUnsafeBufferPointer { states.states(of: $0) }, ends: ends,
+                times: rows.columns[spec.time].gather(picked),
+                arguments: spec.arguments.map { rows.columns[$0].gather(picked) },
+                until: isWhole ? min(until, .max - 1) : .min)
+        }
+        let answer: ProcessorAnswer
+        do throws(RowFailure) {
+            guard !isEndless else {
+                throw RowFailure(
+                    .programLimitExceeded,
+                    "the timers of processor \(processor.name) do not end, so it cannot run in a query; use a view")
+            }
+            answer = try processor.run(call)
+        } catch {
+            answer = refusal(of: call, slots, error)
+        }
+        slots.withUnsafeBufferPointer { states.set(answer.states, wakes: answer.wakes, of: $0) }
+        for (key, place) in open.enumerated() { rows.groups[place].next += answer.taken[key] }
+        report(answer.failures, of: call, slots)
+        pass(answer, open, &rows, emit)
+    }
+
+    /// All rows of a call fail. So does a timer that is due, and it ends the other timers of its key.
+    private func refusal(of call: ProcessorCall, _ slots: [Int32], _ reason: RowFailure) -> ProcessorAnswer {
+        var answer: ProcessorAnswer = ProcessorAnswer(
+            states: call.states, wakes: slots.map(states.wake), taken: [], keys: [], times: [], columns: [],
+            failures: [])
+        call.times.withValues(as: Int64.self) { times in
+            for key in slots.indices {
+                let own: Range<Int> = Int(key == 0 ? 0 : call.ends[key - 1])..<Int(call.ends[key])
+                answer.taken.append(Int32(own.count))
+                answer.failures += own.map { .init(key: key, time: times[$0], row: $0, reason: reason) }
+                guard answer.wakes[key] <= call.until else { continue }
+                answer.failures.append(.init(key: key, time: answer.wakes[key], row: nil, reason: reason))
+                answer.wakes[key] = .max
+            }
+        }
+        return answer
+    }
+
+    /// A dead letter shows the key, the time and the arguments. A timer has none.
+    private func report(_ failures: [ProcessorAnswer.Failure], of call: ProcessorCall, _ slots: [Int32]) {
+        for isTimer in [false, true] {
+            let own: [ProcessorAnswer.Failure] = failures.filter { ($0.row == nil) == isTimer }
+            guard !own.isEmpty else { continue }
+            var shown: [Column] = own.map { slots[$0.key] }.withUnsafeBufferPointer { states.keys.decode($0) }
+            shown.append(times(own.map(\.time)))
+            if !isTimer {
+                shown += own.compactMap(\.row).map { Int32($0) }.withUnsafeBufferPointer { rows in
+                    call.arguments.map { $0.gather(rows) }
+                }
+            }
+            report(own.enumerated().map { RowError(row: $0, $1.reason) }, of: Delta(columns: shown, count: own.count))
+        }
+    }
+
+    private func pass(_ answer: ProcessorAnswer, _ open: [Int], _ rows: inout KeyedRows, _ emit: (Delta) -> Void) {
+        guard !answer.keys.isEmpty else { return }
+        var slots: [Int32] = Array(repeating: 0, count: answer.keys.count)
+        var numbers: [Int64] = Array(repeating: 0, count: answer.keys.count)
+        for row in slots.indices {
+            let place: Int = open[Int(answer.keys[row])]
+            var group: KeyedRows.Group = rows.groups[place]
+            group.lastNumber = group.lastTime == answer.times[row] ? group.lastNumber + 1 : 1
+            group.lastTime = answer.times[row]
+            (slots[row], numbers[row], rows.groups[place]) = (group.slot, group.lastNumber, group)
+        }
+        var columns: [Column] = slots.withUnsafeBufferPointer { keyColumns($0) }
+        columns[spec.time] = times(answer.times)
+        Delta(columns: columns + [Column.bigints(numbers)] + answer.columns, count: slots.count).forEachBatch(emit)
+    }
+
+    /// Columns like the input's, in which only the key has values.
+    private func keyColumns(_ slots: UnsafeBufferPointer<Int32>) -> [Column] {
+        let keys: [Column] = states.keys.decode(slots)
+        return types.indices.map { column in
+            spec.partitionBy.firstIndex(of: column).map { keys[$0] } ?? Column(nulls: slots.count, of: types[column])
+        }
+    }
+
+    private func times(_ values: [Int64]) -> Column {
+        Column(type: types[spec.time], count: values.count) { (out: UnsafeMutableBufferPointer<Int64>) in
+            _ = out.initialize(fromContentsOf: values)
+        }
+    }
+
+    // MARK: state
+
+    /// The rows that wait, and each key with its state and its next timer. Both begin with the input's columns.
+    override var tables: [StateTable] {
+        let rows: StateTable = StateTable(
+            name: "", place: .unmovable, types: types, write: { [self] body in waiting.forEach { body(0, $0) } },
+            read: { [self] rows, _ in rows.forEachBatch(keep) })
+        let keys: StateTable = StateTable(
+            keys: states.keys, key: spec.partitionBy, types: types + [.bytea, .bigint],
+            write: { [self] all, body in
+                for start in stride(from: 0, to: all.count, by: Self.callKeysMax) {
+                    let slots: UnsafeBufferPointer<Int32> = .init(rebasing: all[start...].prefix(Self.callKeysMax))
+                    let own: [Column] = [states.states(of: slots), Column.bigints(slots.map(states.wake))]
+                    body(0, Delta(columns: keyColumns(slots) + own, count: slots.count))
+                }
+            },
+            read: { [self] rows, _ in
+                var slots: [Int32] = Array(repeating: 0, count: rows.count)
+                states.find(spec.partitionBy.map { rows.columns[$0] }, count: rows.count, &slots)
+                let wakes: [Int64] = rows.columns[types.count + 1].withValues(as: Int64.self) { Array($0) }
+                slots.withUnsafeBufferPointer { states.set(rows.columns[types.count], wakes: wakes, of: $0) }
+            })
+        return [rows, keys]
+    }
+
+    override var stateEntries: Int { waiting.count + states.keys.count }
+    override var stateBytes: Int { waiting.byteCount + states.byteCount + unsettled.bytes + places.capacity * 4 }
+}

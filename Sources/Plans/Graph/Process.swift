@@ -1,0 +1,29 @@
+extension OperatorKind {
+    /// Gives the rows of each partition to a processor, in the order of their times. See `KeyedProcessor`.
+    ///
+    /// Input 0 has the rows. In a view, input 1 has the rows of a ``OperatorKind/watermark(tables:)`` of all workers.
+    ///
+    /// Output: the input's columns, of which only the key and the time are not NULL. Then the number of the row among
+    /// those of its key and time, as bigint. Then the processor's columns.
+    package struct Process: Hashable, Sendable, Codable {
+        /// Names the processor and its version.
+        package var key: String
+        package var partitionBy: [Int]
+        /// A timestamp column.
+        package var time: Int
+        /// The columns that the processor gets.
+        package var arguments: [Int]
+        /// The order of rows with the same key and time.
+        package var tieBy: [SortKey] = []
+        /// The types of the processor's columns.
+        package var types: [DataType]
+        /// A time is final once the watermark is so many microseconds past it. nil in a query, where all is final at
+        /// the end.
+        package var delay: Int64?
+
+        package init(key: String, partitionBy: [Int], time: Int, arguments: [Int], types: [DataType]) {
+            (self.key, self.partitionBy, self.time) = (key, partitionBy, time)
+            (self.arguments, self.types) = (arguments, types)
+        }
+    }
+}

@@ -1,0 +1,54 @@
+internal import Dataflow
+
+extension Lowering {
+    /// In a view, a processor follows the watermark of its time column.
+    func process(_ unplaced: Lowered, _ written: OperatorKind.Process) throws(Failure) -> Lowered {
+        var process: OperatorKind.Process = written
+        let input: Lowered = placed(unplaced, by: process.partitionBy)
+        let (time, key): (String, String) = (
+            input.names[process.time], process.partitionBy.map { input.names[$0] }.joined(separator: ", ")
+        )
+        var title: String = "Processor \(process.key)\(key.isEmpty ? "" : " per (\(key))") by \(time)"
+        var (inputs, times): ([OperatorID], [EventTimeColumn]) = ([input.id], [])
+        if mode == .maintained {
+            guard input.isAppendOnly else {
+                throw Failure(
+                    .invalidTableDefinition, "processor \(process.key) needs rows that never change", at: nil,
+                    hint: "Give it a table without a primary key, or windows with EMIT ON WINDOW CLOSE.")
+            }
+            guard let proof: EventTimeColumn = input.eventTime(process.time) else {
+                throw Failure(
+                    .invalidTableDefinition, "processor \(process.key) needs an event time, and \(time) is none",
+                    at: nil, hint: "Create the table WITH (event_time = '…'), and pass that column as it is.")
+            }
+            (process.delay, times) = (proof.offset, [proof])
+            inputs.append(watermark(of: Set(proof.sources).sorted()))
+            title += "; rows wait for the watermark, state kept"
+        }
+        let types: [DataType] = Analytic.process(process).types(input.types)
+        let names: [String] =
+            ProcessorRegistry.processor(key: process.key)?.columns.map(\.name) ?? process.types.map { _ in "value" }
+        let kept: [Int] = process.partitionBy + [process.time]
+        return Lowered(
+            id: node(.process(process), inputs, types, title), types: types, names: input.names + ["number"] + names,
+            isNullable: types.indices.map { !kept.contains($0) || input.isNullable[$0] },
+            placement: input.moved { process.partitionBy.contains($0) ? $0 : nil }.placement, isAppendOnly: true,
+            eventTimes: times, keys: [])
+    }
+}
+
+extension ArrivalOrder {
+    /// A processor takes rows of the same time in the order in which they came. Its own are ordered by time, by key,
+    /// and as it gave them.
+    func process(_ input: Plan, _ process: OperatorKind.Process) -> Ordered {
+        let rows: Ordered = ordered(input)
+        guard case .process(var moved) = Analytic.process(process).mappingColumns({ rows.place[$0] }) else {
+            preconditionFailure("a processor stays one")
+        }
+        moved.tieBy = Self.completed([], rows, moved.partitionBy + [moved.time])
+        let (plan, width): (Plan, Int) = (.analytic(rows.plan, .process(moved)), rows.plan.types.count)
+        return Ordered(
+            plan: plan, place: rows.place + (width..<plan.types.count),
+            keys: ([moved.time] + moved.partitionBy + [width]).map(Self.ascending), isByValue: false)
+    }
+}
