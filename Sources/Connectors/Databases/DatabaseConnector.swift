@@ -25,7 +25,7 @@ struct DatabaseConnector: ConnectorKind {
                     ConnectorOption(
                         "tasks", .integer(1...64), "How many chunks of a copy are read at once.", standard: "2"),
                     ConnectorOption(
-                        "chunk_rows", .integer(1...1_000_000), "The most rows of a chunk.", standard: "20000"),
+                        "chunk_rows", .integer(1...1_000_000), "The most rows of a chunk.", standard: "50000"),
                     ConnectorOption(
                         "copy", .boolean, "Whether to begin with the rows that are there.", standard: "true"),
                     ConnectorOption(

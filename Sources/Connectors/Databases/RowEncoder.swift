@@ -36,7 +36,7 @@ final class RowEncoder {
     private(set) var hasKey: Bool = false
     private var columns: [Column] = []
     private var names: [UInt8] = []
-    private var buffer: UnsafeMutablePointer<UInt8> = .allocate(capacity: 1)
+    private var buffer: UnsafeMutablePointer<UInt8> = malloc(1).assumingMemoryBound(to: UInt8.self)
     private var capacity: Int = 1
     private(set) var size: Int = 0
     private var lengths: [RecordSet.Lengths] = []
@@ -59,7 +59,7 @@ final class RowEncoder {
     deinit {
         cells.deallocate()
         former.deallocate()
-        buffer.deallocate()
+        free(buffer)
     }
 
     /// The records so far stay.
@@ -182,10 +182,8 @@ final class RowEncoder {
     }
 
     private func resize(to count: Int) {
-        let other: UnsafeMutablePointer<UInt8> = .allocate(capacity: count)
-        other.update(from: buffer, count: size)
-        buffer.deallocate()
-        (buffer, capacity) = (other, count)
+        // A large buffer grows without a copy, and keeps its pages.
+        (buffer, capacity) = (realloc(buffer, count).assumingMemoryBound(to: UInt8.self), count)
     }
 
     // MARK: Taking
