@@ -184,11 +184,12 @@ package final class WorkerPool: Sendable {
         return sum
     }
 
-    /// What each operator of the main lane has done and keeps, summed over the workers and in order of id.
-    package func statistics() async -> [OperatorStatistics] {
+    /// What each operator of the main lane has done and keeps, summed over the workers and in order of id. With
+    /// `aside`, those of the other lanes.
+    package func statistics(aside: Bool = false) async -> [OperatorStatistics] {
         var sums: [OperatorID: OperatorStatistics] = [:]
         for processor in processors {
-            for part in await processor.statistics() {
+            for part in await processor.statistics(aside: aside) {
                 if sums[part.id] == nil { sums[part.id] = part } else { sums[part.id]? += part }
             }
         }

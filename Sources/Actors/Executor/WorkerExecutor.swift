@@ -27,6 +27,7 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     private var stepper: (@Sendable () -> Bool)?
     private var turn: (@Sendable () -> Void)?
     private let threadID = Atomic<UInt>(0)
+    /// Twice the nanoseconds of work. While the thread works, it is odd, and lacks the time of the clock.
     private let busy = Atomic<Int64>(0)
 
     package init(index: Int) {
@@ -58,7 +59,13 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     }
 
     /// How many nanoseconds the thread has worked on jobs and slices.
-    package var busyNanoseconds: Int64 { busy.load(ordering: .relaxed) }
+    package var busyNanoseconds: Int64 {
+        while true {
+            let (value, now): (Int64, Int64) = (busy.load(ordering: .relaxed), MonotonicClock.nanoseconds)
+            if value & 1 == 0 { return value >> 1 }
+            if value == busy.load(ordering: .relaxed) { return value >> 1 + now }
+        }
+    }
 
     /// Sets the function that the thread calls after each ``wake()``, and again while it returns true. `turn` is for
     /// long jobs: see ``giveTurn()``.
@@ -179,10 +186,11 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
             let step = stepper
             pthread_mutex_unlock(mutex)
             let start = MonotonicClock.nanoseconds
+            busy.add(1 - 2 * start, ordering: .relaxed)
             for job in batch { job.runSynchronously(on: asUnownedSerialExecutor()) }
             hasMore = step?() ?? false
             let spent = MonotonicClock.nanoseconds - start
-            busy.add(spent, ordering: .relaxed)
+            busy.add(2 * (start + spent) - 1, ordering: .relaxed)
             workSinceTrim += spent
         }
     }

@@ -434,7 +434,9 @@ final class Lane {
         release()
         for (name, epoch) in plan.cuts ?? [:] { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
         var bytesRead: [TopicPartition: Int] = [:]
+        var firstRead: [TopicPartition: ReadRecord] = [:]
         for (partition, before) in running?.bytesBefore ?? [:] {
+            firstRead[partition] = (feeds[partition] as? StoredFeed)?.firstRead.take()
             bytesRead[partition] = (feeds[partition]?.bytesRead ?? before) - before
         }
         var failures = running?.failures ?? [:]
@@ -450,6 +452,7 @@ final class Lane {
             sources[place].map = (feeds[source.partition] as? StoredFeed)?.map(of: source.table)
         }
         var report = StepReport(worker: index, sources: sources, bytesRead: bytesRead, failures: failures)
+        if id == .main, !firstRead.isEmpty { report.firstRead = firstRead }
         if !overgrown.isEmpty { report.overgrown = overgrown }
         if !slow.isEmpty { report.slow = slow }
         if taps.donorsErr { report.donorsErr = true }

@@ -410,8 +410,9 @@ package actor Processor {
         return lane.sinks.mapValues { SinkTotals(rows: $0.rowCount, checksum: $0.checksum) }
     }
 
-    package func statistics() -> [OperatorStatistics] {
-        lanes.first { $0.id == .main }?.worker.statistics() ?? []
+    /// Of the main lane, or of all others.
+    package func statistics(aside: Bool = false) -> [OperatorStatistics] {
+        lanes.filter { ($0.id != .main) == aside }.flatMap { $0.worker.statistics() }
     }
 
     /// What all lanes keep.

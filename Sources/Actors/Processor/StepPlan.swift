@@ -145,6 +145,9 @@ package struct StepReport: Hashable, Sendable, Codable {
     /// Those of ``StepPlan/watched`` that have rows on this worker. nil for none.
     package var violated: Set<RelationID>?
 
+    /// For each partition that the step has read, its first record. nil for none.
+    package var firstRead: [TopicPartition: ReadRecord]?
+
     /// Only in the answer to a splice.
     package var spliced: SpliceReport?
 
@@ -157,6 +160,12 @@ package struct StepReport: Hashable, Sendable, Codable {
         self.bytesRead = bytesRead
         self.failures = failures
     }
+}
+
+package struct ReadRecord: Hashable, Sendable, Codable {
+    package var offset: Int64
+    /// In microseconds since 1970.
+    package var appendTime: Int64
 }
 
 /// Why a partition is no longer read.

@@ -41,8 +41,13 @@ final class ComputedFeed: SourceFeed {
         var count = Int(min(Int64(Delta.rowsMax), bound.end - position))
         for input in inputs where input.start > position { count = min(count, Int(input.start - position)) }
         let reading = inputs.filter { $0.start <= position }
+        let began: Int64 = MonotonicClock.nanoseconds
         let batch = generator.rows(
             in: partition.partition, from: position, count: count, for: reading.map(\.table.schema))
+        if let first: Input = reading.first {
+            worker.noteDecoding(
+                of: first.table.node, nanoseconds: MonotonicClock.nanoseconds - began, whole: nil, width: 0)
+        }
         for (input, rows) in zip(reading, batch) {
             let applied = rows?.count ?? 0
             input.counters.read += Int64(count)

@@ -12,6 +12,9 @@ final class StoredFeed: SourceFeed {
     /// pending.
     private static let heldBytesMax = 4 << 20
 
+    /// Between two batches whose NULLs are counted lies so many times what the last one took.
+    private static let sampleShare: Int64 = 400
+
     private final class Input {
         let table: SourceTable
         /// The feed skips records below this offset.
@@ -26,6 +29,8 @@ final class StoredFeed: SourceFeed {
         var decoded: Int64 = 0
         /// It has taken the counters and the dead letters of the records below this offset from its former version.
         var inheritedBelow: Int64 = 0
+        /// When a batch is decoded with all columns again, to count their NULLs. In nanoseconds.
+        private var samplesAt: Int64 = 0
 
         init(_ table: SourceTable, partition: Int) {
             self.table = table
@@ -37,10 +42,18 @@ final class StoredFeed: SourceFeed {
         }
 
         func decode(_ records: RawRecords, into worker: Worker) {
-            decoder.needs = worker.needs(of: table.node)
+            let began: Int64 = MonotonicClock.nanoseconds
+            let isSample: Bool = began >= samplesAt
+            decoder.needs = isSample ? nil : worker.needs(of: table.node)
             decoder.addsWatermarks = !decoder.schema.primaryKey.isEmpty && worker.readsRecords(of: table.node)
             map?.begin(at: records.firstOffset, decoder.origins)
             let batch = decoder.decode(records)
+            let took: Int64 = MonotonicClock.nanoseconds - began
+            // A thread that was held up must not stop the samples for long.
+            if isSample { samplesAt = began + min(took * StoredFeed.sampleShare, 2_000_000_000) }
+            worker.noteDecoding(
+                of: table.node, nanoseconds: took, whole: isSample ? batch.rows : nil, width: table.schema.columns.count
+            )
             map?.note(decoder.times, of: records.firstOffset..<records.firstOffset + Int64(records.count))
             decoded += Int64(records.count)
             let isNew: Bool = records.firstOffset >= inheritedBelow
@@ -93,6 +106,8 @@ final class StoredFeed: SourceFeed {
     private(set) var decoding: Range<Int64> = 0..<0
     /// These records are pushed one by one, so that another ``Trap`` names the one that causes it.
     var suspects: [Range<Int64>] = []
+    /// The first record of the running step.
+    var firstRead: ReadRecord?
 
     init(
         lane: LaneID, partition: TopicPartition, start: Int64, tables: [SourceTable], mailbox: Mailbox,
@@ -135,6 +150,7 @@ final class StoredFeed: SourceFeed {
         for range in suspects where position < range.upperBound {
             count = min(count, max(1, Int(range.lowerBound - position)))
         }
+        if firstRead == nil { firstRead = ReadRecord(offset: position, appendTime: batch.appendTime) }
         decoding = position..<position + Int64(count)
         let bytes = decode(batch, first: first, count: count, into: worker)
         position += Int64(count)

@@ -14,7 +14,7 @@ extension [CatalogOperation] {
         contains { operation in
             switch operation {
             case .create(let deployment): deployment.relation.schema?.amendments != nil
-            case .dismiss, .release, .setOptions, .standBy: true
+            case .promise, .dismiss, .release, .setOptions, .standBy: true
             default: false
             }
         }

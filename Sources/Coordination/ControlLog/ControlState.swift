@@ -333,7 +333,7 @@ package struct ControlState: Sendable {
                 case .drop(let ids): next.drop(ids)
                 case .bind(let id, let name, _): next.update(id, operation, naming: name)
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
-                case .index(let id, _, _), .standBy(let id, _): next.update(id, operation)
+                case .index(let id, _, _), .promise(let id, _), .standBy(let id, _): next.update(id, operation)
                 case .setOptions(let id, _, _): next.update(id, operation) ?? next.followOptions(of: id)
                 case .release(let release): next.catalog.obstacle(to: release) ?? next.changeSchemas(operation)
                 case .dismiss(let id, _): next.dismiss(id, operation)

@@ -2,16 +2,40 @@
 /// errors instead.
 final class ProjectOperator: Operator {
     private let expressions: [CompiledExpression]
+    /// For each expression, whether it is more than a column or a constant.
+    private let computes: [Bool]
+    private var clock: (() -> Int64)?
+    /// The nanoseconds that each expression has taken. nil unless they are measured.
+    private(set) var times: [Int64]?
 
     init(_ expressions: [Expression]) throws(GraphError) {
         var compiled: [CompiledExpression] = []
         for expression in expressions { compiled.append(try CompiledExpression(expression)) }
         self.expressions = compiled
+        computes = expressions.map { !$0.children.isEmpty }
+    }
+
+    /// From now on it measures its expressions, if several of them compute something.
+    func time(by clock: (() -> Int64)?) {
+        guard clock != nil, times == nil, computes.count(where: { $0 }) > 1 else { return }
+        (self.clock, times) = (clock, computes.map { _ in 0 })
+    }
+
+    private func evaluate(_ delta: Delta, _ failures: inout [RowError]) -> [Column] {
+        var before: Int64 = clock?() ?? 0
+        return expressions.indices.map { place in
+            let column: Column = expressions[place].evaluate(delta.columns, count: delta.count, errors: &failures)
+            if computes[place], let now: Int64 = clock?() {
+                times?[place] += now - before
+                before = now
+            }
+            return column
+        }
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         var failures: [RowError] = []
-        let columns = expressions.map { $0.evaluate(delta.columns, count: delta.count, errors: &failures) }
+        let columns = evaluate(delta, &failures)
         let result = Delta(columns: columns, weights: delta.weights, count: delta.count)
         if failures.isEmpty { return emit(result) }
         var first: [Int: RowError] = [:]

@@ -45,6 +45,9 @@ package final class StateDisk: Sendable {
     /// The bytes of large blocks that may be in memory. nil if none goes to disk.
     package var memoryMax: Int? { state.withLock { $0.limits?.memory } }
 
+    /// The bytes that its files may take.
+    package var diskMax: Int? { state.withLock { $0.limits?.disk } }
+
     package var bytes: Int { state.withLock { $0.onDisk } }
 
     /// Why the last block had to stay in memory. nil if it did not.

@@ -9,6 +9,14 @@ package struct OperatorStatistics: Sendable, Codable, Hashable {
     package var stateBytes: Int
     /// Time of the worker's thread, without the operators that this one passed rows to; 0 if there is no clock.
     package var nanoseconds: Int64
+    /// Of a projection that computes several values: the nanoseconds of each column.
+    package var parts: [Int64]?
+    /// Of an exchange.
+    package var hot: HotKey?
+    /// Of a source.
+    package var nulls: NullCounts?
+    /// Of a sink: the size of the rows that it has got.
+    package var bytesIn: Int64?
 
     /// Adds what the same operator did on another worker.
     package static func += (first: inout OperatorStatistics, second: OperatorStatistics) {
@@ -17,5 +25,9 @@ package struct OperatorStatistics: Sendable, Codable, Hashable {
         first.stateEntries += second.stateEntries
         first.stateBytes += second.stateBytes
         first.nanoseconds += second.nanoseconds
+        if let more: [Int64] = second.parts { first.parts = first.parts?.adding(more) ?? more }
+        if let more: HotKey = second.hot { first.hot = first.hot?.merged(with: more) ?? more }
+        if let more: NullCounts = second.nulls { first.nulls = first.nulls?.adding(more) ?? more }
+        if let more: Int64 = second.bytesIn { first.bytesIn = (first.bytesIn ?? 0) + more }
     }
 }

@@ -71,6 +71,8 @@ package final class Worker {
         /// Spent in the operator itself, without what it passed rows to; and what that was when the epoch began.
         var nanoseconds: Int64 = 0
         var nanosecondsBefore: Int64 = 0
+        /// nil if the worker has no clock.
+        var meter: Meter?
 
         /// The types of the operator's inputs.
         let inputs: [[DataType]]
@@ -162,6 +164,8 @@ package final class Worker {
         order.append(node.spec.id)
         addedCount += 1
         node.rank = addedCount
+        if clock != nil, node.meter == nil { node.meter = Meter(node.spec) }
+        (node.operation as? ProjectOperator)?.time(by: clock)
         if case .source(let table) = node.spec.kind { sources[table] = node.spec.id }
         if case .temporal = node.spec.kind { temporals.append(node) }
         if case .watermark = node.spec.kind { watchers.append(node) }
@@ -286,7 +290,7 @@ package final class Worker {
             let operation = node.spec.kind.isExchange ? makeExchange(node.spec) : node.operation
             let moved = Node(node.spec, operation, inputs: node.inputs, stop)
             moved.clock = node.clock
-            moved.sieves = node.sieves
+            (moved.sieves, moved.meter) = (node.sieves, node.meter)
             (moved.rowsIn, moved.rowsOut, moved.nanoseconds) = (node.rowsIn, node.rowsOut, node.nanoseconds)
             add(moved)
         }
@@ -430,7 +434,10 @@ package final class Worker {
         let delta: Delta = node.sieves.isEmpty ? delta : node.sieves[port].rows(of: delta)
         if delta.count == 0, !node.sieves.isEmpty { return }
         node.rowsIn += Int64(delta.count)
-        run(node) { node.operation.process(delta, port: port) { emit($0, from: node) } }
+        run(node) {
+            node.meter?.note(delta, at: working?.since ?? 0)
+            node.operation.process(delta, port: port) { emit($0, from: node) }
+        }
     }
 
     /// Has a node work: what its functions may take long over is asked about at its flag.
@@ -482,7 +489,8 @@ package final class Worker {
                 id: node.spec.id, kind: node.spec.kind.name, owner: node.spec.owner, rowsIn: node.rowsIn,
                 rowsOut: node.rowsOut,
                 stateEntries: node.operation.stateEntries, stateBytes: node.operation.stateBytes,
-                nanoseconds: node.nanoseconds)
+                nanoseconds: node.nanoseconds, parts: (node.operation as? ProjectOperator)?.times,
+                hot: node.meter?.keys?.hottest, nulls: node.meter?.nulls, bytesIn: node.meter?.bytesIn)
         }
     }
 

@@ -116,6 +116,7 @@ package struct Catalog: Sendable {
         case .own(let id, let owner): update(id) { $0.owner = owner }
         case .index(let id, let name, let index): update(id) { $0.setIndex(named: name, to: index) }
         case .limit(let id, let memory): update(id) { $0.memory = memory }
+        case .promise(let id, let freshness): update(id) { $0.freshness = freshness }
         case .bind(let id, let name, let statement):
             guard let before: String = relations[id]?.name else { return }
             (bindings[before], bindings[name]) = (nil, id)
@@ -294,6 +295,8 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case setDeadLetters(RelationID, areDropped: Bool)
     /// Sets ``Relation/memory``.
     case limit(RelationID, memory: Int?)
+    /// Sets ``Relation/freshness``.
+    case promise(RelationID, freshness: Int64?)
     /// Puts an index in the place of the one with this name, if there is one. nil drops it.
     case index(RelationID, name: String, RelationIndex?)
     /// Sets ``Relation/orders``.

@@ -71,6 +71,8 @@ package struct Relation: Hashable, Sendable, Codable {
     package var dropsDeadLetters: Bool?
     /// For a materialized view, the bytes that it may keep on one node. nil if only the node's limit holds.
     package var memory: Int?
+    /// For a materialized view or a sink, how many microseconds it promises to be behind at most. nil for no promise.
+    package var freshness: Int64?
     /// The role that may change it, and with whose rights it reads. nil stands for `admin`.
     package var owner: String?
     /// For a sink that goes on where another one has stopped. nil if it is the first.

@@ -255,6 +255,7 @@ extension Relation {
         if kind == .materializedView, isSame || CreateText(old.statement)?.option("memory") == nil {
             memory = isSame ? old.memory : memory ?? old.memory
         }
+        keepPromise(of: old)
         if isSame, schema != nil { (dropsDeadLetters, statement) = (old.dropsDeadLetters, old.statement) }
         var lost: [String] = []
         for index in old.indexes ?? [] {

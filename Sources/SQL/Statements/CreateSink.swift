@@ -6,6 +6,7 @@ struct CreateSink: OwnStatement {
     private let sinkName: NameSyntax
     private let input: NameSyntax
     private let written: [OptionSyntax]
+    private let promise: OptionSyntax?
 
     init(_ parser: inout StatementParser) throws(Failure) {
         ifNotExists = parser.take("IF NOT EXISTS")
@@ -16,7 +17,8 @@ struct CreateSink: OwnStatement {
         }
         try parser.expect("FROM")
         input = try parser.name(allowsKeywords: !parser.sees("WITH ("))
-        written = parser.take("WITH") ? try parser.options() : []
+        let all: [OptionSyntax] = parser.take("WITH") ? try parser.options() : []
+        (written, promise) = (all.filter { $0.name != Promise.option }, all.last { $0.name == Promise.option })
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
@@ -36,6 +38,7 @@ struct CreateSink: OwnStatement {
             var made: (Deployment, Lowering) = try Self.deployment(
                 sinkName.text, from: input, connector: connector, options: binder.catalog.withoutConnection(options),
                 binder.text, binder.catalog)
+            made.0.relation.freshness = try promise.map(Promise.length)
             try checkMark(made.0.relation, connector: connector, options)
             made.0.notice = binder.connectors.first { $0.name == connector }?.sink?.notice?(options) ?? made.0.notice
             do throws(OptionProblem) {

@@ -22,8 +22,8 @@ struct Definition {
             let view: CreateViewSyntax = try viewSyntax()
             let names: String = view.columns.map(SQLText.typed).joined(separator: ", ")
             let options: [(String, String)] =
-                view.options.filter { $0.name != "memory" }.map { ($0.name, $0.value) }
-                + (relation.memory.map { [("memory", Self.size($0))] } ?? [])
+                view.options.filter { $0.name != "memory" && $0.name != Promise.option }.map { ($0.name, $0.value) }
+                + (relation.memory.map { [("memory", Self.size($0))] } ?? []) + Promise.written(of: relation)
             return
                 "CREATE \(view.isMaterialized ? "MATERIALIZED " : "")VIEW \(name)\(names.isEmpty ? "" : " (\(names))")"
                 + "\(Self.with(options)) AS \(try query())"
@@ -129,8 +129,15 @@ struct Definition {
         let with: Int? = tokens.indices.dropLast().last {
             tokens[$0].isWord("with", in: text) && tokens[$0 + 1].isSymbol("(")
         }
-        return "CREATE SINK \(name) FROM \(SQLText.typed(read, in: input.schemaName)) "
-            + SQLText.text(of: tokens[(with ?? tokens.endIndex)...], in: text)
+        let head: String = "CREATE SINK \(name) FROM \(SQLText.typed(read, in: input.schemaName)) "
+        guard let with,
+            relation.freshness
+                != CreateText(relation.statement)?.option(Promise.option).flatMap(OptionType.microseconds)
+        else { return head + SQLText.text(of: tokens[(with ?? tokens.endIndex)...], in: text) }
+        let options: [String] =
+            tokens[(with + 1)...].bracketed.items.filter { $0.first?.isWord(Promise.option, in: text) != true }
+            .map { SQLText.text(of: $0, in: text) } + Promise.written(of: relation).map { "\($0) = '\($1)'" }
+        return head + "WITH (\(options.joined(separator: ", ")))"
     }
 
     private func viewSyntax() throws(Failure) -> CreateViewSyntax {

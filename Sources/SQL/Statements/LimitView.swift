@@ -1,15 +1,25 @@
 internal import Dataflow
 
-/// Changes the memory limit of a view, or removes it.
+/// Changes the memory limit or the promise of a view, or removes them.
 struct LimitView: OwnStatement {
-    static let form = "ALTER MATERIALIZED VIEW name SET (memory = '…') | RESET (memory)"
+    static let form = "ALTER MATERIALIZED VIEW name SET (memory = '…', freshness = '…') | RESET (memory, freshness)"
     private let name: NameSyntax
     private var options: [OptionSyntax] = []
+    private var (resetsMemory, resetsPromise): (Bool, Bool) = (false, false)
 
     init(_ parser: inout StatementParser) throws(Failure) {
         name = try parser.name()
         if parser.take("RESET") {
-            try parser.expect("( MEMORY )")
+            try parser.expect("(")
+            repeat {
+                if parser.take("FRESHNESS") {
+                    resetsPromise = true
+                } else {
+                    try parser.expect("MEMORY")
+                    resetsMemory = true
+                }
+            } while parser.take(",")
+            try parser.expect(")")
         } else {
             try parser.expect("SET")
             options = try parser.options()
@@ -18,6 +28,11 @@ struct LimitView: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let view = try binder.relation(name, "materialized view", where: \.isQueryable)
-        return .change([.limit(view.id, memory: try ViewBinder.memory(options))], tag: "ALTER MATERIALIZED VIEW")
+        let memory: Int? = try ViewBinder.memory(options.filter { $0.name != Promise.option })
+        let freshness: Int64? = try options.last { $0.name == Promise.option }.map(Promise.length)
+        var operations: [CatalogOperation] = []
+        if freshness != nil || resetsPromise { operations.append(.promise(view.id, freshness: freshness)) }
+        if memory != nil || resetsMemory || operations.isEmpty { operations.append(.limit(view.id, memory: memory)) }
+        return .change(operations, tag: "ALTER MATERIALIZED VIEW")
     }
 }

@@ -21,7 +21,8 @@ extension SQLCompiler {
     /// The statements that define relations. They need no node. All others are listed in `Session/Statements`.
     package static let definitions: [any OwnStatement.Type] = [
         CreateSource.self, CreateTableWithoutColumns.self, CreateSink.self, DropSource.self, DropSink.self,
-        AlterSink.self, LimitView.self, CreateIndex.self, CreateUniqueIndex.self, DropIndex.self, RenameIndex.self,
+        PromiseSink.self, AlterSink.self, LimitView.self, CreateIndex.self, CreateUniqueIndex.self, DropIndex.self,
+        RenameIndex.self,
         CreateConnection.self, ReplaceConnection.self, AlterConnection.self, DropConnection.self,
         CreateSchema.self, DropSchema.self, AlterSchema.self, CommentOn.self, GateRule.self, ReplaceView.self,
     ]

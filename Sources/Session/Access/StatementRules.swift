@@ -70,7 +70,7 @@ extension Caller {
         case .standBy(let id, _), .setOptions(let id, _, _): return [.own(id)]
         case .release: return []
         case .own(let id, let owner): return [.own(id), .member(owner ?? Access.admin)]
-        case .bind(let id, _, _), .setDeadLetters(let id, _), .limit(let id, _): return [.own(id)]
+        case .bind(let id, _, _), .setDeadLetters(let id, _), .limit(let id, _), .promise(let id, _): return [.own(id)]
         case .comment(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _): return [.own(id)]
         case .move(let id, let schema, _, _):
             // The new name of a schema is not in the catalog yet. Its relations follow it, whoever owns them.

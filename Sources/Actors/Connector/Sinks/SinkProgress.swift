@@ -92,6 +92,11 @@ package struct SinkProgress: Sendable {
     private var taken: Int64?
     private var complete: Int64
     private var report: ConnectorStatus
+    /// All changes up to here are at the target. nil before the first.
+    package private(set) var written: SinkPoint?
+    /// The rows of the batches that have arrived at the first try, and how long these took.
+    package private(set) var pace: (rows: Int64, nanoseconds: Int64) = (0, 0)
+    private var restartsBefore: Int64 = 0
     /// Whether the batch that ends at `position` has left rows to the next one.
     private var hasLeftRows: Bool
     private let sink: SinkDefinition
@@ -112,6 +117,7 @@ package struct SinkProgress: Sendable {
         step = .open(last?.note == SinkRecord.arrived ? nil : sink.written(last))
         recorded = last
         position = sink.written(last)?.to
+        written = last?.note == SinkRecord.arrived ? position : sink.written(last)?.from
         complete = now
         report = ConnectorStatus(connector: sink.connector, state: .starting)
     }
@@ -134,6 +140,17 @@ package struct SinkProgress: Sendable {
     package func isComplete(upTo epoch: Epoch) -> Bool { !isBehind && (position?.epoch ?? 0) >= epoch }
 
     package mutating func handle(_ outcome: Outcome, now: Int64) {
+        let pending: Int64? = pendingCount
+        advance(outcome, now: now)
+        guard !hasBatch else { return }
+        if step == .look { written = position }
+        if let pending, let taken, report.restarts == restartsBefore {
+            pace = (pace.rows + pending, pace.nanoseconds + now - taken)
+        }
+        restartsBefore = report.restarts
+    }
+
+    private mutating func advance(_ outcome: Outcome, now: Int64) {
         switch (step, outcome) {
         case (.publish(let batch), .failed(let error)) where error.refusal != nil && !sink.hasOlderNodes:
             return narrow(batch, error)

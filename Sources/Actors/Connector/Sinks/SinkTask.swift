@@ -85,6 +85,11 @@ package actor SinkTask {
 
     private var notes: [String] = []
 
+    /// See ``SinkProgress/written`` and ``SinkProgress/pace``.
+    package var reach: (written: SinkPoint?, pace: (rows: Int64, nanoseconds: Int64)) {
+        (progress.written, progress.pace)
+    }
+
     /// Whether all changes up to an epoch are written.
     package func isComplete(upTo epoch: Epoch) -> Bool { progress.isComplete(upTo: epoch) }
 

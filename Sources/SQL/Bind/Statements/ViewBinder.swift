@@ -56,7 +56,7 @@ enum ViewBinder {
             isAppendOnly: result.isAppendOnly,
             eventTimes: result.eventTimes, dependencies: dependencies, statement: statement)
         if binder.bindings.contains(where: { $0.key != $0.value.label }) { relation.bindings = binder.bindings }
-        relation.memory = options.memory
+        (relation.memory, relation.freshness) = (options.memory, options.freshness)
         var deployment: Deployment = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
         deployment.notice = deployment.watermarkNotice(catalog)
         if options.isBackground { deployment.isBackground = true }
@@ -78,7 +78,7 @@ enum ViewBinder {
         if let other = options.first(where: { $0.name != "memory" }) {
             throw Failure(
                 .invalidParameterValue, "unknown option \"\(other.name)\" of a materialized view", at: other.location,
-                hint: "The only option that can be changed is memory = '512MB'.")
+                hint: "The options that can be changed are memory = '512MB' and freshness = '5 seconds'.")
         }
         guard let option = options.last else { return nil }
         guard let bytes = ByteSize.bytes(option.value) else {

@@ -3,6 +3,7 @@ internal import Dataflow
 /// What `WITH (…)` and `EMIT ON WINDOW CLOSE` ask of a materialized view.
 struct ViewOptions {
     private(set) var memory: Int?
+    private(set) var freshness: Int64?
     private(set) var isBackground: Bool
     /// For how many microseconds a closed window stays.
     private var keep: (length: Int64, location: Int)?
@@ -13,6 +14,7 @@ struct ViewOptions {
         for option in create.options {
             switch option.name {
             case "memory": memory = try ViewBinder.memory([option])
+            case Promise.option: freshness = try Promise.length(option)
             case "background":
                 guard let flag: Bool = option.flag else { throw Self.invalid(option, "It is true or false.") }
                 isBackground = flag
@@ -25,7 +27,9 @@ struct ViewOptions {
                 throw Failure(
                     .invalidParameterValue, "unknown option \"\(option.name)\" of a materialized view",
                     at: option.location,
-                    hint: "Its options are memory = '512MB', keep = '7 days' and background = true.")
+                    hint:
+                        "Its options are memory = '512MB', freshness = '5 seconds', keep = '7 days' and background = true."
+                )
             }
         }
         if let keep, keep.length == 0, emitsOnClose != nil {

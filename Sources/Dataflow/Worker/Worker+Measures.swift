@@ -1,0 +1,68 @@
+/// How many of a table's rows were looked at, and how many of these had NULL in each column.
+package struct NullCounts: Sendable, Codable, Hashable {
+    package var rows: Int64 = 0
+    package var columns: [Int64] = []
+
+    package init() {}
+
+    /// How many rows of one batch are looked at.
+    private static let rowsMax: Int = 256
+
+    /// Deletions do not count, because they have only their key.
+    mutating func note(_ delta: Delta, width: Int) {
+        if columns.count < width { columns += Array(repeating: 0, count: width - columns.count) }
+        let step: Int = delta.count / Self.rowsMax | 1
+        let picks: [Int] = stride(from: 0, to: delta.count, by: step).filter { delta.weight(at: $0) == 1 }
+        rows += Int64(picks.count)
+        for (place, column) in delta.columns.prefix(width).enumerated() where column.validity != nil {
+            columns[place] += Int64(picks.count { column.isNull($0) })
+        }
+    }
+
+    func adding(_ other: NullCounts) -> NullCounts {
+        var sum: NullCounts = self
+        (sum.rows, sum.columns) = (rows + other.rows, columns.adding(other.columns))
+        return sum
+    }
+}
+
+extension [Int64] {
+    /// Place by place.
+    func adding(_ other: [Int64]) -> [Int64] {
+        (0..<Swift.max(count, other.count)).map { ($0 < count ? self[$0] : 0) + ($0 < other.count ? other[$0] : 0) }
+    }
+}
+
+/// What operators are told of the work. It decides nothing of what they give.
+extension Worker {
+    /// What is measured of some kinds of nodes, besides their rows and time.
+    final class Meter {
+        /// Of an exchange.
+        var keys: KeySampler?
+        /// Of a source.
+        var nulls: NullCounts?
+        /// Of a sink: the size of the rows that it has got.
+        var bytesIn: Int64?
+
+        init?(_ spec: GraphNode) {
+            switch spec.kind {
+            case .exchange(let key, _): keys = KeySampler(key: key, types: spec.types)
+            case .source: nulls = NullCounts()
+            case .sink: bytesIn = 0
+            default: return nil
+            }
+        }
+
+        func note(_ delta: Delta, at now: Int64) {
+            keys?.note(delta, at: now)
+            if let before: Int64 = bytesIn { bytesIn = before + Int64(delta.byteCount) }
+        }
+    }
+
+    /// Decoding a batch of a source has taken so long. `whole` are its rows, if they have all of the table's columns.
+    package func noteDecoding(of source: OperatorID, nanoseconds: Int64, whole: Delta?, width: Int) {
+        guard let node: Node = nodes[source] else { return }
+        node.nanoseconds += nanoseconds
+        if let whole { node.meter?.nulls?.note(whole, width: width) }
+    }
+}

@@ -1,0 +1,62 @@
+internal import Dataflow
+
+/// The option `freshness` of views and sinks.
+enum Promise {
+    static let option: String = "freshness"
+
+    /// In microseconds.
+    static func length(_ option: OptionSyntax) throws(Failure) -> Int64 {
+        guard let length: Int64 = OptionType.microseconds(option.value), length > 0 else {
+            throw Failure(
+                .invalidParameterValue, "invalid value for option \"freshness\": \"\(option.value)\"",
+                at: option.location, hint: "It is a length of time above zero and without months, such as '5 seconds'.")
+        }
+        return length
+    }
+
+    /// The relation's option, if it has a promise. It is as the user wrote it, unless it was changed since.
+    static func written(of relation: Relation) -> [(String, String)] {
+        guard let length: Int64 = relation.freshness else { return [] }
+        if let text: String = CreateText(relation.statement)?.option(option), OptionType.microseconds(text) == length {
+            return [(option, text)]
+        }
+        return [(option, length % 1_000_000 == 0 ? "\(length / 1_000_000) seconds" : "\(length) microseconds")]
+    }
+}
+
+extension Relation {
+    /// What `ALTER` has made of the old version's promise holds, unless the new statement says something else.
+    mutating func keepPromise(of old: Relation) {
+        guard kind == old.kind,
+            CreateText(statement)?.option(Promise.option) == CreateText(old.statement)?.option(Promise.option)
+        else { return }
+        freshness = old.freshness
+    }
+}
+
+/// Changes the promise of a sink, or removes it.
+struct PromiseSink: OwnStatement {
+    static let form: String = "ALTER SINK name SET (freshness = '…') | RESET (freshness)"
+    private let name: NameSyntax
+    private var options: [OptionSyntax] = []
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        name = try parser.name()
+        if parser.take("RESET") {
+            try parser.expect("( FRESHNESS )")
+        } else {
+            try parser.expect("SET")
+            options = try parser.options()
+        }
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let sink: Relation = try binder.relation(name, "sink") { $0.kind == .sink }
+        if let other: OptionSyntax = options.first(where: { $0.name != Promise.option }) {
+            throw Failure(
+                .invalidParameterValue, "option \"\(other.name)\" of a sink cannot be set", at: other.location,
+                hint: "Only freshness = '5 seconds' can. CREATE OR REPLACE SINK changes the others.")
+        }
+        return .change([.promise(sink.id, freshness: try options.last.map(Promise.length))], tag: "ALTER SINK")
+    }
+}
