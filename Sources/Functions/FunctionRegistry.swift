@@ -39,6 +39,7 @@ package enum FunctionRegistry {
     package static func function(key: String) -> ScalarFunction? {
         byKey[key] ?? templateFunction(key: key) ?? FunctionLoan.function(key: key)
             ?? ZonedFunctions.function(key: key) ?? VolatileFunctions.function(key: key)
+            ?? PluginRegistry.entry(key: key)?.body as? ScalarFunction
     }
 
     /// The function of a template for this key. The key contains the types.

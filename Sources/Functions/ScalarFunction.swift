@@ -28,7 +28,7 @@ package struct ScalarFunction: Sendable {
     ///
     /// For a strict function, `validity` marks the rows whose arguments are all values. The evaluator applies it to the
     /// result, so the kernel only adds its own NULLs, and must not report errors for the other rows. Kernels never
-    /// trap, whatever bits an invalid row holds.
+    /// trap, whatever bits an invalid row holds. For other functions, it marks the rows whose result is needed.
     package typealias Kernel =
         @Sendable (_ arguments: [Column], _ count: Int, _ validity: Validity?, _ errors: inout [RowError]) -> Column
 

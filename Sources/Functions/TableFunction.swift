@@ -82,7 +82,9 @@ package enum TableFunctionRegistry {
     private static let byName: [String: [TableFunction]] = Dictionary(
         grouping: all.dropLast(planned.count), by: \.name)
 
-    package static func function(key: String) -> TableFunction? { byKey[key] ?? ZonedFunctions.tableFunction(key: key) }
+    package static func function(key: String) -> TableFunction? {
+        byKey[key] ?? ZonedFunctions.tableFunction(key: key) ?? PluginRegistry.entry(key: key)?.body as? TableFunction
+    }
 
     package static func candidates(named name: String) -> [TableFunction] { byName[name] ?? [] }
 

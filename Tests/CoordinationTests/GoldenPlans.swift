@@ -100,7 +100,7 @@ enum GoldenPlans {
             rightExpiry: expiry))
 
     private static var aggregate: OperatorKind {
-        let functions = AggregateCall.Function.allCases.filter { $0 != .jsonAgg && $0 != .jsonObjectAgg }
+        let functions = AggregateCall.Function.builtIn.filter { $0 != .jsonAgg && $0 != .jsonObjectAgg }
         let calls = functions.map { function in
             AggregateCall(
                 function: function, argument: 0, others: [1], isDistinct: true, filter: 2, orderBy: order,

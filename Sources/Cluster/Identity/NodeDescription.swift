@@ -13,6 +13,8 @@ package struct NodeDescription: Hashable, Sendable, Codable {
     package var wire: WireVersions
     /// Set if it was started with `--safe`. The pipeline is paused while such a node has a share of the work.
     package var isSafe: Bool?
+    /// The keys of the items of its plug-ins. nil if it has none.
+    package var plugins: [String]?
 
     package init(
         cluster: Endpoint, http: Endpoint? = nil, workers: Int, zone: String = "", build: String = "",

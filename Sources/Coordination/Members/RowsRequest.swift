@@ -78,7 +78,9 @@ package struct FragmentRequest: Sendable, Hashable, Codable {
         } catch {
             return nil
         }
-        guard fragment.nodes.allSatisfy({ $0.missingFunction == nil }) else { return nil }
+        guard fragment.nodes.allSatisfy({ $0.missingFunction == nil }),
+            fragment.nodes.flatMap(\.pluginKeys).allSatisfy({ PluginRegistry.entry(key: $0) != nil })
+        else { return nil }
     }
 }
 

@@ -6,6 +6,12 @@ extension AggregateState {
         if call.function == .count { return CountState() }
         let arguments = call.arguments.map { inputTypes[$0] }
         guard let type = arguments.first else { throw GraphError("\(call.function.rawValue) needs an argument") }
+        if let key: String = call.key {
+            guard let aggregate: any PluginAggregate = PluginRegistry.entry(key: key)?.body as? any PluginAggregate
+            else { throw GraphError("the graph calls \(key), which this node does not have") }
+            let hasState: Bool = call.function == .accumulator && (isAppendOnly || aggregate.removes)
+            return hasState ? AccumulatorState(aggregate) : OrderedState(call, inputTypes: inputTypes)
+        }
         if call.function.isOrdered { return OrderedState(call, inputTypes: inputTypes) }
         switch (call.function, type) {
         case (.sum, .smallint), (.sum, .integer), (.sum, .bigint), (.avg, .smallint), (.avg, .integer), (.avg, .bigint):

@@ -126,6 +126,9 @@ final class OrderedState: AggregateState {
             let columns = numbers.withUnsafeBufferPointer { numbers in
                 (0..<argumentCount).map { rows.gather(column: $0, numbers) }
             }
+            if let plugin: any PluginAggregate = call.key.flatMap(PluginRegistry.entry)?.body as? any PluginAggregate {
+                return plugin.results(of: columns, ends: ends, &failures)
+            }
             return CollectionAggregates.results(call, columns, ends, &failures)
         }
     }

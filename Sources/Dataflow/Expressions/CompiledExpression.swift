@@ -17,6 +17,11 @@ package final class CompiledExpression {
     /// The results of shared sub-expressions for the present batch.
     private var shared: [(result: Column, errors: [RowError])?]
 
+    /// A plug-in may trap, so it is called only for rows that get as far as its place in a CASE, AND, OR or COALESCE.
+    private let callsPlugins: Bool
+    /// These rows, while such an operand is evaluated. nil stands for all.
+    private var reached: Validity?
+
     private indirect enum Node {
         case column(Int)
         case literal(LiteralColumn)
@@ -55,6 +60,7 @@ package final class CompiledExpression {
     /// Looks up the functions. An unknown key is an error.
     package init(_ expression: Expression) throws(GraphError) {
         type = expression.type
+        callsPlugins = !expression.pluginKeys.isEmpty
         var compiler = Compiler(expression)
         root = try compiler.compile(expression)
         shared = Array(repeating: nil, count: compiler.numbers.count)
@@ -155,7 +161,7 @@ package final class CompiledExpression {
         case .call(let function, let operands, let known):
             let arguments = operands.map { evaluate($0, columns, count, &errors) }
             let before = errors.count
-            var validity: Validity?
+            var validity: Validity? = reached
             if function.isStrict {
                 for argument in arguments { validity = Validity.and(validity, argument.validity) }
             }
@@ -184,10 +190,21 @@ package final class CompiledExpression {
             }
             var found: [RowError] = []
             let result = evaluate(node, columns, count, &found)
-            shared[number] = (result, found)
+            if reached == nil { shared[number] = (result, found) }
             errors.append(contentsOf: found)
             return result
         }
+    }
+
+    /// Evaluates an operand whose value counts only in some rows.
+    private func evaluate(
+        _ node: Node, _ columns: [Column], _ count: Int, _ errors: inout [RowError], where counts: (Int) -> Bool
+    ) -> Column {
+        guard callsPlugins else { return evaluate(node, columns, count, &errors) }
+        let before: Validity? = reached
+        reached = Validity.and(before, Validity(count: count, counts))
+        defer { reached = before }
+        return evaluate(node, columns, count, &errors)
     }
 
     /// AND (`deciding` is 0) and OR (1). An operand with this value decides the row. If earlier operands have decided a
@@ -198,8 +215,10 @@ package final class CompiledExpression {
         var result = evaluate(operands[0], columns, count, &errors)
         for operand in operands.dropFirst() {
             var operandErrors: [RowError] = []
-            let other = evaluate(operand, columns, count, &operandErrors)
             let left = result
+            let other = left.withValues(as: UInt8.self) { values in
+                evaluate(operand, columns, count, &operandErrors) { left.isNull($0) || values[$0] != deciding }
+            }
             for error in operandErrors
             where left.isNull(error.row) || left.withValues(as: UInt8.self, { $0[error.row] }) != deciding {
                 errors.append(error)
@@ -221,7 +240,9 @@ package final class CompiledExpression {
         var valueErrors: [[RowError]] = []
         for (number, branch) in branches.enumerated() {
             var conditionErrors: [RowError] = []
-            let condition = evaluate(branch.condition, columns, count, &conditionErrors)
+            let condition = evaluate(branch.condition, columns, count, &conditionErrors) {
+                choice[$0] == Int32(branches.count) && !failed[$0]
+            }
             for error in conditionErrors where choice[error.row] == Int32(branches.count) && !failed[error.row] {
                 errors.append(error)
                 failed[error.row] = true
@@ -234,11 +255,12 @@ package final class CompiledExpression {
                 }
             }
             var found: [RowError] = []
-            values.append(evaluate(branch.value, columns, count, &found))
+            values.append(evaluate(branch.value, columns, count, &found) { choice[$0] == Int32(number) })
             valueErrors.append(found)
         }
         var found: [RowError] = []
-        values.append(evaluate(otherwise, columns, count, &found))
+        values.append(
+            evaluate(otherwise, columns, count, &found) { choice[$0] == Int32(branches.count) && !failed[$0] })
         valueErrors.append(found)
         for (number, list) in valueErrors.enumerated() {
             for error in list where choice[error.row] == Int32(number) && !failed[error.row] { errors.append(error) }
@@ -253,7 +275,7 @@ package final class CompiledExpression {
         var values: [Column] = []
         for (number, operand) in operands.enumerated() {
             var found: [RowError] = []
-            let value = evaluate(operand, columns, count, &found)
+            let value = evaluate(operand, columns, count, &found) { choice[$0] < 0 }
             for error in found where choice[error.row] < 0 {
                 errors.append(error)
                 choice[error.row] = Int32(number)

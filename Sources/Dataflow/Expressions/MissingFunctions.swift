@@ -1,14 +1,27 @@
 /// A deployed graph names functions by their keys. One of a later release may name some that this build does not have.
 extension GraphNode {
-    /// The key of the first of them; nil if there is none.
+    /// The key of the first of them; nil if there is none. Those of plug-ins do not count.
     package var missingFunction: String? {
-        if case .process(let process) = kind, ProcessorRegistry.processor(key: process.key) == nil {
-            return process.key
-        }
         if case .expand(let expand) = kind {
-            for call in expand.functions where TableFunctionRegistry.function(key: call.key) == nil { return call.key }
+            for call in expand.functions where !call.key.hasPrefix(PluginSignature.keyPrefix) {
+                if TableFunctionRegistry.function(key: call.key) == nil { return call.key }
+            }
         }
         return kind.expressions.lazy.compactMap(\.missingFunction).first
+    }
+
+    /// The keys of the plug-ins' items that it calls.
+    package var pluginKeys: [String] {
+        let own: [String] =
+            switch kind {
+            case .expand(let expand): expand.functions.map(\.key)
+            case .aggregate(let aggregate): aggregate.calls.compactMap(\.key)
+            case .over(let over):
+                over.calls.compactMap { if case .aggregate(let call) = $0.function { call.key } else { nil } }
+            case .process(let process): [process.key]
+            default: []
+            }
+        return own.filter { $0.hasPrefix(PluginSignature.keyPrefix) } + kind.expressions.flatMap(\.pluginKeys)
     }
 }
 
@@ -18,9 +31,18 @@ extension Expression {
 
     /// The key of the first function that this build does not have; nil if there is none.
     package var missingFunction: String? {
-        if case .call(let key, _, _) = self, FunctionRegistry.function(key: key) == nil, !Self.others.contains(key) {
+        if case .call(let key, _, _) = self, FunctionRegistry.function(key: key) == nil, !Self.others.contains(key),
+            !key.hasPrefix(PluginSignature.keyPrefix)
+        {
             return key
         }
         return children.lazy.compactMap(\.missingFunction).first
+    }
+
+    /// The keys of the plug-ins' functions that it calls.
+    package var pluginKeys: [String] {
+        let inner: [String] = children.flatMap(\.pluginKeys)
+        guard case .call(let key, _, _) = self, key.hasPrefix(PluginSignature.keyPrefix) else { return inner }
+        return [key] + inner
     }
 }

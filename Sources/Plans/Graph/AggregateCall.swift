@@ -38,11 +38,18 @@ package struct AggregateCall: Hashable, Sendable, Codable {
         case mode
         case firstValue = "first_value"
         case lastValue = "last_value"
+        /// Those of plug-ins, which ``AggregateCall/key`` names. The first gets all rows of a group, and the second keeps a
+        /// state.
+        case plugin, accumulator
+
+        /// Those that SQL calls by their raw values.
+        package static let builtIn: [Function] = allCases.filter { $0 != .plugin && $0 != .accumulator }
 
         /// How many of the first arguments must not be NULL for a row to count.
         package var argumentsChecked: Int {
             switch self {
             case .arrayAgg, .jsonbAgg, .jsonbObjectAgg, .jsonAgg, .jsonObjectAgg, .firstValue, .lastValue: 0
+            case .plugin, .accumulator: 0
             case .corr, .covarPop, .covarSamp, .regrAvgX, .regrAvgY, .regrCount, .regrIntercept, .regrR2, .regrSlope,
                 .regrSXX, .regrSXY, .regrSYY:
                 2
@@ -56,7 +63,7 @@ package struct AggregateCall: Hashable, Sendable, Codable {
             case .stringAgg, .arrayAgg, .jsonbAgg, .jsonbObjectAgg, .jsonAgg, .jsonObjectAgg, .percentileCont,
                 .percentileDisc, .mode,
                 .firstValue,
-                .lastValue:
+                .lastValue, .plugin:
                 true
             default: false
             }
@@ -77,6 +84,8 @@ package struct AggregateCall: Hashable, Sendable, Codable {
     package var fractions: [Double?]?
     /// The result's type by PostgreSQL's rules (sum(bigint) and avg(integer) are numeric, …).
     package var type: DataType
+    /// The key of a plug-in's aggregate. nil for others.
+    package var key: String?
 
     package init(
         function: Function, argument: Int?, others: [Int]? = nil, isDistinct: Bool = false, filter: Int? = nil,

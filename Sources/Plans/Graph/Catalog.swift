@@ -8,6 +8,8 @@ package struct Catalog: Sendable {
     package private(set) var relations: [RelationID: Relation] = [:]
     /// By name, as folded by SQL (lower case unless quoted).
     private var bindings: [String: RelationID] = [:]
+    /// For each name of a function in SQL, the ``FunctionHead/signature``s that it has in any schema.
+    private(set) var signatures: [String: Set<String>] = [:]
     /// The schemas of SQL, by name.
     package private(set) var namespaces: [String: Namespace] = Catalog.firstNamespaces
     private static let firstNamespaces: [String: Namespace] = [
@@ -45,6 +47,8 @@ package struct Catalog: Sendable {
 
     /// The relation of which a new version is compiled. A release sets it for binding.
     package var replaced: RelationID?
+    /// Whether that version calls the same versions of plug-ins' functions, and not the newest.
+    package var keepsPlugins: Bool = false
     /// How the columns of a table's new version come from the old ones. nil to find that out from their names.
     package var columnChanges: ColumnChanges?
     /// What a new view may share with others. A release sets it for binding.
@@ -73,11 +77,17 @@ package struct Catalog: Sendable {
 
     package subscript(named name: String) -> Relation? { bindings[name].flatMap { relations[$0] } }
 
-    /// The names that the client may see, in no order.
-    package var names: [String] { bindings.filter { isShown($0.value) }.map(\.key) }
+    /// The names that the client may see, in no order. Those of functions are left out.
+    package var names: [String] {
+        bindings.filter { relations[$0.value]?.function == nil && isShown($0.value) }.map(\.key)
+    }
 
-    /// The relations that the client may see, in order of creation.
-    package var shown: [Relation] { ordered.filter { isShown($0.id) } }
+    /// The relations that the client may see, in order of creation. Functions are left out.
+    package var shown: [Relation] { ordered.filter { $0.function == nil && isShown($0.id) } }
+
+    private mutating func note(_ relation: Relation) {
+        if let head: FunctionHead = relation.function { signatures[head.name, default: []].insert(head.signature) }
+    }
 
     private func isShown(_ id: RelationID) -> Bool { refusal?(.see, id) == nil }
 
@@ -153,6 +163,7 @@ package struct Catalog: Sendable {
     /// Lets queries find a relation under its former name, or after it was dropped.
     package mutating func show(former relation: Relation) {
         (relations[relation.id], bindings[relation.name]) = (relation, relation.id)
+        note(relation)
     }
 
     private mutating func update(_ id: RelationID, _ change: (inout Relation) -> Void) {
@@ -165,6 +176,7 @@ package struct Catalog: Sendable {
         let relation = deployment.relation
         if let topic: String = relation.schema?.topic { leftAmendments[topic] = nil }
         (relations[relation.id], bindings[relation.name]) = (relation, relation.id)
+        note(relation)
         // The number in its id is used up, although it has no operator.
         if relation.hasNumber, deployment.graph.nodes.isEmpty { nextOperator += 1 }
         // Nearly always behind all others.
@@ -199,6 +211,10 @@ package struct Catalog: Sendable {
             if let relation: Relation = relations.removeValue(forKey: id) { bindings[relation.name] = nil }
         }
         ordered.removeAll { ids.contains($0.id) }
+        if !signatures.isEmpty {
+            signatures = [:]
+            for relation in ordered { note(relation) }
+        }
         func refersToThem(_ constraint: Constraint) -> Bool { constraint.target.map(ids.contains) == true }
         for relation in ordered where relation.constraints?.contains(where: refersToThem) == true {
             update(relation.id) { $0.removeConstraints(where: refersToThem) }
@@ -269,7 +285,10 @@ extension Catalog: Codable {
         connections = try values.decodeIfPresent([String: Connection].self, forKey: .connections) ?? [:]
         leftAmendments = try values.decodeIfPresent([String: [Amendment]].self, forKey: .leftAmendments) ?? [:]
         ordered = relations.values.sorted { $0.sequence < $1.sequence }
-        for relation in ordered { bindings[relation.name] = relation.id }
+        for relation in ordered {
+            bindings[relation.name] = relation.id
+            note(relation)
+        }
     }
 
     package func encode(to encoder: any Encoder) throws {

@@ -89,6 +89,11 @@ package struct Relation: Hashable, Sendable, Codable {
     /// nil unless it is the version of a release that does not serve.
     package var standby: Standby?
 
+    /// Set if the view is a function in SQL.
+    package var function: FunctionHead?
+    /// The keys of the plug-ins' items that its statement itself calls, sorted. nil if there are none.
+    package var plugins: [String]?
+
     /// For a view, whether it is built from the state of what it shares (``Supply``). nil for no.
     package var sharesState: Bool?
     /// nil if it takes nothing from a former version.

@@ -65,6 +65,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var invalidPassword: SQLState { "28P01" }
     package static var dependentObjectsStillExist: SQLState { "2BP01" }
     package static var invalidCursorName: SQLState { "34000" }
+    package static var externalRoutineException: SQLState { "38000" }
     package static var invalidSavepointSpecification: SQLState { "3B001" }
     package static var invalidCatalogName: SQLState { "3D000" }
     package static var invalidSchemaName: SQLState { "3F000" }
@@ -80,6 +81,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var undefinedObject: SQLState { "42704" }
     package static var duplicateObject: SQLState { "42710" }
     package static var duplicateAlias: SQLState { "42712" }
+    package static var duplicateFunction: SQLState { "42723" }
     package static var ambiguousFunction: SQLState { "42725" }
     package static var groupingError: SQLState { "42803" }
     package static var datatypeMismatch: SQLState { "42804" }
@@ -97,6 +99,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var duplicateTable: SQLState { "42P07" }
     package static var invalidColumnReference: SQLState { "42P10" }
     package static var invalidCursorDefinition: SQLState { "42P11" }
+    package static var invalidFunctionDefinition: SQLState { "42P13" }
     package static var invalidTableDefinition: SQLState { "42P16" }
     package static var indeterminateDatatype: SQLState { "42P18" }
     package static var invalidRecursion: SQLState { "42P19" }

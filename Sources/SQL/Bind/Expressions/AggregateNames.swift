@@ -9,10 +9,10 @@ enum AggregateNames {
         "approx_count_distinct": .count,
     ]
 
-    static let all: [String] = (AggregateCall.Function.allCases.map(\.rawValue) + others.keys).sorted()
+    static let all: [String] = (AggregateCall.Function.builtIn.map(\.rawValue) + others.keys).sorted()
 
     static func function(_ name: String) -> AggregateCall.Function? {
-        AggregateCall.Function(rawValue: name) ?? others[name]
+        name == "plugin" || name == "accumulator" ? nil : AggregateCall.Function(rawValue: name) ?? others[name]
     }
 
     /// Whether a call without OVER is an aggregate. first_value and last_value can be either, so they count here.
@@ -61,7 +61,7 @@ enum AggregateNames {
         case .regrCount: return [Signature(arguments: [.double, .double], result: .bigint)]
         case .percentileCont: return each([.double, .interval])
         case .count, .min, .max, .arrayAgg, .jsonbAgg, .jsonbObjectAgg, .jsonAgg, .jsonObjectAgg, .percentileDisc,
-            .mode, .firstValue, .lastValue:
+            .mode, .firstValue, .lastValue, .plugin, .accumulator:
             return []
         }
     }

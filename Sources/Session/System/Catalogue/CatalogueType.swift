@@ -136,7 +136,7 @@ struct CatalogueRoutine: Sendable {
                     comment: function.documentation))
         }
         return routines
-            + AggregateCall.Function.allCases.map {
+            + AggregateCall.Function.builtIn.map {
                 CatalogueRoutine(name: $0.rawValue, kind: "a", isStrict: false, arguments: [nil], result: nil)
             }
     }

@@ -1,0 +1,154 @@
+internal import Synchronization
+
+/// What a plug-in says of one of its items.
+package struct PluginSignature: Hashable, Sendable {
+    package enum Kind: String, Sendable {
+        case scalar, table, aggregate, processor, source, sink
+    }
+
+    /// An argument, or a column of the result.
+    package struct Field: Hashable, Sendable {
+        package var name: String?
+        package var type: DataType
+        package var takesNull: Bool
+
+        package init(name: String?, type: DataType, takesNull: Bool) {
+            (self.name, self.type, self.takesNull) = (name, type, takesNull)
+        }
+    }
+
+    /// Begins the keys of all items.
+    package static let keyPrefix: String = "plugin "
+
+    package let kind: Kind
+    package let name: String
+    package let version: Int
+    package let arguments: [Field]
+    package let results: [Field]
+    /// The name of its plug-in.
+    package let plugin: String
+    package let help: String
+    /// Its name in deployed graphs, such as `plugin score@2(bigint) scalar(text)`. It is a stored format.
+    package let key: String
+
+    package init(
+        kind: Kind, name: String, version: Int, arguments: [Field], results: [Field], plugin: String, help: String
+    ) {
+        (self.kind, self.name, self.version, self.plugin, self.help) = (kind, name, version, plugin, help)
+        (self.arguments, self.results) = (arguments, results)
+        key =
+            FunctionKey.of("\(Self.keyPrefix)\(name)@\(version)", arguments.map(\.type)) + " "
+            + FunctionKey.of(kind.rawValue, results.map(\.type))
+    }
+
+    /// As much as a key says, for an item that only other nodes have. nil for other keys.
+    package init?(key: String) {
+        let parts: [Substring] = key.dropFirst(Self.keyPrefix.count).split(omittingEmptySubsequences: false) {
+            "@()".contains($0)
+        }
+        guard key.hasPrefix(Self.keyPrefix), parts.count == 6, let version: Int = Int(parts[1]),
+            let kind: Kind = Kind(rawValue: String(parts[3].dropFirst()))
+        else { return nil }
+        func fields(_ list: Substring) -> [Field] {
+            list.split(separator: ",").compactMap { DataType(name: String($0)) }.map {
+                Field(name: nil, type: $0, takesNull: false)
+            }
+        }
+        self.init(
+            kind: kind, name: String(parts[0]), version: version, arguments: fields(parts[2]),
+            results: fields(parts[4]), plugin: "", help: "")
+    }
+
+    /// For messages, such as `score(bigint) version 2`.
+    package var title: String { "\(name)(\(arguments.map(\.type.name).joined(separator: ", "))) version \(version)" }
+
+    /// The ``title``s of the items with these keys.
+    package static func titles(_ keys: some Sequence<String>) -> String {
+        keys.sorted().map { PluginSignature(key: $0)?.title ?? $0 }.joined(separator: ", ")
+    }
+}
+
+/// An aggregate of a plug-in. Its methods get the rows of several groups, one group after another: group *i* ends at
+/// `ends[i]`. Errors name the group.
+package protocol PluginAggregate: Sendable {
+    /// Whether it has a state, so that its rows need not be kept, and whether it can also take rows out of that.
+    var adds: Bool { get }
+    var removes: Bool { get }
+
+    /// The result of each group's rows. NULL without rows.
+    func results(of columns: [Column], ends: [Int], _ errors: inout [RowError]) -> Column
+
+    /// The new states. A group that has had no rows has NULL.
+    func update(_ states: Column, with columns: [Column], ends: [Int], removing: Bool, _ errors: inout [RowError])
+        -> Column
+
+    /// The result of each state. NULL for NULL.
+    func results(ofStates states: Column, _ errors: inout [RowError]) -> Column
+}
+
+/// The items of the plug-ins that this process has loaded.
+package enum PluginRegistry {
+    package struct Entry: Sendable {
+        package let signature: PluginSignature
+        /// A ``ScalarFunction``, a ``TableFunction``, a ``PluginAggregate``, or what runs another kind.
+        package let body: any Sendable
+
+        package init(_ signature: PluginSignature, body: any Sendable) {
+            (self.signature, self.body) = (signature, body)
+        }
+    }
+
+    private struct Loaded {
+        var byKey: [String: Entry] = [:]
+        var byName: [String: [Entry]] = [:]
+    }
+
+    private static let loaded: Mutex<Loaded> = Mutex(Loaded())
+
+    /// Only before anything is compiled or run. Nothing is ever taken out.
+    package static func add(_ entry: Entry) {
+        loaded.withLock { loaded in
+            loaded.byKey[entry.signature.key] = entry
+            loaded.byName[entry.signature.name, default: []].append(entry)
+        }
+    }
+
+    /// In the order of their keys.
+    package static var all: [Entry] { loaded.withLock { $0.byKey }.sorted { $0.key < $1.key }.map(\.value) }
+
+    package static func entry(key: String) -> Entry? {
+        key.hasPrefix(PluginSignature.keyPrefix) ? loaded.withLock { $0.byKey[key] } : nil
+    }
+
+    /// The items that a call may mean: those of the newest version, or for `name@2` of that version.
+    package static func candidates(named name: String, kind: PluginSignature.Kind? = nil) -> [Entry] {
+        let parts: [Substring] = name.split(separator: "@", maxSplits: 1)
+        let named: [Entry] = loaded.withLock { $0.byName[String(parts.first ?? "")] ?? [] }
+            .filter { kind == nil || $0.signature.kind == kind }
+        return named.filter { entry in
+            guard parts.count == 1 else { return Int(parts[1]) == entry.signature.version }
+            let types: [DataType] = entry.signature.arguments.map(\.type)
+            return !named.contains {
+                $0.signature.version > entry.signature.version && $0.signature.arguments.map(\.type) == types
+            }
+        }
+    }
+}
+
+/// Finds functions that are not pure. While a check is under way, plug-ins compute each batch twice.
+package enum PluginPurity {
+    private static let checks: Atomic<Int> = Atomic(0)
+    private static let found: Mutex<[String: String]> = Mutex([:])
+
+    package static var isChecked: Bool { checks.load(ordering: .relaxed) > 0 }
+
+    package static func beginCheck() { checks.add(1, ordering: .relaxed) }
+
+    package static func endCheck() { checks.subtract(1, ordering: .relaxed) }
+
+    /// The first finding of an item stays.
+    package static func note(_ key: String, finding: String) { found.withLock { $0[key] = $0[key] ?? finding } }
+
+    /// What has shown that the item is not pure. nil if nothing has.
+    package static func finding(of key: String) -> String? { found.withLock { $0[key] } }
+}

@@ -1,0 +1,65 @@
+/// What makes a relation a function in SQL.
+///
+/// Such a function is kept as an inlined view whose name has the types of its parameters: `tax(numeric)`. So it has an
+/// owner, dependencies and versions like any view. Its columns are those of its result.
+package struct FunctionHead: Hashable, Sendable, Codable {
+    package struct Parameter: Hashable, Sendable, Codable {
+        package var name: String?
+        package var type: DataType
+        /// As it was written. nil if it has none.
+        package var standard: String?
+
+        package init(name: String?, type: DataType, standard: String?) {
+            (self.name, self.type, self.standard) = (name, type, standard)
+        }
+    }
+
+    /// These stay the same while a version stands by.
+    package var name: String
+    package var schema: String
+    package var parameters: [Parameter]
+    package var returnsSet: Bool
+    /// Whether its result has columns with names of their own.
+    package var returnsRow: Bool = false
+    package var isStrict: Bool = false
+    /// As it was declared: `immutable`, `stable` or `volatile`. It changes nothing.
+    package var volatility: String = "volatile"
+    /// The text of its body.
+    package var source: String = ""
+    /// Where the names in its statement were looked up.
+    package var searchPath: [String] = [Namespace.standard]
+
+    package init(name: String, schema: String, parameters: [Parameter], returnsSet: Bool) {
+        (self.name, self.schema, self.parameters, self.returnsSet) = (name, schema, parameters, returnsSet)
+    }
+
+    /// The name of its relation within the schema.
+    package var signature: String { Self.signature(name, parameters.map(\.type)) }
+
+    package static func signature(_ name: String, _ types: [DataType]) -> String {
+        "\(name)(\(types.map(\.name).joined(separator: ", ")))"
+    }
+}
+
+extension Catalog {
+    /// The functions with this name in a schema.
+    package func functions(named name: String, in schema: String) -> [Relation] {
+        (signatures[name] ?? []).sorted().compactMap { self[named: Namespace.fullName($0, in: schema)] }
+            .filter { $0.function != nil }
+    }
+
+    /// The functions that serve, in order of creation.
+    package var functions: [Relation] { ordered.filter { $0.function != nil && $0.standby == nil } }
+
+    /// What a relation reads itself or through functions, without these.
+    package func inputs(of relation: Relation) -> [RelationID] {
+        guard !signatures.isEmpty else { return relation.dependencies }
+        var (open, seen): ([RelationID], Set<RelationID>) = (relation.dependencies, [])
+        while let id: RelationID = open.popLast() {
+            if seen.insert(id).inserted, let function: Relation = self[id], function.function != nil {
+                open += function.dependencies
+            }
+        }
+        return seen.filter { self[$0]?.function == nil }.sorted()
+    }
+}
