@@ -1,0 +1,163 @@
+/// What a ``Source`` and a ``Sink`` have in common. List their types in a ``Plugin``, as `Lines.self`.
+///
+/// A connector moves messages, and the option `format` of its table or sink says what these mean. Each value has a thread
+/// of its own, so its methods may block. They should return within some seconds.
+///
+/// If a method throws, the node shows the error in the status, drops the value, and makes a new one after a delay.
+public protocol Connector: SendableMetatype {
+    /// What `WITH (connector = '…')` calls it. A source and a sink may share a name.
+    static var name: String { get }
+    /// One sentence for `dataprism.functions`.
+    static var help: String? { get }
+    /// What statements may say besides the options that all tables or sinks have.
+    static var options: [ConnectorOption] { get }
+
+    /// Connects.
+    ///
+    /// - Parameter options: the value of each option that is given or has a default.
+    init(options: ConnectorOptions) throws
+}
+
+extension Connector {
+    public static var help: String? { nil }
+
+    public static var options: [ConnectorOption] { [] }
+}
+
+/// Brings messages into a table, each exactly once.
+///
+/// Its input has *splits*: parts that are each in order, such as files or partitions. The node spreads them over its
+/// tasks. It appends a split's messages and the position behind them in one step. So after any failure, reading goes on
+/// without a gap or a repeat.
+public protocol Source: Connector {
+    /// The names of all splits. It is asked about once a second, so new ones may appear.
+    mutating func splits() throws -> [String]
+
+    /// The next messages of a split, up to about a megabyte. Return nil at once if there are none now.
+    ///
+    /// It must take nothing away on the other side: the node may ask for the same position again.
+    ///
+    /// - Parameter position: that of the batch before. nil at first, and after a reset.
+    mutating func read(_ split: String, after position: String?) throws -> SourceBatch?
+
+    /// All messages before this position are safely in the log, so the other side may forget them. It may be told of a
+    /// position twice. By default, it does nothing.
+    mutating func acknowledge(_ split: String, upTo position: String) throws
+}
+
+extension Source {
+    public func acknowledge(_ split: String, upTo position: String) throws {}
+}
+
+/// Some messages of a split.
+public struct SourceBatch: Sendable {
+    /// Each is one record in the table's format. One that cannot be read becomes a dead letter.
+    public var messages: [[UInt8]]
+    /// Where reading goes on. Later versions of the plug-in must understand it, too.
+    public var position: String
+    /// Whether the split gets no more messages. It is then not read again, and no longer holds the watermark back.
+    public var hasEnded: Bool
+    /// How many messages of the split are still to be read, if that is known. The status shows it as the lag.
+    public var waiting: Int?
+
+    /// The messages up to a position.
+    public init(_ messages: [[UInt8]], position: String, hasEnded: Bool = false, waiting: Int? = nil) {
+        (self.messages, self.position, self.hasEnded, self.waiting) = (messages, position, hasEnded, waiting)
+    }
+}
+
+/// Takes the changes of a view to another system.
+public protocol Sink: Connector {
+    /// Returns when the target has the changes for good. Batches come one after the other.
+    ///
+    /// After a failure, the last batches may come again, with the same ids and changes. Store the id together with the
+    /// changes, and skip a batch whose id is there. Then each change arrives exactly once.
+    mutating func write(_ batch: SinkBatch) throws
+}
+
+/// Changes that belong together.
+public struct SinkBatch: Sendable {
+    /// A row that was added or removed. If the row of a key has changed, there is only the new one.
+    public struct Change: Hashable, Sendable {
+        /// The row's key in the sink's format. It is empty if the rows have none.
+        public var key: [UInt8]
+        /// The row in the sink's format.
+        public var message: [UInt8]
+        /// Whether the row was removed.
+        public var isRemoval: Bool
+
+        /// A change for a test.
+        public init(key: [UInt8] = [], message: [UInt8], isRemoval: Bool = false) {
+            (self.key, self.message, self.isRemoval) = (key, message, isRemoval)
+        }
+    }
+
+    /// No other batch of any sink has it. It consists of letters, digits, dots, dashes and underscores.
+    public var id: String
+    /// At least one.
+    public var changes: [Change]
+
+    /// A batch for a test.
+    public init(id: String, changes: [Change]) { (self.id, self.changes) = (id, changes) }
+}
+
+/// An option of a ``Connector``.
+public struct ConnectorOption: Sendable {
+    let name: String
+    let help: String
+    let standard: String?
+    let (isRequired, isSecret, isOfConnection): (Bool, Bool, Bool)
+
+    /// - Parameters:
+    ///   - name: Lower-case letters, digits and underscores.
+    ///   - help: One sentence.
+    ///   - standard: The value if a statement gives none.
+    ///   - isRequired: Whether a statement without it is refused.
+    ///   - isSecret: Statements then say where the value is, as `file:PATH` or `env:NAME`. The connector gets the value.
+    ///   - isOfConnection: Whether `CREATE CONNECTION` can keep it, as for an address.
+    public init(
+        _ name: String, _ help: String, default standard: String? = nil, isRequired: Bool = false,
+        isSecret: Bool = false, isOfConnection: Bool = false
+    ) {
+        (self.name, self.help, self.standard) = (name, help, standard)
+        (self.isRequired, self.isSecret, self.isOfConnection) = (isRequired, isSecret, isOfConnection)
+    }
+}
+
+/// The values of a ``Connector``'s options. In a test, write them as a dictionary.
+public struct ConnectorOptions: Sendable, ExpressibleByDictionaryLiteral {
+    var values: [String: String]
+
+    public init(dictionaryLiteral values: (String, String)...) { self.values = Dictionary(values) { $1 } }
+
+    /// nil if the option is not given, and has no default.
+    public subscript(name: String) -> String? { values[name] }
+
+    /// An option as a text, a number or a boolean.
+    ///
+    /// - Throws: an error for the user, if it is missing or has another type.
+    public func value<Value: LosslessStringConvertible>(_ name: String, as: Value.Type = Value.self) throws -> Value {
+        guard let text: String = values[name] else { throw ConnectorError.final("option \"\(name)\" is required") }
+        guard let value: Value = Value(text) else {
+            throw ConnectorError.final("option \"\(name)\" must be a value of type \(Value.self)")
+        }
+        return value
+    }
+}
+
+/// An error of a ``Connector`` that tells the node what to do. After any other error, it tries again.
+public enum ConnectorError: Error, Hashable, CustomStringConvertible {
+    /// The input or the target is not there, or a right is missing. The node tries again.
+    case missing(String)
+    /// Trying again cannot help, so somebody has to act.
+    case final(String)
+    /// A sink's target has taken nothing of a batch, because of what a change holds. The node looks for that change with
+    /// smaller batches. The sink's option `on_error` says what becomes of it.
+    case refused(String)
+
+    public var description: String {
+        switch self {
+        case .missing(let message), .final(let message), .refused(let message): message
+        }
+    }
+}
