@@ -259,6 +259,15 @@ let package = Package(
     ]
 )
 
+// A package that depends on this one sees only the kit, so it fetches and builds nothing else. SwiftPM reads the manifest
+// of a dependency at "/" while it resolves versions, and then in its folder of checkouts.
+let place = Context.packageDirectory.split(separator: "/")
+if place.isEmpty || place.dropLast().last == "checkouts" || place.suffix(3) == ["share", "dataprism", "kit"] {
+    package.products.removeAll { $0.name != "DataprismKit" }
+    package.targets.removeAll { !["DataprismKit", "CPlugin"].contains($0.name) }
+    package.dependencies = []
+}
+
 // Importing Dataflow imports these three. SwiftPM compiles a module again only if one that it names has changed.
 for target in package.targets {
     for case .byNameItem(name: "Dataflow", condition: _) in target.dependencies {

@@ -34,7 +34,7 @@ private struct ConnectorItem: PluginItem, Sendable {
         var methods: DataprismConnector = DataprismConnector()
         (methods.option_count, methods.options) = (Int32(options.count), forever(options))
         methods.open = { (ItemDefinition.of($0).context as? ConnectorItem)?.open($1, $2) }
-        methods.close = { $0.map(Unmanaged<OpenConnector>.fromOpaque)?.release() }
+        methods.close = { if let handle = $0 { Unmanaged<OpenConnector>.fromOpaque(handle).release() } }
         methods.list = { handle, reply in OpenConnector.with(handle, reply) { try $0.list($1) } }
         methods.read = { handle, split, position, reply in
             OpenConnector.with(handle, reply) { try $0.read(text(split) ?? "", after: text(position), $1) }
@@ -57,7 +57,11 @@ private struct ConnectorItem: PluginItem, Sendable {
         for (place, option) in type.options.enumerated() { options.values[option.name] = text(values?[place]) }
         do {
             let (connector, open): (any Connector, OpenConnector) = (try type.init(options: options), OpenConnector())
-            if kind == DATAPRISM_SOURCE { open.source = connector as? any Source } else { open.sink = connector as? any Sink }
+            if kind == DATAPRISM_SOURCE {
+                open.source = connector as? any Source
+            } else {
+                open.sink = connector as? any Sink
+            }
             return Unmanaged.passRetained(open).toOpaque()
         } catch {
             OpenConnector.fail(error, reply)
@@ -73,7 +77,8 @@ private final class OpenConnector {
     var source: (any Source)?
     var sink: (any Sink)?
 
-    static func with(_ handle: UnsafeMutableRawPointer?, _ reply: Reply?, _ body: (OpenConnector, Reply) throws -> Void) {
+    static func with(_ handle: UnsafeMutableRawPointer?, _ reply: Reply?, _ body: (OpenConnector, Reply) throws -> Void)
+    {
         guard let handle, let reply else { return }
         do { try body(Unmanaged.fromOpaque(handle).takeUnretainedValue(), reply) } catch { fail(error, reply) }
     }

@@ -13,7 +13,9 @@ extension Processor {
                 let next: Int = try run.advance(batch.state(key), inputs, batch.times, rows: rows, until: batch.until)
                 batch.keep(run.bytes, wake: run.wake, taken: next - start)
                 while keys.count < run.context.rows.count { keys.append(Int32(key)) }
-                for failure in run.failures { batch.fail(key: key, row: failure.row, time: failure.time, failure.error) }
+                for failure in run.failures {
+                    batch.fail(key: key, row: failure.row, time: failure.time, failure.error)
+                }
                 start = rows.upperBound
             }
             return (keys, run.context.times, run.context.rows)

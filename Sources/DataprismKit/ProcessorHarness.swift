@@ -53,7 +53,9 @@ public struct ProcessorHarness<Logic: Processor> {
         var run: ProcessorRun<Logic> = ProcessorRun(logic)
         run.timersLeft = .max
         _ = try stored.withUnsafeBytes { stored in
-            try times.withUnsafeBufferPointer { try run.advance(stored, inputs, $0, rows: inputs.indices, until: until) }
+            try times.withUnsafeBufferPointer {
+                try run.advance(stored, inputs, $0, rows: inputs.indices, until: until)
+            }
         }
         stored = run.bytes
         state = try stored.withUnsafeBytes { try run.load($0) }

@@ -100,7 +100,8 @@ struct ProcessorRun<Logic: Processor> {
             context.agenda.append(stored.loadUnaligned(fromByteOffset: start + 8 * timer, as: Int64.self))
         }
         guard head & 1 == 1 else { return nil }
-        return try StateCoding.decode(Logic.State.self, UnsafeRawBufferPointer(rebasing: stored[(start + 8 * count)...]))
+        return try StateCoding.decode(
+            Logic.State.self, UnsafeRawBufferPointer(rebasing: stored[(start + 8 * count)...]))
     }
 
     @inlinable

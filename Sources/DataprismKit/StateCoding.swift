@@ -75,7 +75,8 @@ final class StateTree {
             bytes = withUnsafeBytes(of: value) { Array($0) }
         } else if Value.self == String.self, let text: String = value as? String {
             bytes = Array(text.utf8)
-        } else if (Value.self as? any AnyArray.Type)?.isPlain == true, let array: any AnyArray = value as? any AnyArray {
+        } else if (Value.self as? any AnyArray.Type)?.isPlain == true, let array: any AnyArray = value as? any AnyArray
+        {
             bytes = array.plainBytes
         } else {
             try value.encode(to: StateEncoder(tree: self))
@@ -83,7 +84,7 @@ final class StateTree {
     }
 
     func value<Value: Decodable>() throws -> Value {
-        if Self.isPlain(Value.self) { return try bytes.withUnsafeBytes(StateCoding.plain) }
+        if Self.isPlain(Value.self) { return try bytes.withUnsafeBytes { try StateCoding.plain($0) } }
         if Value.self == String.self, let text: Value = String(decoding: bytes, as: UTF8.self) as? Value { return text }
         if let type: any AnyArray.Type = Value.self as? any AnyArray.Type, type.isPlain {
             guard let array: Value = type.init(plainBytes: bytes) as? Value else { throw StateCoding.misfit }
@@ -136,7 +137,8 @@ final class StateTree {
         throw StateCoding.misfit
     }
 
-    private static func take(_ count: Int, _ rest: inout Slice<UnsafeRawBufferPointer>) throws -> UnsafeRawBufferPointer {
+    private static func take(_ count: Int, _ rest: inout Slice<UnsafeRawBufferPointer>) throws -> UnsafeRawBufferPointer
+    {
         guard count <= rest.count else { throw StateCoding.misfit }
         defer { rest.removeFirst(count) }
         return UnsafeRawBufferPointer(rebasing: rest.prefix(count))

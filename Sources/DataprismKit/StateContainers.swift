@@ -87,7 +87,9 @@ struct StateDecoder: Decoder, SingleValueDecodingContainer {
 
         func contains(_ key: Key) -> Bool { place(of: key.stringValue) != nil }
         func decodeNil(forKey key: Key) throws -> Bool { try child(key.stringValue).isNil }
-        func decode<Value: Decodable>(_: Value.Type, forKey key: Key) throws -> Value { try child(key.stringValue).value() }
+        func decode<Value: Decodable>(_: Value.Type, forKey key: Key) throws -> Value {
+            try child(key.stringValue).value()
+        }
 
         func nestedContainer<Inner>(keyedBy type: Inner.Type, forKey key: Key) throws -> KeyedDecodingContainer<Inner> {
             try superDecoder(forKey: key).container(keyedBy: type)
