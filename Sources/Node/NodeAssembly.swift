@@ -113,6 +113,8 @@ struct NodeAssembly {
                     logger.warning("a release is held up", metadata: ["reason": "\($0)"])
                 }
             })
+        services.append(BodyService { await assembly.sessions.tendErasures() })
+        services.append(BodyService { await assembly.sessions.tendReplays() })
         if isHeld { services.append(BodyService { await assembly.followHolds() }) }
         services.append(
             BodyService {

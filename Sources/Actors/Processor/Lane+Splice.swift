@@ -45,12 +45,15 @@ extension Lane {
                 throw GraphError("\"\(old.id.label)\" has no rows")
             }
             let sieve: SliceSieve = try SliceSieve(slices.first ?? RowSlice())
-            report.entriesBuilt += built.assumeIsolated { $0.size.rows }
+            let rows: [Delta] = Self.difference(built, former, sieve, old.types, &report)
+            let sliced: Int = built.assumeIsolated { $0.size.rows }
             if builder === self {
-                complete(built, from: former, sieve)
+                complete(built, from: former, sieve, rows)
                 worker.retire(rest)
+                // What the former version still holds beside the new one.
+                report.entriesBuilt += max(sliced, former.assumeIsolated { $0.size.rows })
             } else {
-                let rows: [Delta] = Self.difference(built, former, sieve, old.types, &report)
+                report.entriesBuilt += sliced
                 corrections.append(
                     Correction(view: old.id, node: rest, rows: rows, followers: splice.followers[rest] ?? []))
                 worker.wake(Array(splice.followers[rest] ?? []))
@@ -79,17 +82,11 @@ extension Lane {
         return rows
     }
 
-    /// A new version gets the old one's rows outside of the slice, and the errors that it has not met itself.
-    private func complete(_ built: ViewShard, from former: ViewShard, _ sieve: SliceSieve) {
+    /// A new version gets the old one's table, and the errors that it has not met itself.
+    private func complete(_ built: ViewShard, from former: ViewShard, _ sieve: SliceSieve, _ difference: [Delta]) {
         // SAFETY: the lane and its shards share one thread.
         nonisolated(unsafe) let sieve: SliceSieve = sieve
-        former.assumeIsolated { shard in
-            _ = shard.newestRows { rows in
-                let rest: Delta = sieve.rows(of: rows, inside: false)
-                built.assumeIsolated { $0.adopt(rest) }
-                return rows.kept { _ in false }
-            }
-        }
+        built.assumeIsolated { $0.succeed(former, sieve, difference: difference) }
         if let epoch: Epoch = finishedEpoch { built.assumeIsolated { $0.begin(after: epoch - 1) } }
         guard let own: ViewShard = shards.errors[built.id], let others: ViewShard = shards.errors[former.id] else {
             return

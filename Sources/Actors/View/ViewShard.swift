@@ -13,6 +13,10 @@ package actor ViewShard {
     private var table: ViewTable
     /// Of a table with a key: the rows of its operator. They take the place of `table`, which stays empty.
     private var upserted: TableRows?
+    /// Of a view whose new version has taken its table. They take the place of `table` too.
+    private(set) var left: FormerRows?
+    /// The former versions that read `table`, as long as they are there.
+    private var elders: [Elder] = []
     var indexing: Indexing = Indexing()
     private var clock: ShardClock = ShardClock()
     /// Versions below this are not kept.
@@ -36,7 +40,7 @@ package actor ViewShard {
     }
 
     /// What queries read.
-    var source: any ShardRows { upserted ?? table }
+    var source: any ShardRows { if let left { left } else { upserted ?? table } }
 
     private var hasHistory: Bool { upserted?.hasHistory ?? table.hasHistory }
 
@@ -74,7 +78,8 @@ package actor ViewShard {
     func catchUp() -> Bool {
         let forget = min(clock.forgetBefore, pinned.min() ?? .max)
         forgotten = max(forgotten, forget)
-        table.forget(before: forget.rawValue)
+        elders.removeAll { $0.rows == nil }
+        table.forget(before: elders.reduce(forget.rawValue) { min($0, $1.rows?.forgotten ?? .max) })
         upserted?.forget(before: forget.rawValue)
         if !formers.isEmpty { forEachFormer { _ = $0.catchUp() } }
         return hasHistory
@@ -115,6 +120,7 @@ package actor ViewShard {
     }
 
     private func hasChanges(after epoch: Epoch) -> Bool {
+        if left?.isReadable == false { return false }
         if let last { return last.epoch == epoch }
         return epoch >= forgotten
     }
@@ -346,6 +352,38 @@ package actor ViewShard {
     /// Adds rows as if it had always had them.
     func adopt(_ rows: Delta) { table.adopt(rows) }
 
+    private struct Elder { weak var rows: FormerRows? }
+
+    /// Between two steps: it has only a slice, and takes the table of its former version, which has all other rows.
+    ///
+    /// - Parameter difference: what makes that one's slice this one's.
+    func succeed(_ former: ViewShard, _ sieve: SliceSieve, difference: [Delta]) {
+        // SAFETY: both shards are on this thread.
+        nonisolated(unsafe) var taken: (table: ViewTable, elders: [Elder]) = (table, [])
+        // SAFETY: the same.
+        nonisolated(unsafe) let sieve: SliceSieve = sieve
+        former.assumeIsolated { old in
+            _ = old.catchUp()
+            let rows: FormerRows = FormerRows(
+                old.table, slice: old.newestRows { sieve.rows(of: $0) }, sieve, epoch: old.clock.epoch.rawValue,
+                forgotten: old.forgotten.rawValue)
+            rows.undoing = difference.map { $0.negated() }
+            taken = (old.table, old.elders + [Elder(rows: rows)])
+            (old.left, old.elders, old.indexing.hasRoom) = (rows, [], false)
+            old.table = ViewTable(types: rows.types, key: rows.key)
+        }
+        (table, elders) = taken
+        // Snapshots know it by the former name.
+        table.stateTable(name: "", place: .unmovable).forgetSnapshots()
+        clock.note(self)
+        difference.forEach(apply)
+    }
+
+    /// The sieve of the slice in which it differs from its former version, if that has ended with this epoch.
+    func slice(from epoch: Epoch) -> SliceSieve? {
+        (left ?? elders.last?.rows).flatMap { $0.epoch == epoch.rawValue ? $0.sieve : nil }
+    }
+
     // MARK: Queries
 
     /// The epoch of each query that is reading. The driver knows only those that were asked on its own node.
@@ -414,6 +452,7 @@ package actor ViewShard {
     /// The bytes of a table's rows count as those of its operator.
     package var size: Size {
         if let upserted { return Size(rows: upserted.rowCount, bytes: upserted.byteCount) }
+        if let left { return Size(rows: left.slice.rowCount, bytes: left.slice.byteCount) }
         return Size(rows: table.rowCount, bytes: table.byteCount + (given?.byteCount ?? 0))
     }
 

@@ -78,14 +78,45 @@ extension Coordinator {
         }
         guard !all.isEmpty else { return OffsetSet() }
         let result: AppendResult = try await appends.append(all)
-        var ranges: [Int: [Range<Int64>]] = [:]
-        for (place, append) in all.enumerated() {
-            let whole: OffsetRun = OffsetRun(offset: result.firstOffsets[place], count: Int64(append.count))
-            let runs: [OffsetRun] = result.runs.isEmpty || result.runs[place].isEmpty ? [whole] : result.runs[place]
-            ranges[append.partition.partition] = runs.map { $0.offset..<$0.end }
-        }
         guard await served.gate.wait(for: result.frontier(of: all), atMost: context.configuration.changeLimit) else {
             throw CoordinationError(.timeout, "the new rows were not read in time; nothing has changed")
+        }
+        return result.offsets(of: all)
+    }
+
+    /// Stores the record of a release that has no versions to move. `make` is asked again if another change comes first.
+    @discardableResult
+    package nonisolated func store(_ make: (Releases) throws -> Release) async throws -> Release {
+        while true {
+            let (catalog, version): (Catalog, Int64) = await self.catalog()
+            let release: Release = try make(catalog.releases)
+            do throws(CoordinationError) {
+                try await change([.release(release)], after: version)
+                try await readControlLog()
+                return release
+            } catch {
+                guard error.code == .conflict else { throw error }
+            }
+            try await Task.sleep(for: .milliseconds(20))
+        }
+    }
+
+    /// Returns once this node has the changes that the driver has made.
+    package func readControlLog() async throws(CoordinationError) { try await control.readOn() }
+}
+
+extension Releases {
+    package var nextNumber: Int { (all.last?.number ?? 0) + 1 }
+}
+
+extension AppendResult {
+    /// Where the records of its appends are. Each must be for another partition of one topic.
+    func offsets(of appends: [PartitionAppend]) -> OffsetSet {
+        var ranges: [Int: [Range<Int64>]] = [:]
+        for (place, append) in appends.enumerated() {
+            let whole: OffsetRun = OffsetRun(offset: firstOffsets[place], count: Int64(append.count))
+            let own: [OffsetRun] = runs.isEmpty || runs[place].isEmpty ? [whole] : runs[place]
+            ranges[append.partition.partition] = own.map { $0.offset..<$0.end }
         }
         return OffsetSet(ranges)
     }

@@ -3,7 +3,7 @@ package import Dataflow
 package import Log
 internal import Reading
 
-/// The steps of an erasure. Each can be repeated, so one that was cut short is simply run again.
+/// The steps of an erasure. Each can be repeated, so one that was cut short runs again.
 extension Coordinator {
     /// Refuses if the table's records cannot be erased now.
     ///
@@ -17,8 +17,8 @@ extension Coordinator {
             topic.plan.origin.isStored
         else { throw refuse("its records are not in the log; remove them at their source, and replay its views") }
         guard takesReleases else { throw refuse("a node runs an older build; upgrade it first") }
-        guard state.catalog.releases.open == nil else {
-            throw refuse("a release is staged; switch or discard it first")
+        if let open: Release = state.catalog.releases.open {
+            throw refuse("release \(open.number) is \(open.state.rawValue); it must be over first")
         }
         let tables: [RelationID] = topic.tables.map(\.schema.id).filter { state.catalog[$0]?.standby == nil }
         if let other: RelationID = tables.first(where: { $0 != table.id }) {
@@ -77,6 +77,34 @@ extension Coordinator {
         await release()
     }
 
+    /// The same for the topic that a table was copied from, unless another table reads that now.
+    package nonisolated func forEachBatch(
+        ofFormerTopicOf table: TableSchema, _ body: (RecordBatch, _ partition: Int) throws -> Void
+    ) async throws {
+        guard let name: String = table.formerTopic, await tables(of: name).isEmpty,
+            let count: Int = try await context.log.topics().first(where: { $0.name == name })?.configuration.partitions
+        else { return }
+        for (partition, bounds) in try await context.bounds((0..<count).map { TopicPartition(name, $0) }) {
+            try await forEachBatch(of: partition, in: bounds.earliest..<bounds.end) { try body($0, partition.partition) }
+        }
+    }
+
+    /// Passes on the stored batches that have some records of a topic.
+    package nonisolated func forEachBatch(
+        of topic: String, at records: OffsetSet, _ body: (RecordBatch, _ partition: Int) async throws -> Void
+    ) async throws {
+        for (number, ranges) in records.ranges {
+            let partition: TopicPartition = TopicPartition(topic, number)
+            var done: Int64 = try await context.bounds([partition])[partition]?.earliest ?? 0
+            for range in ranges where range.upperBound > done {
+                try await forEachBatch(of: partition, in: max(done, range.lowerBound)..<range.upperBound) { batch in
+                    done = batch.end
+                    try await body(batch, number)
+                }
+            }
+        }
+    }
+
     private nonisolated func forEachBatch(
         of partition: TopicPartition, in offsets: Range<Int64>, _ body: (RecordBatch) async throws -> Void
     ) async throws {
@@ -91,9 +119,31 @@ extension Coordinator {
         }
     }
 
-    /// Appends tombstones to the partitions of their rows, also if a connector writes the topic.
-    package func append(tombstones: [PartitionAppend]) async throws(CoordinationError) {
-        if !tombstones.isEmpty { _ = try await appends.append(tombstones) }
+    /// Appends tombstones to the partitions of their rows, also if a connector writes the topic. Returns where they are.
+    package func append(tombstones: [Int: RecordSet], named name: String, to topic: String) async throws -> OffsetSet {
+        let all: [PartitionAppend] = tombstones.sorted { $0.key < $1.key }.map {
+            PartitionAppend(partition: TopicPartition(topic, $0.key), records: $0.value)
+        }
+        guard !all.isEmpty else { return OffsetSet() }
+        let stored: Idempotency = Idempotency(topic: topic, key: name, bodyHash: 0) { result in
+            let runs: [String] = result.offsets(of: all).ranges.flatMap { partition, ranges in
+                ranges.map { "\(partition) \($0.lowerBound) \($0.upperBound)" }
+            }
+            return Array(runs.joined(separator: ",").utf8)
+        }
+        return try await appends.append(all, idempotency: stored).offsets(of: all)
+    }
+
+    /// Where the tombstones of this name are. nil if they were not appended.
+    package func tombstones(named name: String, in topic: String) async throws -> OffsetSet? {
+        guard let stored: IdempotentAnswer = try await context.log.storedAnswer(topic: topic, key: name) else { return nil }
+        var ranges: [Int: [Range<Int64>]] = [:]
+        for run in String(decoding: stored.answer, as: UTF8.self).split(separator: ",") {
+            let numbers: [Int64] = run.split(separator: " ").compactMap { Int64($0) }
+            guard numbers.count == 3, numbers[1] < numbers[2] else { continue }
+            ranges[Int(numbers[0]), default: []].append(numbers[1]..<numbers[2])
+        }
+        return OffsetSet(ranges)
     }
 
     /// Removes the texts of those of a sink's dead letters that `isErased` picks by their text. Their codes stay. Returns
@@ -144,37 +194,35 @@ extension Coordinator {
         }
     }
 
-    /// Overwrites the records that the table's erasures name. Returns false if the log cannot do that.
-    package nonisolated func overwriteErased(of table: TableSchema) async throws -> Bool {
-        guard let log = context.stored as? EmbeddedLog else { return false }
-        let erased: OffsetSet = table.erased
-        for (number, ranges) in erased.ranges {
-            let partition: TopicPartition = TopicPartition(table.topic, number)
-            var done: Int64 = try await context.bounds([partition])[partition]?.earliest ?? 0
-            for range in ranges where range.upperBound > done {
-                try await forEachBatch(of: partition, in: max(done, range.lowerBound)..<range.upperBound) { batch in
-                    var blanked: RecordSet = RecordSet()
-                    for (index, (key, value)) in batch.records.records.enumerated() {
-                        let isErased: Bool = erased.contains(batch.firstOffset + Int64(index), in: number)
-                        blanked.append(
-                            key: isErased
-                                ? ErasedRecord.key(replacing: key, value, appendTime: batch.appendTime, tables: [table])
-                                : key,
-                            value: isErased ? nil : value)
-                    }
-                    var new: RecordBatch = batch
-                    new.records = RecordSet(
-                        bytes: blanked.bytes, lengths: blanked.lengths, places: batch.records.places)
-                    done = batch.end
-                    guard new != batch else { return }
-                    try await context.retrying { [new] () async throws(LogError) in
-                        try await log.overwrite(new, of: partition)
-                    }
-                }
+    /// Whether the log can overwrite records.
+    package var canOverwrite: Bool { context.stored is EmbeddedLog }
+
+    /// Overwrites records, if the log can do that.
+    package nonisolated func overwrite(_ erased: OffsetSet, of topic: String, readBy table: TableSchema?) async throws {
+        guard let log = context.stored as? EmbeddedLog else { return }
+        let tables: [TableSchema] = table.map { [$0] } ?? []
+        try await forEachBatch(of: topic, at: erased) { batch, number in
+            var blanked: RecordSet = RecordSet()
+            for (index, (key, value)) in batch.records.records.enumerated() {
+                let isErased: Bool = erased.contains(batch.firstOffset + Int64(index), in: number)
+                blanked.append(
+                    key: isErased
+                        ? ErasedRecord.key(replacing: key, value, appendTime: batch.appendTime, tables: tables) : key,
+                    value: isErased ? nil : value)
+            }
+            var new: RecordBatch = batch
+            new.records = RecordSet(bytes: blanked.bytes, lengths: blanked.lengths, places: batch.records.places)
+            guard new != batch else { return }
+            try await context.retrying { [new] () async throws(LogError) in
+                try await log.overwrite(new, of: TopicPartition(topic, number))
             }
         }
+    }
+
+    /// Removes what is left of overwritten records in the log's files.
+    package nonisolated func scrubLog() async throws {
+        guard let log = context.stored as? EmbeddedLog else { return }
         try await context.retrying { () async throws(LogError) in try await log.scrub() }
-        return true
     }
 }
 
@@ -186,5 +234,8 @@ extension SnapshotHolds {
 }
 
 extension TableSchema {
+    /// The topic that its first rows were copied from.
+    package var formerTopic: String? { amendments?.first { $0.kind == .copy }?.topic }
+
     package var erased: OffsetSet { OffsetSet(joining: (amendments ?? []).filter { $0.kind == .erase }.map(\.void)) }
 }

@@ -7,7 +7,7 @@ struct EraseCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "erase", abstract: "Removes a person's records for good.",
         discussion: """
-            It counts the records, and asks. All snapshots are replaced. If it is cut short, run it again.
+            It counts the records, and asks. All snapshots are replaced. If it is cut short, it goes on by itself.
 
             Example:
               dataprism erase customers --where "email = 'ada@example.com'"
@@ -41,7 +41,11 @@ struct EraseCommand: AsyncParsableCommand {
             writeError("This cannot be undone. Type yes to erase them: ")
             guard readLine() == "yes" else { throw CommandFailure("nothing was erased") }
         }
-        show(try await node.long(statement + (acceptLoss ? " CONFIRM ACCEPT LOSS" : " CONFIRM")))
+        let answer: NodeClient.Answer = try await node.long(statement + (acceptLoss ? " CONFIRM ACCEPT LOSS" : " CONFIRM"))
+        show(answer)
+        guard !answer.body.split(separator: "\n").contains(where: { OrderedRow($0)?["what"] == "unfinished" }) else {
+            throw CommandFailure("the erasure is not finished; `dataprism release list` shows when it is")
+        }
     }
 
     private func show(_ answer: NodeClient.Answer) {

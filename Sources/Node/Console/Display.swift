@@ -113,7 +113,7 @@ struct Display: Sendable {
     /// Prints refused records, sources that wait or have stopped, and notes about records. If `isDue`, it also prints the node's status.
     private mutating func tell(_ assembly: NodeAssembly, isDue: Bool) async {
         let status = await assembly.coordinator.nodeStatus()
-        for refusal in await Refusal.all(status, assembly.sessions, known: &firstRefusals) {
+        for refusal in await Refusal.all(status, assembly.sessions, known: &firstRefusals).map(\.withoutValues) {
             let before = told[refusal.table]
             guard before == nil || isDue && before != refusal.summary else { continue }
             told[refusal.table] = refusal.summary

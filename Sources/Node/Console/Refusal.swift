@@ -71,13 +71,17 @@ struct Refusal: Sendable {
             "\(table): \(Display.count(refused)) of \(Display.count(counters.read)) records refused: \(parts.joined(separator: ", "))"
     }
 
+    /// For output that is kept. No erasure could reach a record there, and a message may quote one.
+    var withoutValues: Refusal {
+        Refusal(table: table, counters: counters, first: first.map { First(code: $0.code, message: $0.code, record: "") })
+    }
+
     /// The first refused record and what to do about it, in lines.
     var details: [String] {
         guard let first else { return [] }
         let record = first.record.count > Self.recordMax ? first.record.prefix(Self.recordMax) + "…" : first.record[...]
-        return [
-            "the first: \(first.message)", "  \(record)", Remedy.text(first.code),
-            "all of them: SELECT * FROM \"\(table).dead\"",
+        return ["the first: \(first.message)"] + (record.isEmpty ? [] : ["  \(record)"]) + [
+            Remedy.text(first.code), "all of them: SELECT * FROM \"\(table).dead\"",
         ]
     }
 

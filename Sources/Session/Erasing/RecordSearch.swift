@@ -4,6 +4,8 @@ internal import Log
 internal import Reading
 
 /// Finds a person's records in the log, whether they count or not: also former versions, and refused or void records.
+///
+/// Partition *p* of the topic that the table was copied from has the number −1 − *p* here.
 struct RecordSearch: Sendable {
     let table: TableSchema
     /// Gives all of the source's columns, for the rows that pass the condition.
@@ -11,91 +13,144 @@ struct RecordSearch: Sendable {
 
     struct Found {
         var rows: [Int: [Int64]] = [:]
-        /// Records that could not be decoded, and tombstones.
-        var malformed: [Int: [Int64]] = [:]
-        var tombstones: [Int: [Int64]] = [:]
-        /// How many records could not be decoded, and do not have the condition's texts.
-        var undecided: Int = 0
+        /// Records that the table has refused for their form, and tombstones.
+        var others: [Int: [Int64]] = [:]
+        /// The records that could not be decoded, and do not have the condition's texts.
+        var undecided: [Int: Set<Int64>] = [:]
 
-        var all: OffsetSet { OffsetSet(joining: [rows, malformed, tombstones].map { OffsetSet(offsets: $0) }) }
+        var all: OffsetSet { OffsetSet(joining: [rows, others].map { OffsetSet(offsets: $0) }) }
+    }
+
+    /// A record of a key.
+    private struct Version {
+        let partition: Int
+        let offset: Int64
+        let time: Int64
+        let deletes: Bool
+        /// The hash of the key that its row had before.
+        let former: UInt64?
     }
 
     private var conditions: [Expression] {
         plan.graph.nodes.compactMap { if case .filter(let condition) = $0.kind { condition } else { nil } }
     }
 
-    func key(of rows: Delta, _ row: Int) -> [UInt8] {
-        var text: [UInt8] = []
-        RowText.append(table.primaryKey.map { rows.columns[$0] }, row: row, to: &text)
-        return text
-    }
-
-    private static func offset(_ rows: Delta, _ column: Int, _ row: Int) -> Int64 {
+    private static func number(_ rows: Delta, _ column: Int, _ row: Int) -> Int64 {
         rows.columns[column].withValues(as: Int64.self) { $0[row] }
     }
 
     /// - Parameters:
-    ///   - deleted: the keys whose rows go. Their records are found up to their last tombstones, like those of rows that
-    ///     are gone. In a preview they have none yet.
-    ///   - frontier: where these rows were read. A later record is a row that nobody has deleted.
-    func run(_ coordinator: Coordinator, deleted: Set<[UInt8]>, below frontier: Frontier?, isPreview: Bool) async throws
-        -> Found
-    {
-        var (found, keys): (Found, Set<[UInt8]>) = (Found(), deleted)
+    ///   - live: the rows of a table with a key that pass the condition. The log may no longer have their records.
+    ///   - frontier: where these were read. Later records stay.
+    func run(_ coordinator: Coordinator, live: [Delta], below frontier: Frontier?) async throws -> Found {
+        var (found, keys, deleted): (Found, Set<[UInt8]>, Set<[UInt8]>) = (Found(), [], [])
+        for rows in live {
+            for (row, place) in rows.places(at: table.columns.count).enumerated() {
+                found.rows[place.partition, default: []].append(place.offset)
+                deleted.insert(table.key(of: rows, row))
+            }
+        }
         let column: Int = table.columns.count + 1
         let readsKeyAlone: Bool = conditions.allSatisfy { $0.columns.isSubset(of: table.primaryKey) }
-        try await scan(coordinator) { batch, partition in
-            let end: Int64 = frontier?[TopicPartition(table.topic, partition)] ?? .max
-            let rows: Delta = batch.rows.kept {
-                // A tombstone has only its key.
-                (batch.rows.weight(at: $0) > 0 || readsKeyAlone) && Self.offset(batch.rows, column, $0) < end
-            }
+        try await scan(coordinator, below: frontier) { batch, partition, record in
+            // A tombstone has only its key.
+            let rows: Delta = batch.rows.kept { batch.rows.weight(at: $0) > 0 || readsKeyAlone }
             let plain: Delta = Delta(columns: rows.columns, count: rows.count)
             for matches in try QueryRunner.run(plan, scans: [table.id: rows.count > 0 ? [plain] : []]).batches {
                 for row in 0..<matches.count {
-                    found.rows[partition, default: []].append(Self.offset(matches, column, row))
-                    if !table.primaryKey.isEmpty { keys.insert(key(of: matches, row)) }
+                    found.rows[partition, default: []].append(Self.number(matches, column, row))
+                    if !table.primaryKey.isEmpty { keys.insert(table.key(of: matches, row)) }
                 }
             }
-            for row in 0..<batch.dead.count {
-                guard case .text(let text) = batch.dead.columns[6].datum(at: row) else { continue }
-                if isNamed(in: text) {
-                    found.malformed[partition, default: []].append(Self.offset(batch.dead, 1, row))
+            for offset in (0..<batch.dead.count).map({ Self.number(batch.dead, 1, $0) }) {
+                if isNamed(in: Self.text(record(offset))) {
+                    found.others[partition, default: []].append(offset)
                 } else {
-                    found.undecided += 1
+                    found.undecided[partition, default: []].insert(offset)
                 }
             }
         }
-        guard !keys.isEmpty else { return found }
-        var versions: [[UInt8]: [(partition: Int, offset: Int64, deletes: Bool)]] = [:]
-        try await scan(coordinator) { batch, partition in
-            for row in 0..<batch.rows.count {
-                let key: [UInt8] = key(of: batch.rows, row)
-                guard keys.contains(key) else { continue }
-                versions[key, default: []].append(
-                    (partition, Self.offset(batch.rows, column, row), batch.rows.weight(at: row) < 0))
-            }
-        }
-        for (key, whole) in versions {
-            // If the key has a row again, that is another person's, unless it goes too.
-            guard deleted.contains(key) || whole.last?.deletes == true else { continue }
-            let count: Int = isPreview ? whole.count : whole.lastIndex(where: \.deletes).map { $0 + 1 } ?? 0
-            let all: ArraySlice<(partition: Int, offset: Int64, deletes: Bool)> = whole.prefix(count)
-            for one in all where one.deletes { found.tombstones[one.partition, default: []].append(one.offset) }
-            for one in all where !one.deletes { found.rows[one.partition, default: []].append(one.offset) }
-        }
-        // These must count until the snapshots are replaced.
-        let tombstones: OffsetSet = OffsetSet(offsets: found.tombstones)
-        found.rows = found.rows.reduce(into: [:]) { rest, own in
-            rest[own.key] = own.value.filter { !tombstones.contains($0, in: own.key) }
-        }
+        try await addVersions(of: keys.union(deleted), deleted: deleted, to: &found, coordinator, below: frontier)
+        try await addRefused(to: &found, live: live, coordinator, below: frontier)
         return found
     }
 
-    func isNamed(in text: String) -> Bool { Self.isNamed(.and(conditions), in: Self.plain(text)) == true }
+    /// Adds the records of each key up to the end of the row that was found, and those of that row's former keys.
+    private func addVersions(
+        of keys: Set<[UInt8]>, deleted: Set<[UInt8]>, to found: inout Found, _ coordinator: Coordinator,
+        below frontier: Frontier?
+    ) async throws {
+        let (matched, column): (OffsetSet, Int) = (found.all, table.columns.count + 1)
+        // By the hash of a key, the append time at which a row has left it.
+        var (keys, left, followed): (Set<[UInt8]>, [UInt64: Int64], [UInt64: Int64]) = (keys, [:], [:])
+        while !keys.isEmpty || !left.isEmpty {
+            var versions: [[UInt8]: [Version]] = [:]
+            try await scan(coordinator, below: frontier) { batch, partition, record in
+                for row in 0..<batch.rows.count {
+                    let key: [UInt8] = table.key(of: batch.rows, row)
+                    guard left.isEmpty ? keys.contains(key) : left[FormerKey.hash(key)] != nil else { continue }
+                    let offset: Int64 = Self.number(batch.rows, column, row)
+                    versions[key, default: []].append(
+                        Version(
+                            partition: partition, offset: offset, time: Self.number(batch.rows, column + 1, row),
+                            deletes: batch.rows.weight(at: row) < 0, former: FormerKey.hash(in: record(offset).key)))
+                }
+            }
+            var next: [UInt64: Int64] = [:]
+            for (key, all) in versions {
+                // If the key has a row again, that is another person's.
+                var last: Int? = all.count - 1
+                if let time: Int64 = left[FormerKey.hash(key)] {
+                    last = all.lastIndex { $0.deletes && $0.time <= time }
+                } else if !deleted.contains(key) {
+                    let match: Int? = all.lastIndex { matched.contains($0.offset, in: $0.partition) }
+                    last = all[(match ?? all.count)...].firstIndex(where: \.deletes)
+                }
+                for one in all.prefix(last.map { $0 + 1 } ?? 0) {
+                    found[keyPath: one.deletes ? \.others : \.rows][one.partition, default: []].append(one.offset)
+                    guard let former: UInt64 = one.former, one.time > followed[former] ?? .min else { continue }
+                    (next[former], followed[former]) = (one.time, one.time)
+                }
+            }
+            (keys, left) = ([], next)
+        }
+    }
+
+    /// Adds the refused records that have a text which only the rows that go have.
+    private func addRefused(to found: inout Found, live: [Delta], _ coordinator: Coordinator, below frontier: Frontier?)
+        async throws
+    {
+        let (going, column): (OffsetSet, Int) = (found.all, table.columns.count + 1)
+        var own: Set<String> = Set(live.flatMap(\.texts))
+        try await coordinator.forEachRow(of: table.id, at: going.inOwnTopic) { own.formUnion($0.texts) }
+        guard !own.isEmpty else { return }
+        var suspects: [(partition: Int, offset: Int64, texts: Set<String>)] = []
+        try await scan(coordinator, below: frontier, isWhole: true) { batch, partition, record in
+            for offset in (0..<batch.dead.count).map({ Self.number(batch.dead, 1, $0) }) {
+                let text: String = Self.plain(Self.text(record(offset)))
+                let values: [Substring] = text.split(separator: "\"") + text.split { ",;\t:{}[]".contains($0) }
+                let shared: Set<String> = own.intersection(values.map { $0.split(separator: " ").joined(separator: " ") })
+                if !shared.isEmpty { suspects.append((partition, offset, shared)) }
+            }
+        }
+        guard !suspects.isEmpty else { return }
+        try await scan(coordinator, below: frontier, isWhole: true) { batch, partition, _ in
+            own.subtract(batch.rows.kept { !going.contains(Self.number(batch.rows, column, $0), in: partition) }.texts)
+        }
+        for (partition, offset, texts) in suspects where !own.isDisjoint(with: texts) {
+            found.others[partition, default: []].append(offset)
+            found.undecided[partition]?.remove(offset)
+        }
+    }
+
+    func isNamed(in text: String) -> Bool { isNamed(.and(conditions), in: Self.plain(text)) == true }
+
+    private static func text(_ record: Record) -> String {
+        String(decoding: record.value ?? record.key ?? [], as: UTF8.self)
+    }
 
     /// A text in lower case, with JSON's escapes resolved.
-    private static func plain(_ text: String) -> String {
+    static func plain(_ text: String) -> String {
         var (units, rest): ([UInt16], ArraySlice<UInt16>) = ([], Array(text.utf16)[...])
         while let unit: UInt16 = rest.popFirst() {
             if unit == 0x5C, rest.first == 0x75,
@@ -111,16 +166,26 @@ struct RecordSearch: Sendable {
     }
 
     /// Whether a record that cannot be decoded has the texts that the condition names. nil if that names none.
-    private static func isNamed(_ condition: Expression, in record: String) -> Bool? {
+    private func isNamed(_ condition: Expression, in record: String) -> Bool? {
         switch condition {
         // Other texts, such as the name of a JSON field, are in everybody's records.
         case .call(let key, let operands, _) where key.hasPrefix("=(") || key.hasPrefix("~~"):
             for operand in operands {
                 switch operand {
                 case .literal(.text(let text), _), .literal(.character(let text), _):
-                    guard key.hasPrefix("~~") else { return text.isEmpty ? nil : has(word: plain(text), record) }
-                    let core: [Substring] = plain(text).split(separator: "%")
+                    guard key.hasPrefix("~~") else {
+                        return text.isEmpty ? nil : Self.has(word: Self.plain(text), record)
+                    }
+                    let core: [Substring] = Self.plain(text).split(separator: "%")
                     return core.isEmpty ? nil : core.allSatisfy { record.contains($0) }
+                case .literal(let value, _):
+                    // A number says nothing without the name of its field.
+                    let columns: [Int] = operands.compactMap(\.columnIndex).filter(table.columns.indices.contains)
+                    guard let column: Int = columns.first, record.contains("{") else { return nil }
+                    let bare: String = record.filter { !$0.isWhitespace && $0 != "\"" }
+                    let name: String = table.columns[column].name.lowercased().filter { !$0.isWhitespace }
+                    guard bare.contains(name + ":") else { return nil }
+                    return Self.has(word: "\(name):\(TextFormat.string(value).lowercased())", bare)
                 default: continue
                 }
             }
@@ -139,27 +204,83 @@ struct RecordSearch: Sendable {
     private static func has(word: String, _ record: String) -> Bool {
         record.ranges(of: word).contains { place in
             [record[..<place.lowerBound].last, record[place.upperBound...].first].allSatisfy {
-                $0?.isLetter != true && $0?.isNumber != true
+                $0?.isLetter != true && $0?.isNumber != true && $0 != "_"
             }
         }
     }
 
-    /// Decodes only the columns that matter. So a record is also found if it is bad in another one.
-    private func scan(_ coordinator: Coordinator, _ body: (SourceBatch, Int) throws -> Void) async throws {
+    private typealias Record = (key: [UInt8]?, value: [UInt8]?)
+
+    /// Passes on decoded records with their partition, and a way to get one as it is stored.
+    ///
+    /// - Parameter isWhole: false decodes only the columns that matter. So a record is also found if it is bad in another.
+    private func scan(
+        _ coordinator: Coordinator, below frontier: Frontier?, isWhole: Bool = false,
+        _ body: (SourceBatch, Int, (Int64) -> Record) throws -> Void
+    ) async throws {
         var lenient: TableSchema = table
         lenient.eventTime = nil
         let read: Set<Int> = conditions.reduce(Set(table.primaryKey)) { $0.union($1.columns) }
-        for index in table.columns.indices where table.format == .json && !read.contains(index) {
+        for index in table.columns.indices where table.format == .json && !isWhole && !read.contains(index) {
             lenient.columns[index] = ColumnSchema(name: "\u{2}\(index)", type: table.columns[index].type)
         }
-        try await coordinator.forEachBatch(of: table) { batch, partition in
-            lenient.amendments = [Amendment(.retry, admitted: OffsetSet([partition: [batch.firstOffset..<batch.end]]))]
-            let decoder: SourceDecoder = SourceDecoder(schema: lenient, partition: partition, isAmended: true)
-            var decoded: [SourceBatch] = []
+        func decode(_ batch: RecordBatch, _ partition: Int, as number: Int) throws {
+            var schema: TableSchema = lenient
+            schema.amendments = [Amendment(.retry, admitted: OffsetSet([partition: [batch.firstOffset..<batch.end]]))]
+            // The former table had the columns that this one began with.
+            if number < 0, schema.lineage?.eras.isEmpty == false { schema.lineage?.eras[0].ends = [partition: .max] }
+            let decoder: SourceDecoder = SourceDecoder(schema: schema, partition: partition, isAmended: true)
+            var (decoded, records): ([SourceBatch], [Record]) = ([], [])
             batch.records.forEachBatch(from: batch.firstOffset, appendTime: batch.appendTime) {
                 decoded.append(decoder.decode($0))
             }
-            for part in decoded { try body(part, partition) }
+            for part in decoded {
+                try body(part, number) { offset in
+                    if records.isEmpty { records = batch.records.records }
+                    return records[Int(offset - batch.firstOffset)]
+                }
+            }
+        }
+        try await coordinator.forEachBatch(ofFormerTopicOf: table) { try decode($0, $1, as: -1 - $1) }
+        try await coordinator.forEachBatch(of: table) { batch, partition in
+            let end: Int64 = frontier?[TopicPartition(table.topic, partition)] ?? .max
+            if let own: RecordBatch = batch.slice(0..<end) { try decode(own, partition, as: partition) }
+        }
+    }
+}
+
+extension OffsetSet {
+    /// Of what a ``RecordSearch`` has found.
+    var inOwnTopic: OffsetSet { OffsetSet(ranges.filter { $0.key >= 0 }) }
+
+    var inFormerTopic: OffsetSet {
+        OffsetSet(Dictionary(uniqueKeysWithValues: ranges.filter { $0.key < 0 }.map { (-1 - $0.key, $0.value) }))
+    }
+
+    func subtracting(_ other: OffsetSet) -> OffsetSet {
+        OffsetSet(
+            offsets: ranges.reduce(into: [:]) { rest, own in
+                rest[own.key] = own.value.joined().filter { !other.contains($0, in: own.key) }
+            })
+    }
+}
+
+extension TableSchema {
+    /// The primary key of a row, as text.
+    func key(of rows: Delta, _ row: Int) -> [UInt8] {
+        var text: [UInt8] = []
+        RowText.append(primaryKey.map { rows.columns[$0] }, row: row, to: &text)
+        return text
+    }
+}
+
+extension Delta {
+    /// The texts in its rows, in lower case. Shorter ones would be found everywhere.
+    var texts: [String] {
+        columns.filter { $0.type == .text }.flatMap { column in
+            (0..<count).compactMap { row -> String? in
+                if case .text(let text) = column.datum(at: row), text.utf8.count >= 3 { text.lowercased() } else { nil }
+            }
         }
     }
 }

@@ -23,7 +23,7 @@ extension Action.Context {
     /// The amendment as the table will have it, and all of the table's, if there is room for it.
     func numbered(_ given: Amendment, of table: Relation) throws(SessionError) -> (Amendment, [Amendment]) {
         var new: Amendment = given
-        (new.time, new.user) = (WallClock.microseconds, rights?.user)
+        (new.time, new.user) = (WallClock.microseconds, given.user ?? rights?.user)
         let all: [Amendment] = table.schema?.amended(by: new).amendments ?? [new]
         let ranges: Int = all.reduce(0) { $0 + $1.void.rangeCount + $1.admitted.rangeCount }
         guard ranges <= Amendment.rangesMax, all.count <= Amendment.countMax else {
@@ -37,6 +37,14 @@ extension Action.Context {
 
     /// Gives a table these amendments. They differ from its present ones by `changed`.
     func replace(
+        _ table: Relation, with amendments: [Amendment], changing changed: Amendment, source: String, acceptsLoss: Bool
+    ) async throws(SessionError) -> String {
+        try await besideReleases(source) { () async throws(SessionError) in
+            try await release(table, with: amendments, changing: changed, source: source, acceptsLoss: acceptsLoss)
+        }
+    }
+
+    private func release(
         _ table: Relation, with amendments: [Amendment], changing changed: Amendment, source: String, acceptsLoss: Bool
     ) async throws(SessionError) -> String {
         let catalog: Catalog = await coordinator.catalog().0
@@ -68,7 +76,7 @@ extension Action.Context {
             if newest.dependents(of: table.id).map(\.id) == readers { new.splice = plan.splice }
         }
         try await rebuild(draft, acceptsLoss: acceptsLoss || changed.kind == .truncate)
-        return built + (catalog.endedRollback.map { " " + $0 } ?? "")
+        return built
     }
 
     /// The rows that come or go. nil if the views must be built whole.
@@ -102,7 +110,7 @@ extension Action.Context {
         (draft.keep, draft.acceptsLoss) = (0, acceptsLoss)
         let catalog: Catalog = await coordinator.catalog().0
         let all: [Relation] = draft.rebuilt.flatMap { [catalog[$0]].compactMap { $0 } + catalog.dependents(of: $0) }
-        let losing: Set<RelationID> = Set(all.filter { $0.node != nil && catalog.readsDeletedRecords($0) }.map(\.id))
+        let losing: Set<RelationID> = Set(all.filter { $0.node != nil && $0.standby == nil && catalog.readsDeletedRecords($0) }.map(\.id))
         guard acceptsLoss || losing.isEmpty else {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState,
@@ -122,7 +130,7 @@ extension Action.Context {
             } catch {
                 // One that switches by itself is soon over.
                 guard error.code == .objectInUse,
-                    await coordinator.catalog().0.releases.all.last?.isAutomatic == true
+                    await coordinator.catalog().0.releases.open?.isAutomatic != false
                 else { throw error }
                 do { try await Task.sleep(for: .milliseconds(100)) } catch { throw .cancelled }
             }
@@ -137,14 +145,7 @@ extension Action.Context {
 }
 
 extension Catalog {
-    /// What to tell a client whose release has taken the place of one that could still be rolled back.
-    var endedRollback: String? {
-        releases.all.last { $0.file != nil && $0.keep > 0 && $0.state == .switched && $0.isKept }.map {
-            "Release \($0.number) can no longer be rolled back."
-        }
-    }
-
-    fileprivate func readsDeletedRecords(_ relation: Relation) -> Bool {
+    func readsDeletedRecords(_ relation: Relation) -> Bool {
         relation.dependencies.compactMap { self[$0] }.contains {
             $0.kind == .view ? readsDeletedRecords($0) : $0.lostRows != nil
         }

@@ -153,7 +153,7 @@ private struct Letters {
                         "the correction of offset \(place.offset) in partition \(place.partition) is refused too: \(reason)",
                         hint: "Nothing has changed. Write the record as \(schema.format.rawValue.uppercased()).")
                 }
-                try pending.add(made.rows, in: [place.partition])
+                try pending.add(made.rows, replacing: [place], from: records.records[0].value)
             }
         }
         guard schema.primaryKey.isEmpty else { return try await upsert(pending) }
@@ -165,7 +165,7 @@ private struct Letters {
         var records: RecordSet = RecordSet()
         var text: String = table.id.rawValue
         for (partition, rows) in pending.replacements.sorted(by: { $0.key < $1.key }) {
-            for row in rows { records.append(value: row) }
+            for row in rows { records.append(value: row.record) }
             text += " \(partition) \(pending.void.ranges[partition] ?? [])"
         }
         guard records.count > 0 else { return (0, nil) }
@@ -224,7 +224,7 @@ struct UndoAmendment: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let table: Relation = try binder.relation(name, "table") { $0.schema != nil && $0.standby == nil }
         let all: [Amendment] = table.schema?.amendments ?? []
-        guard let undone: Amendment = all.first(where: { $0.number == number }), undone.kind != .erase else {
+        guard let undone: Amendment = all.first(where: { $0.number == number }), ![.erase, .undo, .copy].contains(undone.kind) else {
             throw Failure(
                 .undefinedObject, "\"\(table.name)\" has no amendment \(number) that can be undone",
                 hint: "SELECT * FROM dataprism.amendments lists them.")
@@ -239,8 +239,11 @@ struct UndoAmendment: OwnStatement {
             [number] context in
             var changed: Amendment = undone
             if changed.kind == .truncate, table.cut != nil { changed.kind = .delete }
+            var mark: Amendment = Amendment(.undo, time: WallClock.microseconds)
+            mark.number = all.last?.number ?? number
+            let rest: [Amendment] = all.filter { $0.number != number && $0.kind != .undo }
             let built: String = try await context.replace(
-                table, with: all.filter { $0.number != number }, changing: changed,
+                table, with: rest.last?.number == mark.number ? rest : rest + [mark], changing: changed,
                 source: "UNDO AMENDMENT \(number) OF \(table.name)", acceptsLoss: found.value.withLock { $0.1 })
             return StatementResult(.session("UNDO AMENDMENT"), notice: built.isEmpty ? nil : String(built.dropFirst()))
         }
@@ -261,5 +264,5 @@ extension OwnState {
             .text("user_name") { $0.part.user }, .number("voided") { $0.part.void.count },
             .number("admitted") { $0.part.admitted.count },
         ]
-    ) { each($0) { $0.standby == nil ? $0.schema?.amendments ?? [] : [] } }
+    ) { each($0) { $0.standby == nil ? $0.schema?.amendments?.filter { $0.kind != .undo } ?? [] : [] } }
 }

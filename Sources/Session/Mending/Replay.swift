@@ -1,5 +1,6 @@
 internal import Coordination
 internal import Dataflow
+internal import Log
 internal import SQL
 
 /// Computes a view again, or a slice of it. Queries get the old rows meanwhile.
@@ -34,7 +35,7 @@ struct Replay: OwnStatement {
             var row: [Datum] = [.text("whole")] + Array(repeating: .null, count: Self.columns.count - 1)
             var notes: [String] = reasons.map { "The replay was widened: \($0)." }
             if let splice: Splice = plan.splice {
-                let made: SpliceReport = try await Self.run(splice, of: view, context, &notes)
+                let made: SpliceReport = try await Self.run(splice, of: view, plan.narrowed, context, &notes)
                 let counts: [Int64] = [
                     made.recordsRead, made.records, Int64(made.entriesBuilt), Int64(made.entries), made.rowsRemoved,
                     made.rowsAdded,
@@ -45,9 +46,11 @@ struct Replay: OwnStatement {
             draft.rebuilt = plan.splice == nil ? [view.id] : Set(plan.whole)
             draft.prepare = { _, catalog in catalog.sharing = .nothing }
             if !draft.rebuilt.isEmpty {
-                let ended: String? = await context.coordinator.catalog().0.endedRollback
-                try await context.rebuild(draft, acceptsLoss: false)
-                if let ended { notes.append(ended) }
+                let told: String = try await context.besideReleases(draft.source) { () async throws(SessionError) in
+                    try await context.rebuild(draft, acceptsLoss: false)
+                    return ""
+                }
+                if !told.isEmpty { notes.append(String(told.dropFirst())) }
             }
             return StatementResult(
                 .rows(Rows(Self.columns, [row]), of: .show), notice: notes.isEmpty ? nil : notes.joined(separator: " "))
@@ -56,9 +59,27 @@ struct Replay: OwnStatement {
         return .action(action)
     }
 
-    private static func run(_ splice: Splice, of view: Relation, _ context: Action.Context, _ notes: inout [String])
-        async throws(CoordinationError) -> SpliceReport
-    {
+    /// The list of releases has it, so that no other one runs meanwhile.
+    private static func begin(_ view: Relation, _ views: [RelationID], _ context: Action.Context) async throws -> Release {
+        try await context.waitForAutomaticReleases()
+        let catalog: Catalog = await context.coordinator.catalog().0
+        if let open: Release = catalog.releases.open, !open.isAutomatic { throw Releaser.busy(with: open) }
+        var release: Release = Release(
+            number: catalog.releases.nextNumber, source: "REPLAY \(view.name)", staged: try await context.releaser.act())
+        (release.state, release.isKept, release.isAutomatic) = (.replaying, false, true)
+        release.members = views.compactMap { catalog[$0] }.map {
+            Release.Member(.rebuilt, old: nil, new: Release.Version($0, kind: "MATERIALIZED VIEW", statement: ""))
+        }
+        // After any other change, the statement is planned again.
+        try await context.coordinator.change([.release(release)], after: context.version)
+        try await context.coordinator.readControlLog()
+        return release
+    }
+
+    private static func run(
+        _ splice: Splice, of view: Relation, _ views: [RelationID], _ context: Action.Context, _ notes: inout [String]
+    ) async throws -> SpliceReport {
+        var release: Release = try await begin(view, views, context)
         let watch: Task<Void, Never> = Task {
             while true {
                 do { try await Task.sleep(for: .seconds(2)) } catch { return }
@@ -68,7 +89,18 @@ struct Replay: OwnStatement {
             }
         }
         defer { watch.cancel() }
-        let report: SpliceReport = try await context.coordinator.replay(splice, after: context.version)
+        // The driver goes on with it, whether this task is cancelled or not.
+        let outcome: Result<SpliceReport, any Error> = await Task {
+            try await context.coordinator.replay(splice, after: await context.coordinator.catalog().version)
+        }.result
+        if case .failure(let error) = outcome {
+            (release.state, release.note) = (.discarded, (error as? CoordinationError)?.message)
+        } else {
+            (release.state, release.switched) = (.replayed, Release.Act(user: release.staged.user, time: WallClock.microseconds))
+        }
+        // If this fails, the driver ends it.
+        _ = await Task { [release] in try await context.coordinator.store { _ in release } }.result
+        let report: SpliceReport = try outcome.get()
         // A start from an earlier snapshot would bring the former state back.
         guard await context.coordinator.keepsSnapshots else { return report }
         do throws(CoordinationError) {
@@ -77,5 +109,33 @@ struct Replay: OwnStatement {
             notes.append("No snapshot has the replayed state yet, so a restart may undo it: \(error.message).")
         }
         return report
+    }
+}
+
+extension Sessions {
+    /// On the driver: ends the records of partial replays whose nodes have failed, until the task is cancelled.
+    package func tendReplays() async {
+        // For how many seconds a release has had no lane.
+        var idle: (number: Int, seconds: Int) = (0, 0)
+        while true {
+            do { try await Task.sleep(for: .seconds(1)) } catch { return }
+            guard await coordinator.drives, let open: Release = await coordinator.catalog().0.releases.open,
+                open.state == .replaying, let view: RelationID = open.members.first?.new?.id,
+                await coordinator.replayProgress(of: view) == nil
+            else {
+                idle = (0, 0)
+                continue
+            }
+            idle = (open.number, idle.number == open.number ? idle.seconds + 1 : 1)
+            guard idle.seconds >= 5 else { continue }
+            // If this fails, it is tried again.
+            _ = await Task {
+                try await coordinator.store { releases in
+                    var release: Release = releases[open.number] ?? open
+                    if release.state == .replaying { (release.state, release.note) = (.discarded, "it was cut off; run it again") }
+                    return release
+                }
+            }.result
+        }
     }
 }

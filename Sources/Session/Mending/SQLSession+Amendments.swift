@@ -2,6 +2,7 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
+internal import Reading
 internal import SQL
 
 /// What a transaction does to the records of a table without a key. COMMIT makes an amendment of it.
@@ -9,13 +10,15 @@ struct PendingAmendment {
     let table: Relation
     var kind: Amendment.Kind
     var void: OffsetSet = OffsetSet()
-    /// By partition, the new rows as the log holds them.
-    var replacements: [Int: [[UInt8]]] = [:]
+    /// By partition, the new rows as the log holds them, and the offsets of the records that they replace.
+    var replacements: [Int: [(record: [UInt8], former: Int64)]] = [:]
     var earliest: Int64?
     var byteCount: Int = 0
 
     /// Adds rows that have the table's columns first.
-    mutating func add(_ rows: Delta, in partitions: [Int]) throws(SessionError) {
+    ///
+    /// - Parameter text: the record that a single row was read from.
+    mutating func add(_ rows: Delta, replacing places: [(partition: Int, offset: Int64)], from text: [UInt8]? = nil) throws(SessionError) {
         guard let schema: TableSchema = table.schema, rows.count > 0 else { return }
         let records: RecordSet = RecordEncoder.records(
             rows, of: schema, written: Array(schema.columns.indices), deletes: false)
@@ -26,8 +29,8 @@ struct PendingAmendment {
                 .statement, .dataException, "table \"\(table.name)\" refuses a row: \(problem.message)",
                 hint: Remedy.text(problem.code))
         }
-        for (record, partition) in zip(records.records, partitions) {
-            replacements[partition, default: []].append(record.value ?? [])
+        for (record, place) in zip(records.records, places) {
+            replacements[place.partition, default: []].append((schema.adding(from: text, to: record.value ?? []), place.offset))
         }
         byteCount += records.bytes.count + 48 * records.count
         guard let time: Int = schema.eventTime?.column else { return }
@@ -38,11 +41,47 @@ struct PendingAmendment {
         guard let schema: TableSchema = table.schema, !void.isEmpty else { return nil }
         _ = try context.numbered(Amendment(kind, void: void), of: table)
         let admitted: OffsetSet
-        do throws(CoordinationError) {
-            admitted = try await context.coordinator.append(replacements: replacements, to: schema)
-        } catch { throw SessionError(error) }
+        do {
+            admitted = try await context.coordinator.append(replacements: try await records(context.coordinator), to: schema)
+        } catch { throw (error as? CoordinationError).map { SessionError($0) } ?? .cancelled }
         return try await context.amend(
             table, by: Amendment(kind, void: void, admitted: admitted, earliest: earliest), acceptsLoss: acceptsLoss)
+    }
+
+    /// The new rows. After an UPDATE, they have the fields of the former records that no column reads.
+    private func records(_ coordinator: Coordinator) async throws -> [Int: [[UInt8]]] {
+        var records: [Int: [[UInt8]]] = replacements.mapValues { $0.map(\.record) }
+        guard kind == .update, let schema: TableSchema = table.schema, schema.format == .json else { return records }
+        let places: [Int: [Int64: Int]] = replacements.mapValues { Dictionary(zip($0.map(\.former), 0...)) { $1 } }
+        try await coordinator.forEachBatch(of: schema.topic, at: void) { batch, partition in
+            for (offset, (key, value)) in zip(batch.firstOffset..., batch.records.records) {
+                guard let place: Int = places[partition]?[offset], let new: [UInt8] = records[partition]?[place] else { continue }
+                let former: [UInt8]? = value ?? key?.withUnsafeBytes { Replacement.row(in: $0).map { Array($0) } }
+                records[partition]?[place] = schema.adding(from: former, to: new)
+            }
+        }
+        return records
+    }
+}
+
+extension TableSchema {
+    /// A JSON record with those fields of a former one that no column reads, or has ever read.
+    fileprivate func adding(from former: [UInt8]?, to record: [UInt8]) -> [UInt8] {
+        guard format == .json, let former, record.count > 2, record.last == UInt8(ascii: "}") else { return record }
+        let names: [String] = columns.map(\.name) + (lineage.map { $0.retired + $0.fields.aliases.keys } ?? [])
+        var (whole, object): ([UInt8], JSONFields) = (record.dropLast(), JSONFields())
+        former.withUnsafeBytes { text in
+            guard object.read(text) else { return }
+            for field in object.fields {
+                let name: String = RecordSearch.plain(String(decoding: field.name, as: UTF8.self))
+                guard !names.contains(where: { $0.lowercased() == name }) else { continue }
+                whole += ",\"".utf8
+                whole += field.name
+                whole += "\":".utf8
+                whole += field.value
+            }
+        }
+        return whole.count < SourceDecoder.recordBytesMax ? whole + [UInt8(ascii: "}")] : record
     }
 }
 
@@ -83,7 +122,7 @@ extension SQLSession {
                 deletes
                 ? Delta(columns: Array(old.columns[..<write.table.columns.count]), count: old.count)
                 : try await rows(from: old, rules, write)
-            if !deletes { try pending.add(rows, in: old.places(at: place).map(\.partition)) }
+            if !deletes { try pending.add(rows, replacing: old.places(at: place)) }
             rows.columns += old.columns[rules.rewrite.carried] + [Self.places(rows.count, write)]
             write.count += rows.count
             if write.plan.returning != nil {

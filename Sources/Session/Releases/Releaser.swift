@@ -29,7 +29,8 @@ package struct Releaser: Sendable {
             .node(.notWritable), .objectInUse,
             "release \(open.number) (\(open.source)) of \"\(open.staged.user)\" is \(open.state.rawValue) since "
                 + TextFormat.string(.timestamptz(open.staged.time / 1_000_000 * 1_000_000)),
-            hint: "There is one release at a time. Wait for it, or end it with SWITCH RELEASE or DISCARD RELEASE.")
+            hint: "There is one release at a time. Wait for it"
+                + (open.isOpen ? ", or end it with SWITCH RELEASE or DISCARD RELEASE." : "."))
     }
 
     static func checkLosses(of release: Release, _ catalog: Catalog, accepted: Bool) throws(SessionError) {
@@ -346,7 +347,8 @@ package struct Releaser: Sendable {
             } catch { throw SessionError(error) }
             // That may take time, and the switch must not.
             if let other: Release = catalog.releases.all.first(where: { $0.isKept && $0.number != number }) {
-                try await end(other.number)
+                let ends: Bool = release.keep == 0 && other.keep > 0
+                try await end(other.number, note: ends ? "release \(number) has dropped its other version" : nil)
                 return nil
             }
             try await change(operations, after: version)

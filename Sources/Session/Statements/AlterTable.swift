@@ -1,5 +1,6 @@
 internal import Coordination
 internal import Dataflow
+internal import Log
 internal import SQL
 
 /// The forms of ALTER TABLE that PostgreSQL's grammar reads. It must be tried after our own.
@@ -28,6 +29,7 @@ extension KeyedCopy {
         }
         do throws(SessionError) {
             try await session.execute(create)
+            try await noteOrigin(context.coordinator)
             let written: [StatementResult] = try await session.execute("INSERT INTO \(name) SELECT * FROM \(own)")
             guard case .inserted(let count)? = written.first?.effect else { preconditionFailure("an INSERT inserts") }
             // A row has replaced another one that has its key.
@@ -56,6 +58,22 @@ extension KeyedCopy {
         return StatementResult(
             .session("ALTER TABLE"),
             notice: "the rows of \"\(table.name)\" were copied to the new topic \"\(topic)\"; pushes must go there now")
+    }
+
+    /// The old topic keeps its records, so an erasure must know it.
+    private func noteOrigin(_ coordinator: Coordinator) async throws(SessionError) {
+        var origin: Amendment = Amendment(.copy, time: WallClock.microseconds)
+        origin.topic = table.schema?.topic
+        while await coordinator.takesReleases {
+            do throws(CoordinationError) {
+                try await coordinator.readControlLog()
+                let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
+                guard let copy: Relation = catalog.ordered.last(where: { $0.schema?.topic == topic }) else { return }
+                return try await coordinator.dismiss(origin, of: copy.id, after: version)
+            } catch {
+                guard error.code == .conflict else { throw SessionError(error) }
+            }
+        }
     }
 }
 

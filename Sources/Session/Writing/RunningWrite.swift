@@ -11,6 +11,8 @@ final class RunningWrite {
         let rows: Delta
         let written: [Int]
         let deletes: Bool
+        /// For each row, the hash of its ``FormerKey``, if it had one. It may be empty.
+        let formerKeys: [UInt64?]
     }
 
     /// Records that the table has judged.
@@ -66,9 +68,9 @@ final class RunningWrite {
 
     var table: TableSchema { target.schema }
 
-    func add(_ rows: Delta, written: [Int], deletes: Bool = false) {
+    func add(_ rows: Delta, written: [Int], deletes: Bool = false, formerKeys: [UInt64?] = []) {
         guard rows.count > 0 else { return }
-        waiting.append(Batch(rows: rows, written: written, deletes: deletes))
+        waiting.append(Batch(rows: rows, written: written, deletes: deletes, formerKeys: formerKeys))
         waitingBytes += rows.byteCount
         guard waitingBytes >= Self.taskBytes else { return }
         let (batches, table): ([Batch], TableSchema) = (takeWaiting(), table)
@@ -115,8 +117,13 @@ final class RunningWrite {
     private static func encode(_ batches: [Batch], _ table: TableSchema, isLarge: Bool) -> Encoded {
         guard !batches.isEmpty else { return Encoded() }
         let records: RecordSet = RecordSet(
-            joining: batches.map { RecordEncoder.records($0.rows, of: table, written: $0.written, deletes: $0.deletes) }
-        )
+            joining: batches.map { batch in
+                let own: RecordSet = RecordEncoder.records(batch.rows, of: table, written: batch.written, deletes: batch.deletes)
+                guard !batch.formerKeys.isEmpty else { return own }
+                return zip(batch.formerKeys, own.records).reduce(into: RecordSet()) {
+                    $0.append(key: $1.0.map(FormerKey.key), value: $1.1.value)
+                }
+            })
         var encoded: Encoded = isLarge ? Encoded(packed: PackedRecords(records)) : Encoded(records: records)
         guard !isLarge || mayRefuse(table, records) else { return encoded }
         let verdict: Verdict = Verdict(records, tables: [table], appendTime: WallClock.microseconds)

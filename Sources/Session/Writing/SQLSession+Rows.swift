@@ -1,6 +1,7 @@
 internal import Coordination
 internal import Dataflow
 internal import Log
+internal import Reading
 internal import SQL
 
 /// What becomes of each row of a write: its numbers, its constraints, and the row that has its key.
@@ -66,7 +67,7 @@ extension SQLSession {
     }
 
     /// Writes rows that count for the statement's answer. They have the columns that RETURNING is given.
-    private func add(_ rows: Delta, _ written: [Int], deletes: Bool = false, _ write: RunningWrite)
+    private func add(_ rows: Delta, _ written: [Int], deletes: Bool = false, formerKeys: [UInt64?] = [], _ write: RunningWrite)
         async throws(SessionError)
     {
         guard rows.count > 0 else { return }
@@ -74,7 +75,7 @@ extension SQLSession {
             guard let row: Int = unique.note(rows) else { continue }
             throw write.target.duplicate(of: unique.key.name, unique.key.columns, unique.values(of: rows).columns, row)
         }
-        write.add(rows, written: written, deletes: deletes)
+        write.add(rows, written: written, deletes: deletes, formerKeys: formerKeys)
         write.count += rows.count
         if write.plan.returning != nil {
             write.returned.append(rows)
@@ -157,7 +158,7 @@ extension SQLSession {
         let (table, deletes): (TableSchema, Bool) = (write.table, write.plan.verb == .delete)
         // With `newest_by`, only a deletion makes room for a row that is older.
         let removesFirst: Bool = !deletes && (rules.rewrite.movesKey || write.target.keepsNewest)
-        var moved: [Delta] = []
+        var moved: [(rows: Delta, formerKeys: [UInt64?])] = []
         while let batch: Delta = try await source.pull() {
             let slots: [Int32] = keys.slots(of: batch)
             let old: Delta = batch.kept { row in
@@ -176,15 +177,19 @@ extension SQLSession {
                 continue
             }
             write.add(old, written: table.primaryKey, deletes: true)
-            moved.append(rows)
+            let formerKeys: [UInt64?] = (0..<(rules.rewrite.movesKey ? old.count : 0)).map { row in
+                let key: [UInt8] = table.key(of: old, row)
+                return key == table.key(of: rows, row) ? nil : FormerKey.hash(key)
+            }
+            moved.append((rows, formerKeys))
             write.returnedBytes += rows.byteCount
             try await settle(write)
         }
         // All old keys are free by now, so rows can take each other's.
-        for rows in moved {
+        for (rows, formerKeys) in moved {
             write.returnedBytes -= rows.byteCount
             try await claim(rows, rules, keys, write)
-            try await add(rows, rules.rewrite.written, write)
+            try await add(rows, rules.rewrite.written, formerKeys: formerKeys, write)
         }
     }
 
