@@ -12,7 +12,9 @@ final class FormerRows: ShardRows {
     let slice: ViewTable
     let sieve: SliceSieve
     /// It never has any: see ``ViewShard/Indexing/hasRoom``.
-    let indexes: RowIndexes = RowIndexes()
+    var indexes: RowIndexes { slice.indexes }
+    /// What takes the new version's slice back to this one's.
+    var undoing: [Delta] = []
     private let firstLayout: Int
 
     init(_ table: ViewTable, slice rows: [Delta], _ sieve: SliceSieve, epoch: Int64, forgotten: Int64) {
@@ -58,7 +60,4 @@ final class FormerRows: ShardRows {
         guard to >= epoch else { return table.changes(from: from, to: to) }
         return Consolidation.consolidate(table.changes(from: from, to: epoch) + undoing, types: types)
     }
-
-    /// What takes the new version's slice back to this one's.
-    var undoing: [Delta] = []
 }

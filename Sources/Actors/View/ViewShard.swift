@@ -352,6 +352,8 @@ package actor ViewShard {
     /// Adds rows as if it had always had them.
     func adopt(_ rows: Delta) { table.adopt(rows) }
 
+    var hasElders: Bool { !elders.isEmpty }
+
     private struct Elder { weak var rows: FormerRows? }
 
     /// Between two steps: it has only a slice, and takes the table of its former version, which has all other rows.
@@ -379,9 +381,13 @@ package actor ViewShard {
         difference.forEach(apply)
     }
 
-    /// The sieve of the slice in which it differs from its former version, if that has ended with this epoch.
-    func slice(from epoch: Epoch) -> SliceSieve? {
-        (left ?? elders.last?.rows).flatMap { $0.epoch == epoch.rawValue ? $0.sieve : nil }
+    /// Of some of its rows, those in which two versions can differ, if an amendment has replaced one after this epoch.
+    /// Or else the others.
+    func rows(of rows: Delta, differingAfter epoch: Epoch, _ differ: Bool) -> Delta? {
+        guard let former: FormerRows = left ?? elders.last?.rows, former.epoch == epoch.rawValue else {
+            return differ ? rows : nil
+        }
+        return former.sieve.rows(of: rows, inside: differ)
     }
 
     // MARK: Queries
