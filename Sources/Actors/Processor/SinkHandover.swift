@@ -66,13 +66,18 @@ extension Lane {
         try pass(along: next, asOf: handover.epoch, to: difference, errors: outlets.errorOutlet(owner: next.sink))
         if next.inputs.contains(where: { shards.views[$0.owner]?.assumeIsolated { $0.hasElders } == true }) {
             // The rows that both versions share cancel each other, but their errors stay.
-            try pass(along: next, asOf: handover.epoch, to: Nowhere(), errors: outlets.errorOutlet(owner: next.sink), differ: false)
+            try pass(
+                along: next, asOf: handover.epoch, to: Nowhere(), errors: outlets.errorOutlet(owner: next.sink),
+                differ: false)
         }
         if let own: ViewShard = outlets.shards.sinks[next.sink] { difference.add(to: own, epoch: handover.epoch + 1) }
     }
 
     /// Sends this worker's rows of a path's inputs through copies of its operators.
-    private func pass(along path: SinkHandover.Path, asOf epoch: Epoch, to sink: any Outlet, errors: (any Outlet)?, differ: Bool = true)
+    private func pass(
+        along path: SinkHandover.Path, asOf epoch: Epoch, to sink: any Outlet, errors: (any Outlet)?,
+        differ: Bool = true
+    )
         throws(GraphError)
     {
         let copy: Worker = Worker(index: 0, workerCount: 1)
@@ -92,7 +97,7 @@ extension Lane {
                     shard.source.rows(
                         asOf: epoch.rawValue, slots: start..<start + min(Self.partSlots, end - start), needed: nil,
                         sieve: RowSieve()
-).compactMap { shard.rows(of: $0, differingAfter: epoch, differ) }
+                    ).compactMap { shard.rows(of: $0, differingAfter: epoch, differ) }
                 }
                 for delta in rows where delta.count > 0 { copy.push(delta, source: input.id) }
             }

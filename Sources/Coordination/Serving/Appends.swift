@@ -83,11 +83,14 @@ package struct AppendRequest: Sendable {
     }
 
     /// Appends to exactly these partitions, all or none, whoever else writes them.
-    func append(_ appends: [PartitionAppend], idempotency: Idempotency? = nil) async throws(CoordinationError) -> AppendResult {
+    func append(_ appends: [PartitionAppend], idempotency: Idempotency? = nil) async throws(CoordinationError)
+        -> AppendResult
+    {
         try served.check()
         guard let writer else { throw served.catchingUp }
         defer { generation.bell.ring() }
-        return try await context.once { () async throws(LogError) in try await writer.append(appends, idempotency: idempotency)
+        return try await context.once { () async throws(LogError) in
+            try await writer.append(appends, idempotency: idempotency)
         }
     }
 

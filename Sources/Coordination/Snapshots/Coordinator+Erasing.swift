@@ -85,7 +85,9 @@ extension Coordinator {
             let count: Int = try await context.log.topics().first(where: { $0.name == name })?.configuration.partitions
         else { return }
         for (partition, bounds) in try await context.bounds((0..<count).map { TopicPartition(name, $0) }) {
-            try await forEachBatch(of: partition, in: bounds.earliest..<bounds.end) { try body($0, partition.partition) }
+            try await forEachBatch(of: partition, in: bounds.earliest..<bounds.end) {
+                try body($0, partition.partition)
+            }
         }
     }
 
@@ -136,7 +138,9 @@ extension Coordinator {
 
     /// Where the tombstones of this name are. nil if they were not appended.
     package func tombstones(named name: String, in topic: String) async throws -> OffsetSet? {
-        guard let stored: IdempotentAnswer = try await context.log.storedAnswer(topic: topic, key: name) else { return nil }
+        guard let stored: IdempotentAnswer = try await context.log.storedAnswer(topic: topic, key: name) else {
+            return nil
+        }
         var ranges: [Int: [Range<Int64>]] = [:]
         for run in String(decoding: stored.answer, as: UTF8.self).split(separator: ",") {
             let numbers: [Int64] = run.split(separator: " ").compactMap { Int64($0) }

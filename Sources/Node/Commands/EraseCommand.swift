@@ -41,7 +41,8 @@ struct EraseCommand: AsyncParsableCommand {
             writeError("This cannot be undone. Type yes to erase them: ")
             guard readLine() == "yes" else { throw CommandFailure("nothing was erased") }
         }
-        let answer: NodeClient.Answer = try await node.long(statement + (acceptLoss ? " CONFIRM ACCEPT LOSS" : " CONFIRM"))
+        let answer: NodeClient.Answer = try await node.long(
+            statement + (acceptLoss ? " CONFIRM ACCEPT LOSS" : " CONFIRM"))
         show(answer)
         guard !answer.body.split(separator: "\n").contains(where: { OrderedRow($0)?["what"] == "unfinished" }) else {
             throw CommandFailure("the erasure is not finished; `dataprism release list` shows when it is")

@@ -73,7 +73,8 @@ struct Refusal: Sendable {
 
     /// For output that is kept. No erasure could reach a record there, and a message may quote one.
     var withoutValues: Refusal {
-        Refusal(table: table, counters: counters, first: first.map { First(code: $0.code, message: $0.code, record: "") })
+        Refusal(
+            table: table, counters: counters, first: first.map { First(code: $0.code, message: $0.code, record: "") })
     }
 
     /// The first refused record and what to do about it, in lines.

@@ -64,7 +64,9 @@ package struct OtherVersion: Sendable {
         var (record, operations): (Release, [CatalogOperation]) = (release, catalog.openingSchema(for: role))
         for (version, view) in zip(plan.versions, views) {
             var new: Deployment = version.new
-            (new.relation.owner, new.relation.memory, new.isBackground) = (view.relation.owner, view.relation.memory, true)
+            (new.relation.owner, new.relation.memory, new.isBackground) = (
+                view.relation.owner, view.relation.memory, true
+            )
             new.relation.standBy(Standby(role, serving: version.old?.id), in: catalog.schema(for: role))
             operations.append(.create(new))
         }

@@ -109,7 +109,9 @@ struct Eraser: Sendable {
         let catalog: Catalog = await coordinator.catalog().0
         let old: Set<RelationID?> = Set(catalog.oldVersions(over: erasure.topic).map(\.id))
         for other in catalog.releases.all
-        where other.isKept && !other.isOpen && !old.isDisjoint(with: other.members.flatMap { [$0.old?.id, $0.new?.id] }) {
+        where other.isKept && !other.isOpen
+            && !old.isDisjoint(with: other.members.flatMap { [$0.old?.id, $0.new?.id] })
+        {
             let note: String? = other.keep > 0 ? "release \(release.number) has erased rows of its other version" : nil
             try await context.releaser.end(other.number, note: note)
         }
@@ -118,7 +120,8 @@ struct Eraser: Sendable {
     /// Adds an amendment that changes no row, unless earlier ones have these records.
     private func amend(_ kind: Amendment.Kind, _ records: OffsetSet) async throws {
         guard let (now, version) = await current() else { return }
-        let new: OffsetSet = records.subtracting((kind == .erase ? now.schema?.erased : now.schema?.void) ?? OffsetSet())
+        let new: OffsetSet = records.subtracting(
+            (kind == .erase ? now.schema?.erased : now.schema?.void) ?? OffsetSet())
         guard !new.isEmpty else { return }
         try await coordinator.checkErasable(now, rebuilds: false)
         let amendment: Amendment = Amendment(kind, void: new, time: WallClock.microseconds, user: release.staged.user)
@@ -164,7 +167,8 @@ extension Sessions {
                         tries[release.number] = (count, .now)
                         continue
                     }
-                    next.note = (error as? SessionError)?.message ?? (error as? CoordinationError)?.message ?? "\(error)"
+                    next.note =
+                        (error as? SessionError)?.message ?? (error as? CoordinationError)?.message ?? "\(error)"
                 }
                 if next.note == nil {
                     (next.state, next.erasure) = (.erased, nil)

@@ -28,7 +28,8 @@ struct Erasure: Sendable {
     func preview() async throws -> [[Datum]] {
         let (found, rows): (RecordSearch.Found, [Delta]) = try await find()
         let old: [Relation] = await coordinator.catalog().0.oldVersions(over: schema.topic)
-        return counts("would erase", found, rows) + old.map { [.text("would drop the old version"), .null, .text($0.name)] }
+        return counts("would erase", found, rows)
+            + old.map { [.text("would drop the old version"), .null, .text($0.name)] }
     }
 
     private func counts(_ verb: String, _ found: RecordSearch.Found, _ rows: [Delta]) -> [[Datum]] {
@@ -54,7 +55,9 @@ struct Erasure: Sendable {
             }
             let release: Release = try await wait(for: try await record(erasure))
             if let note: String = release.note {
-                answer.append([.text("unfinished"), .null, .text("release \(release.number) goes on by itself: \(note)")])
+                answer.append([
+                    .text("unfinished"), .null, .text("release \(release.number) goes on by itself: \(note)"),
+                ])
             }
             copies += otherCopies(catalog, embedded: await coordinator.canOverwrite)
         }
@@ -93,7 +96,7 @@ struct Erasure: Sendable {
     /// Where the condition cannot be asked.
     private func unsearched(_ found: RecordSearch.Found) async throws -> [String] {
         var copies: [String] = []
-        if case let count: Int = found.undecided.values.reduce(0, { $0 + $1.count }), count > 0 {
+        if case let count:Int = found.undecided.values.reduce(0, { $0 + $1.count }), count > 0 {
             copies.append(
                 "perhaps in \(count) refused records that cannot be decoded; a condition must name a text in them")
         }
@@ -116,13 +119,18 @@ struct Erasure: Sendable {
         }
         let sinks: [String] = catalog.sinks(over: schema.topic).map { catalog.name(of: $0.relation) }
         for name in sinks {
-            copies.append("what sink \"\(name)\" has written, unless its target applies deletions; files and topics do not")
+            copies.append(
+                "what sink \"\(name)\" has written, unless its target applies deletions; files and topics do not")
             if !embedded { copies.append("the dead letters of sink \"\(name)\", in Kafka") }
         }
-        if table.lostRows != nil { copies.append("rows of views that were made of records which the retention has deleted") }
+        if table.lostRows != nil {
+            copies.append("rows of views that were made of records which the retention has deleted")
+        }
         let hasSource: Bool = coordinator.connectors.hasTask(schema)
         if hasSource { copies.append("the source of the \(schema.connector) connector") }
-        if hasSource || !sinks.isEmpty { copies.append("the output of nodes, if an error of a connector has quoted a row") }
+        if hasSource || !sinks.isEmpty {
+            copies.append("the output of nodes, if an error of a connector has quoted a row")
+        }
         return copies + ["backups and exported snapshots from before now", "what clients and subscribers have read"]
     }
 }

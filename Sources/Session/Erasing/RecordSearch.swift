@@ -107,7 +107,11 @@ struct RecordSearch: Sendable {
                     last = all[(match ?? all.count)...].firstIndex(where: \.deletes)
                 }
                 for one in all.prefix(last.map { $0 + 1 } ?? 0) {
-                    found[keyPath: one.deletes ? \.others : \.rows][one.partition, default: []].append(one.offset)
+                    if one.deletes {
+                        found.others[one.partition, default: []].append(one.offset)
+                    } else {
+                        found.rows[one.partition, default: []].append(one.offset)
+                    }
                     guard let former: UInt64 = one.former, one.time > followed[former] ?? .min else { continue }
                     (next[former], followed[former]) = (one.time, one.time)
                 }
@@ -129,7 +133,8 @@ struct RecordSearch: Sendable {
             for offset in (0..<batch.dead.count).map({ Self.number(batch.dead, 1, $0) }) {
                 let text: String = Self.plain(Self.text(record(offset)))
                 let values: [Substring] = text.split(separator: "\"") + text.split { ",;\t:{}[]".contains($0) }
-                let shared: Set<String> = own.intersection(values.map { $0.split(separator: " ").joined(separator: " ") })
+                let shared: Set<String> = own.intersection(
+                    values.map { $0.split(separator: " ").joined(separator: " ") })
                 if !shared.isEmpty { suspects.append((partition, offset, shared)) }
             }
         }
@@ -180,7 +185,9 @@ struct RecordSearch: Sendable {
                     return core.isEmpty ? nil : core.allSatisfy { record.contains($0) }
                 case .literal(let value, _):
                     // A number says nothing without the name of its field.
-                    let columns: [Int] = operands.compactMap(\.columnIndex).filter(table.columns.indices.contains)
+                    let columns: [Int] = operands.compactMap {
+                        if case .column(let index, _) = $0, index < table.columns.count { index } else { nil }
+                    }
                     guard let column: Int = columns.first, record.contains("{") else { return nil }
                     let bare: String = record.filter { !$0.isWhitespace && $0 != "\"" }
                     let name: String = table.columns[column].name.lowercased().filter { !$0.isWhitespace }

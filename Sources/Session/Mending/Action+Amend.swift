@@ -110,7 +110,8 @@ extension Action.Context {
         (draft.keep, draft.acceptsLoss) = (0, acceptsLoss)
         let catalog: Catalog = await coordinator.catalog().0
         let all: [Relation] = draft.rebuilt.flatMap { [catalog[$0]].compactMap { $0 } + catalog.dependents(of: $0) }
-        let losing: Set<RelationID> = Set(all.filter { $0.node != nil && $0.standby == nil && catalog.readsDeletedRecords($0) }.map(\.id))
+        let losing: Set<RelationID> = Set(
+            all.filter { $0.node != nil && $0.standby == nil && catalog.readsDeletedRecords($0) }.map(\.id))
         guard acceptsLoss || losing.isEmpty else {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState,

@@ -18,14 +18,18 @@ extension Action.Context {
     {
         try await waitForAutomaticReleases()
         let (catalog, node): (Catalog, Releaser) = (await coordinator.catalog().0, Releaser(sessions, for: .node))
-        let others: [OtherVersion] = catalog.releases.all.filter { $0.isKept && ($0.keep > 0 || $0.isOpen && !$0.isAutomatic) }
-            .map { OtherVersion(of: $0, catalog, loses: catalog.readsDeletedRecords) }
+        let others: [OtherVersion] = catalog.releases.all.filter {
+            $0.isKept && ($0.keep > 0 || $0.isOpen && !$0.isAutomatic)
+        }
+        .map { OtherVersion(of: $0, catalog, loses: catalog.readsDeletedRecords) }
         for other in others where other.release.isOpen {
             var obstacle: String? = other.obstacle
             if try await node.progress(of: other.release) != nil { obstacle = "it is being built" }
             var rest: Catalog = catalog
             for operation in catalog.ending(other.release) { rest.apply(operation) }
-            if obstacle == nil, case .failure(let error) = await Self.restoring(other, rest, node) { obstacle = error.message }
+            if obstacle == nil, case .failure(let error) = await Self.restoring(other, rest, node) {
+                obstacle = error.message
+            }
             if let obstacle {
                 var error: SessionError = Releaser.busy(with: other.release)
                 error.message += ", and cannot follow: \(obstacle)"
@@ -69,7 +73,9 @@ extension Action.Context {
                 }
                 let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
                 guard catalog.releases[number]?.isKept == false else { return "" }
-                if catalog.releases.all.contains(where: { $0.number > number && $0.keep > 0 && $0.switched != nil }) { break }
+                if catalog.releases.all.contains(where: { $0.number > number && $0.keep > 0 && $0.switched != nil }) {
+                    break
+                }
                 let operations: [CatalogOperation] = try await Self.restoring(other, catalog, node).get()
                 do throws(CoordinationError) {
                     try await coordinator.change(operations, after: version)

@@ -224,7 +224,9 @@ struct UndoAmendment: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let table: Relation = try binder.relation(name, "table") { $0.schema != nil && $0.standby == nil }
         let all: [Amendment] = table.schema?.amendments ?? []
-        guard let undone: Amendment = all.first(where: { $0.number == number }), ![.erase, .undo, .copy].contains(undone.kind) else {
+        guard let undone: Amendment = all.first(where: { $0.number == number }),
+            ![.erase, .undo, .copy].contains(undone.kind)
+        else {
             throw Failure(
                 .undefinedObject, "\"\(table.name)\" has no amendment \(number) that can be undone",
                 hint: "SELECT * FROM dataprism.amendments lists them.")

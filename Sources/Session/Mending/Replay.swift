@@ -60,12 +60,15 @@ struct Replay: OwnStatement {
     }
 
     /// The list of releases has it, so that no other one runs meanwhile.
-    private static func begin(_ view: Relation, _ views: [RelationID], _ context: Action.Context) async throws -> Release {
+    private static func begin(_ view: Relation, _ views: [RelationID], _ context: Action.Context) async throws
+        -> Release
+    {
         try await context.waitForAutomaticReleases()
         let catalog: Catalog = await context.coordinator.catalog().0
         if let open: Release = catalog.releases.open, !open.isAutomatic { throw Releaser.busy(with: open) }
         var release: Release = Release(
-            number: catalog.releases.nextNumber, source: "REPLAY \(view.name)", staged: try await context.releaser.act())
+            number: catalog.releases.nextNumber, source: "REPLAY \(view.name)", staged: try await context.releaser.act()
+        )
         (release.state, release.isKept, release.isAutomatic) = (.replaying, false, true)
         release.members = views.compactMap { catalog[$0] }.map {
             Release.Member(.rebuilt, old: nil, new: Release.Version($0, kind: "MATERIALIZED VIEW", statement: ""))
@@ -96,7 +99,9 @@ struct Replay: OwnStatement {
         if case .failure(let error) = outcome {
             (release.state, release.note) = (.discarded, (error as? CoordinationError)?.message)
         } else {
-            (release.state, release.switched) = (.replayed, Release.Act(user: release.staged.user, time: WallClock.microseconds))
+            (release.state, release.switched) = (
+                .replayed, Release.Act(user: release.staged.user, time: WallClock.microseconds)
+            )
         }
         // If this fails, the driver ends it.
         _ = await Task { [release] in try await context.coordinator.store { _ in release } }.result
@@ -132,7 +137,9 @@ extension Sessions {
             _ = await Task {
                 try await coordinator.store { releases in
                     var release: Release = releases[open.number] ?? open
-                    if release.state == .replaying { (release.state, release.note) = (.discarded, "it was cut off; run it again") }
+                    if release.state == .replaying {
+                        (release.state, release.note) = (.discarded, "it was cut off; run it again")
+                    }
                     return release
                 }
             }.result

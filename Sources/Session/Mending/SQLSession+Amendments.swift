@@ -18,7 +18,9 @@ struct PendingAmendment {
     /// Adds rows that have the table's columns first.
     ///
     /// - Parameter text: the record that a single row was read from.
-    mutating func add(_ rows: Delta, replacing places: [(partition: Int, offset: Int64)], from text: [UInt8]? = nil) throws(SessionError) {
+    mutating func add(_ rows: Delta, replacing places: [(partition: Int, offset: Int64)], from text: [UInt8]? = nil)
+        throws(SessionError)
+    {
         guard let schema: TableSchema = table.schema, rows.count > 0 else { return }
         let records: RecordSet = RecordEncoder.records(
             rows, of: schema, written: Array(schema.columns.indices), deletes: false)
@@ -30,7 +32,8 @@ struct PendingAmendment {
                 hint: Remedy.text(problem.code))
         }
         for (record, place) in zip(records.records, places) {
-            replacements[place.partition, default: []].append((schema.adding(from: text, to: record.value ?? []), place.offset))
+            replacements[place.partition, default: []].append(
+                (schema.adding(from: text, to: record.value ?? []), place.offset))
         }
         byteCount += records.bytes.count + 48 * records.count
         guard let time: Int = schema.eventTime?.column else { return }
@@ -42,7 +45,8 @@ struct PendingAmendment {
         _ = try context.numbered(Amendment(kind, void: void), of: table)
         let admitted: OffsetSet
         do {
-            admitted = try await context.coordinator.append(replacements: try await records(context.coordinator), to: schema)
+            admitted = try await context.coordinator.append(
+                replacements: try await records(context.coordinator), to: schema)
         } catch { throw (error as? CoordinationError).map { SessionError($0) } ?? .cancelled }
         return try await context.amend(
             table, by: Amendment(kind, void: void, admitted: admitted, earliest: earliest), acceptsLoss: acceptsLoss)
@@ -55,7 +59,9 @@ struct PendingAmendment {
         let places: [Int: [Int64: Int]] = replacements.mapValues { Dictionary(zip($0.map(\.former), 0...)) { $1 } }
         try await coordinator.forEachBatch(of: schema.topic, at: void) { batch, partition in
             for (offset, (key, value)) in zip(batch.firstOffset..., batch.records.records) {
-                guard let place: Int = places[partition]?[offset], let new: [UInt8] = records[partition]?[place] else { continue }
+                guard let place: Int = places[partition]?[offset], let new: [UInt8] = records[partition]?[place] else {
+                    continue
+                }
                 let former: [UInt8]? = value ?? key?.withUnsafeBytes { Replacement.row(in: $0).map { Array($0) } }
                 records[partition]?[place] = schema.adding(from: former, to: new)
             }

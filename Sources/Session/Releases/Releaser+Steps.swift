@@ -91,7 +91,9 @@ extension Releaser {
         let catalog: Catalog = await platform.catalog().0
         let all: [Release] = catalog.releases.all.filter { number == nil || $0.number == number }
         guard let release: Release = all.last(where: { $0.isKept && fits($0) }) else {
-            guard let last: Release = all.last(where: { $0.keep > 0 }) ?? all.last, try await list().contains(where: { $0.number == last.number }) else {
+            guard let last: Release = all.last(where: { $0.keep > 0 }) ?? all.last,
+                try await list().contains(where: { $0.number == last.number })
+            else {
                 throw Self.refusal(lack)
             }
             let gone: Bool = !last.isKept && last.state != .discarded

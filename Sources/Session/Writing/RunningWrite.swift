@@ -118,7 +118,8 @@ final class RunningWrite {
         guard !batches.isEmpty else { return Encoded() }
         let records: RecordSet = RecordSet(
             joining: batches.map { batch in
-                let own: RecordSet = RecordEncoder.records(batch.rows, of: table, written: batch.written, deletes: batch.deletes)
+                let own: RecordSet = RecordEncoder.records(
+                    batch.rows, of: table, written: batch.written, deletes: batch.deletes)
                 guard !batch.formerKeys.isEmpty else { return own }
                 return zip(batch.formerKeys, own.records).reduce(into: RecordSet()) {
                     $0.append(key: $1.0.map(FormerKey.key), value: $1.1.value)

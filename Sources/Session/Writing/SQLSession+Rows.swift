@@ -67,7 +67,9 @@ extension SQLSession {
     }
 
     /// Writes rows that count for the statement's answer. They have the columns that RETURNING is given.
-    private func add(_ rows: Delta, _ written: [Int], deletes: Bool = false, formerKeys: [UInt64?] = [], _ write: RunningWrite)
+    private func add(
+        _ rows: Delta, _ written: [Int], deletes: Bool = false, formerKeys: [UInt64?] = [], _ write: RunningWrite
+    )
         async throws(SessionError)
     {
         guard rows.count > 0 else { return }
