@@ -1,0 +1,153 @@
+internal import CPlugin
+internal import Dataflow
+
+/// A column that a plug-in gets.
+struct ArrowInput {
+    var column: Column
+    /// Set if each row is a list of the column's values: where each list ends.
+    var ends: [Int]?
+
+    init(_ column: Column, ends: [Int]? = nil) { (self.column, self.ends) = (column, ends) }
+
+    /// Only these rows, which ascend.
+    func keeping(_ rows: [Int32]) -> ArrowInput {
+        guard let ends else { return ArrowInput(rows.withUnsafeBufferPointer { column.gather($0) }) }
+        var (elements, kept): ([Int32], [Int]) = ([], [])
+        for row in rows {
+            elements += Int32(row == 0 ? 0 : ends[Int(row) - 1])..<Int32(ends[Int(row)])
+            kept.append(elements.count)
+        }
+        return ArrowInput(elements.withUnsafeBufferPointer { column.gather($0) }, ends: kept)
+    }
+}
+
+/// Makes Arrow's arrays of columns. They share the column's memory, if their layout is the same.
+enum ArrowExport {
+    /// A struct array. Its `release` must be called.
+    static func batch(_ inputs: [ArrowInput], count: Int) -> ArrowArray {
+        let children: [ArrowArray] = inputs.map { input in
+            input.ends.map { list(of: input.column, ends: $0, validity: nil) } ?? array(input.column)
+        }
+        return array(count: count, validity: nil, [], children: children)
+    }
+
+    private static func array(_ column: Column) -> ArrowArray {
+        func made(_ buffers: ColumnBuffer?...) -> ArrowArray {
+            array(count: column.count, validity: column.validity, buffers)
+        }
+        switch ArrowForm(column.type) {
+        case .plain: return made(column.values)
+        case .bytes: return made(column.values, column.bytes)
+        case .bits:
+            return made(column.withValues(as: UInt8.self) { all in Validity(count: all.count) { all[$0] != 0 } }.words)
+        case .uuid:
+            return made(
+                column.mapped { (id: UUIDValue) in UUIDValue(high: id.high.bigEndian, low: id.low.bigEndian) }.values)
+        case .interval: return made(column.mapped(withNanoseconds).values)
+        case .text: return array(texts(of: column))
+        case .list(let element):
+            let (builder, count): (ColumnBuilder, Int) = (ColumnBuilder(type: element), column.count)
+            let ends: [Int] = (0..<count).map { row in
+                guard !column.isNull(row) else { return builder.count }
+                column.withRaw(row) { raw in
+                    let array: ArrayBytes = ArrayBytes(raw, element: element)
+                    for index in 0..<array.count { builder.append(raw: array.raw(index)) }
+                }
+                return builder.count
+            }
+            return list(of: builder.finish(), ends: ends, validity: column.validity)
+        }
+    }
+
+    /// Hours beyond the range of nanoseconds become days.
+    private static func withNanoseconds(_ span: Interval) -> Interval {
+        let days: Int64 =
+            span.microseconds.magnitude > Int64.max / 1_000 ? span.microseconds / Timestamp.microsecondsPerDay : 0
+        return Interval(
+            months: span.months, days: Int32(clamping: Int64(span.days) + days),
+            microseconds: (span.microseconds - days * Timestamp.microsecondsPerDay) * 1_000)
+    }
+
+    private static func texts(of column: Column) -> Column {
+        let builder: ColumnBuilder = ColumnBuilder(type: .text, capacity: column.count)
+        var text: [UInt8] = []
+        for row in 0..<column.count {
+            text.removeAll(keepingCapacity: true)
+            TextFormat.append(column, row: row, to: &text)
+            if column.isNull(row) { builder.appendNull() } else { text.withUnsafeBufferPointer(builder.append(utf8:)) }
+        }
+        return builder.finish()
+    }
+
+    private static func list(of elements: Column, ends: [Int], validity: Validity?) -> ArrowArray {
+        let offsets: Column = Column(type: .integer, count: ends.count + 1) {
+            (out: UnsafeMutableBufferPointer<Int32>) in
+            out[0] = 0
+            for (row, end) in ends.enumerated() { out[row + 1] = Int32(end) }
+        }
+        return array(count: ends.count, validity: validity, [offsets.values], children: [array(elements)])
+    }
+
+    private static func array(count: Int, validity: Validity?, _ buffers: [ColumnBuffer?], children: [ArrowArray] = [])
+        -> ArrowArray
+    {
+        let nulls: Int = validity?.nullCount ?? 0
+        let owner: Owner = Owner([nulls == 0 ? nil : validity?.words] + buffers, children)
+        var array: ArrowArray = ArrowArray()
+        (array.length, array.null_count) = (Int64(count), Int64(nulls))
+        (array.n_buffers, array.buffers) = (Int64(buffers.count + 1), owner.pointers)
+        (array.n_children, array.children) = (Int64(children.count), owner.children.baseAddress)
+        array.private_data = Unmanaged.passRetained(owner).toOpaque()
+        array.release = { array in
+            guard let array else { return }
+            Unmanaged<Owner>.fromOpaque(array.pointee.private_data).release()
+            array.pointee.release = nil
+        }
+        return array
+    }
+
+    /// What an array points to. A plug-in may move a child out, so each has its own.
+    private final class Owner {
+        private let buffers: [ColumnBuffer?]
+        let pointers: UnsafeMutablePointer<UnsafeRawPointer?> = .allocate(capacity: 3)
+        let children: UnsafeMutableBufferPointer<UnsafeMutablePointer<ArrowArray>?>
+
+        init(_ buffers: [ColumnBuffer?], _ arrays: [ArrowArray]) {
+            (self.buffers, children) = (buffers, .allocate(capacity: arrays.count))
+            for (place, buffer) in buffers.enumerated() { pointers[place] = UnsafeRawPointer(buffer?.base) }
+            for (place, array) in arrays.enumerated() {
+                children[place] = .allocate(capacity: 1)
+                children[place]?.initialize(to: array)
+            }
+        }
+
+        deinit {
+            for child in children {
+                child?.pointee.release?(child)
+                child?.deallocate()
+            }
+            children.deallocate()
+            pointers.deallocate()
+        }
+    }
+}
+
+extension Validity {
+    var nullCount: Int {
+        (0..<(count + 63) / 64).reduce(count) { nulls, word in
+            let bits: UInt64 = words.base.load(fromByteOffset: word * 8, as: UInt64.self)
+            return nulls - (bits << max(word * 64 + 64 - count, 0)).nonzeroBitCount
+        }
+    }
+}
+
+extension Column {
+    /// A column of the same type. `change` also gets what lies in rows that are NULL.
+    func mapped<Value: FixedWidthValue>(_ change: (Value) -> Value) -> Column {
+        withValues(as: Value.self) { values in
+            Column(type: type, count: count, validity: validity) { (out: UnsafeMutableBufferPointer<Value>) in
+                for row in 0..<values.count { out[row] = change(values[row]) }
+            }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+internal import CPlugin
+internal import Dataflow
+
+/// How the values of a type cross the border. `dataprism_plugin.h` has the same table.
+enum ArrowForm {
+    /// The first two have the layout of a column.
+    case plain
+    case bytes
+    case bits
+    case uuid
+    case interval
+    /// As their text.
+    case text
+    case list(DataType)
+
+    init(_ type: DataType) {
+        self =
+            switch type {
+            case .smallint, .integer, .bigint, .real, .double, .date, .time, .timestamp, .timestamptz: .plain
+            case .text, .character, .bytea: .bytes
+            case .boolean: .bits
+            case .uuid: .uuid
+            case .interval: .interval
+            case .numeric, .json, .jsonb, .range: .text
+            case .array(let element): .list(element.type)
+            }
+    }
+
+    private static let formats: [DataType: String] = [
+        .boolean: "b", .smallint: "s", .integer: "i", .bigint: "l", .real: "f", .double: "g", .bytea: "z",
+        .date: "tdD", .time: "ttu", .timestamp: "tsu:", .timestamptz: "tsu:UTC", .interval: "tin", .uuid: "w:16",
+    ]
+
+    static func format(of type: DataType) -> String { type.element == nil ? formats[type] ?? "u" : "+l" }
+}
+
+/// An `ArrowSchema` that is lent to plug-ins. It is never freed.
+// SAFETY: nothing writes to it after it is made.
+struct LentSchema: @unchecked Sendable {
+    let pointer: UnsafeMutablePointer<ArrowSchema> = .allocate(capacity: 1)
+
+    init(_ type: DataType, name: String? = nil) {
+        self.init(ArrowForm.format(of: type), name, type.element.map { [LentSchema($0, name: "item")] } ?? [])
+    }
+
+    init(listOf element: DataType, name: String? = nil) { self.init("+l", name, [LentSchema(element, name: "item")]) }
+
+    init(batch columns: [LentSchema]) { self.init("+s", nil, columns) }
+
+    private init(_ format: String, _ name: String?, _ children: [LentSchema]) {
+        func kept<Element>(_ elements: [Element]) -> UnsafeMutablePointer<Element> {
+            let copy: UnsafeMutablePointer<Element> = .allocate(capacity: max(elements.count, 1))
+            copy.initialize(from: elements, count: elements.count)
+            return copy
+        }
+        var schema: ArrowSchema = ArrowSchema()
+        schema.format = UnsafePointer(kept(Array(format.utf8CString)))
+        schema.name = UnsafePointer(kept(Array((name ?? "").utf8CString)))
+        (schema.flags, schema.n_children) = (Int64(ARROW_FLAG_NULLABLE), Int64(children.count))
+        schema.children = kept(children.map { Optional($0.pointer) })
+        schema.release = { _ in }
+        pointer.initialize(to: schema)
+    }
+}

@@ -1,0 +1,103 @@
+internal import CPlugin
+internal import Dataflow
+
+/// A plug-in's functions as those that operators call.
+extension PluginItem {
+    var argumentSchemas: [LentSchema] { signature.arguments.map { LentSchema($0.type, name: $0.name) } }
+
+    /// The rows in which no argument is NULL that must not be.
+    func callable(_ arguments: [Column]) -> Validity? {
+        zip(arguments, signature.arguments).reduce(nil) { $1.1.takesNull ? $0 : Validity.and($0, $1.0.validity) }
+    }
+
+    func scalar(_ compute: DataprismCompute) -> ScalarFunction {
+        let routine: PluginRoutine = PluginRoutine(
+            self, compute, input: argumentSchemas, value: signature.results[0].type)
+        return ScalarFunction(
+            signature.name, signature.arguments.map(\.type), signature.results[0].type,
+            isStrict: !signature.arguments.contains(where: \.takesNull), signature.help
+        ) { arguments, count, wanted, errors in
+            routine.values(
+                arguments.map { ArrowInput($0) }, count: count, wanted: Validity.and(wanted, callable(arguments)),
+                &errors)
+        }
+    }
+
+    func table(_ compute: DataprismCompute) -> TableFunction {
+        let origin: PluginSignature.Field = PluginSignature.Field(name: "_input", type: .integer, takesNull: false)
+        let routine: PluginRoutine = PluginRoutine(
+            self, compute, input: argumentSchemas, columns: [origin] + signature.results)
+        let outputs: [TableFunction.Output] = signature.results.enumerated().map { place, field in
+            TableFunction.Output(
+                field.name ?? (signature.results.count == 1 ? signature.name : "column\(place + 1)"), field.type)
+        }
+        return TableFunction(signature.name, signature.arguments.map(\.type), outputs, signature.help) {
+            arguments, count, _, errors in
+            routine.rows(arguments.map { ArrowInput($0) }, count: count, wanted: callable(arguments), &errors)
+        }
+    }
+}
+
+/// The planner has taken out the rows with a NULL that it must not get.
+struct LoadedAggregate: PluginAggregate {
+    private let compute: PluginRoutine
+    private let add: PluginRoutine?
+    private let remove: PluginRoutine?
+
+    init(_ item: PluginItem, _ compute: DataprismCompute) {
+        let state: [LentSchema] = [LentSchema(.bytea, name: "state")]
+        let lists: [LentSchema] = item.signature.arguments.map { LentSchema(listOf: $0.type, name: $0.name) }
+        add = item.pointer.pointee.add.map { PluginRoutine(item, $0, input: state + lists, value: .bytea) }
+        remove = item.pointer.pointee.remove.map { PluginRoutine(item, $0, input: state + lists, value: .bytea) }
+        self.compute = PluginRoutine(
+            item, compute, input: item.pointer.pointee.add == nil ? lists : state, value: item.signature.results[0].type
+        )
+    }
+
+    var adds: Bool { add != nil }
+    var removes: Bool { adds && remove != nil }
+
+    func results(of columns: [Column], ends: [Int], _ errors: inout [RowError]) -> Column {
+        let filled: Validity = Validity(count: ends.count) { ends[$0] > ($0 == 0 ? 0 : ends[$0 - 1]) }
+        guard let add else {
+            return compute.values(
+                columns.map { ArrowInput($0, ends: ends) }, count: ends.count, wanted: filled, &errors)
+        }
+        let inputs: [ArrowInput] =
+            [ArrowInput(Column(nulls: ends.count, of: .bytea))] + columns.map { ArrowInput($0, ends: ends) }
+        let states: Column = add.values(inputs, count: ends.count, wanted: filled, checks: false, &errors)
+        return results(ofStates: states, &errors)
+    }
+
+    func update(_ states: Column, with columns: [Column], ends: [Int], removing: Bool, _ errors: inout [RowError])
+        -> Column
+    {
+        guard let routine: PluginRoutine = removing ? remove : add else {
+            preconditionFailure("an aggregate keeps a state only if it can follow its input")
+        }
+        let inputs: [ArrowInput] = [ArrowInput(states)] + columns.map { ArrowInput($0, ends: ends) }
+        let made: Column = routine.values(inputs, count: ends.count, wanted: nil, checks: false, &errors)
+        if PluginPurity.isChecked, !removing { checkOrder(routine, inputs, made) }
+        return made
+    }
+
+    /// Adds the first group's rows again, backwards. Equal states may have other bytes, so their results are compared.
+    private func checkOrder(_ add: PluginRoutine, _ inputs: [ArrowInput], _ made: Column) {
+        var ignored: [RowError] = []
+        let backwards: [ArrowInput] = inputs.map { input in
+            guard let end: Int = input.ends?.first else { return input.keeping([0]) }
+            let rows: [Int32] = (0..<Int32(end)).reversed()
+            return ArrowInput(rows.withUnsafeBufferPointer { input.column.gather($0) }, ends: [end])
+        }
+        let again: Column = add.values(backwards, count: 1, wanted: nil, checks: false, &ignored)
+        if PluginRoutine.areSame(results(ofStates: made.prefix(1), &ignored), results(ofStates: again, &ignored)) {
+            return
+        }
+        PluginPurity.note(
+            add.item.signature.key, finding: "it gave two results for the same rows, added in another order")
+    }
+
+    func results(ofStates states: Column, _ errors: inout [RowError]) -> Column {
+        compute.values([ArrowInput(states)], count: states.count, wanted: states.validity, &errors)
+    }
+}

@@ -1,0 +1,199 @@
+internal import CPlugin
+internal import Dataflow
+
+/// An item of a loaded plug-in.
+// SAFETY: the interface says that an item never changes, and that many threads may call it at once.
+struct PluginItem: @unchecked Sendable {
+    let pointer: UnsafePointer<DataprismItem>
+    let signature: PluginSignature
+}
+
+/// One of an item's functions from a batch to a batch.
+// SAFETY: the same as for the item.
+struct PluginRoutine: @unchecked Sendable {
+    /// What a call has given. Its errors name rows of the input, and `invalid` names rows of the output.
+    struct Answer {
+        var columns: [Column]
+        var errors: [RowError] = []
+        var invalid: [RowError] = []
+    }
+
+    let item: PluginItem
+    private let compute: DataprismCompute
+    private let input: LentSchema
+    private let output: LentSchema
+    private let types: [DataType]
+    private let givesBatch: Bool
+
+    /// How many rows of each batch a check of purity computes again.
+    private static let checkedRowsMax: Int = 64
+    private static let messageBytesMax: Int = 2_000
+
+    /// It gives one value for each row.
+    init(_ item: PluginItem, _ compute: DataprismCompute, input: [LentSchema], value: DataType) {
+        (self.item, self.compute, self.input) = (item, compute, LentSchema(batch: input))
+        (output, types, givesBatch) = (LentSchema(value), [value], false)
+    }
+
+    /// It gives a struct array.
+    init(_ item: PluginItem, _ compute: DataprismCompute, input: [LentSchema], columns: [PluginSignature.Field]) {
+        (self.item, self.compute, self.input) = (item, compute, LentSchema(batch: input))
+        output = LentSchema(batch: columns.map { LentSchema($0.type, name: $0.name) })
+        (types, givesBatch) = (columns.map(\.type), true)
+    }
+
+    private final class Failures {
+        var all: [RowError] = []
+    }
+
+    /// One call. It throws what the plug-in says of the whole batch. Messages do not name the item yet: see ``named(_:)``.
+    func call(_ inputs: [ArrowInput], count: Int) throws(RowFailure) -> Answer {
+        let arrays: UnsafeMutablePointer<ArrowArray> = .allocate(capacity: 2)
+        defer { arrays.deallocate() }
+        (arrays[0], arrays[1]) = (ArrowExport.batch(inputs, count: count), ArrowArray())
+        let failures: Failures = Failures()
+        var call: DataprismCall = DataprismCall(
+            input: arrays, output: arrays + 1, input_schema: input.pointer, output_schema: output.pointer,
+            fail: { call, row, message in
+                guard let node: UnsafeMutableRawPointer = call?.pointee.node else { return }
+                let text: String = message.map { String(cString: $0) } ?? "it has failed"
+                Unmanaged<Failures>.fromOpaque(node).takeUnretainedValue().all.append(
+                    RowError(
+                        row: Int(row), code: .externalRoutineException,
+                        message: String(decoding: text.utf8.prefix(PluginRoutine.messageBytesMax), as: UTF8.self)))
+            }, node: Unmanaged.passUnretained(failures).toOpaque())
+        compute(item.pointer, &call)
+        arrays[0].release?(arrays)
+        let made: ArrowImport = ArrowImport(arrays[1])
+        if let whole: RowError = failures.all.first(where: { $0.row < 0 || $0.row >= count }) {
+            throw RowFailure(whole.code, whole.message)
+        }
+        var answer: Answer = Answer(columns: [], errors: failures.all)
+        answer.columns =
+            givesBatch ? try made.columns(types, &answer.invalid) : [try made.column(types[0], &answer.invalid)]
+        return answer
+    }
+
+    func named(_ error: RowError) -> RowError {
+        RowError(row: error.row, code: error.code, message: "\(item.signature.name): \(error.message)")
+    }
+
+    // MARK: Rows that depend on nothing else
+
+    /// A value for each row. It is NULL for rows that are not `wanted` or have an error.
+    func values(_ inputs: [ArrowInput], count: Int, wanted: Validity?, checks: Bool = true, _ errors: inout [RowError])
+        -> Column
+    {
+        let (rows, answer): ([Int32]?, Answer) = answer(inputs, count: count, wanted: wanted, checks: checks)
+        errors += answer.errors.map { error in
+            named(RowError(row: rows.map { Int($0[error.row]) } ?? error.row, code: error.code, message: error.message))
+        }
+        guard let rows else { return answer.columns[0] }
+        guard !rows.isEmpty else { return Column(nulls: count, of: types[0]) }
+        var places: [Int32] = [Int32](repeating: Int32(rows.count), count: count)
+        for (place, row) in rows.enumerated() { places[Int(row)] = Int32(place) }
+        let withNull: Column = Column.concatenating([answer.columns[0], Column(nulls: 1, of: types[0])])
+        return places.withUnsafeBufferPointer { withNull.gather($0) }
+    }
+
+    /// The rows of a table function.
+    func rows(_ inputs: [ArrowInput], count: Int, wanted: Validity?, _ errors: inout [RowError]) -> TableFunction.Rows {
+        let (rows, answer): ([Int32]?, Answer) = answer(inputs, count: count, wanted: wanted, checks: true)
+        errors += answer.errors.map { error in
+            named(RowError(row: rows.map { Int($0[error.row]) } ?? error.row, code: error.code, message: error.message))
+        }
+        let origins: [Int32] = answer.columns[0].withValues(as: Int32.self) { all in all.map { rows?[Int($0)] ?? $0 } }
+        return TableFunction.Rows(inputs: origins, columns: Array(answer.columns.dropFirst()))
+    }
+
+    /// Leaves out the rows that are not wanted. Returns the others too, or nil if that is all.
+    private func answer(_ all: [ArrowInput], count: Int, wanted: Validity?, checks: Bool) -> ([Int32]?, Answer) {
+        var rows: [Int32]?
+        if let wanted, wanted.nullCount > 0 { rows = (0..<Int32(count)).filter { wanted.isValid(Int($0)) } }
+        let inputs: [ArrowInput] = rows.map { rows in all.map { $0.keeping(rows) } } ?? all
+        let count: Int = rows?.count ?? count
+        let made: Answer = answer(inputs, 0..<count, isWhole: true)
+        if checks, count > 0, PluginPurity.isChecked { check(made, inputs, count: count) }
+        return (rows, made)
+    }
+
+    /// If the batch fails as a whole, its halves are tried. So a row's fate does not depend on its batch.
+    private func answer(_ inputs: [ArrowInput], _ rows: Range<Int>, isWhole: Bool = false) -> Answer {
+        guard !rows.isEmpty else { return Answer(columns: types.map { Column(nulls: 0, of: $0) }) }
+        do throws(RowFailure) {
+            let own: [ArrowInput] = isWhole ? inputs : inputs.map { $0.keeping(rows.map { Int32($0) }) }
+            return try settled(call(own, count: rows.count), rows)
+        } catch {
+            guard rows.count > 1 else {
+                return Answer(
+                    columns: types.map { Column(nulls: givesBatch ? 0 : 1, of: $0) },
+                    errors: [RowError(row: rows.lowerBound, error)])
+            }
+            let middle: Int = rows.lowerBound + rows.count / 2
+            let (low, high): (Answer, Answer) = (
+                answer(inputs, rows.lowerBound..<middle), answer(inputs, middle..<rows.upperBound)
+            )
+            return Answer(
+                columns: zip(low.columns, high.columns).map { Column.concatenating([$0, $1]) },
+                errors: low.errors + high.errors)
+        }
+    }
+
+    /// The answer for these rows of the input, with one error at most for each, and with their numbers in the whole.
+    private func settled(_ given: Answer, _ rows: Range<Int>) throws(RowFailure) -> Answer {
+        var answer: Answer = given
+        let first: Column = answer.columns[0]
+        if givesBatch {
+            let origins: [Int32] = first.withValues(as: Int32.self) { Array($0) }
+            guard first.validity?.nullCount ?? 0 == 0, origins.first ?? 0 >= 0, origins.last ?? 0 < rows.count,
+                zip(origins, origins.dropFirst()).allSatisfy({ $0 <= $1 })
+            else { throw RowFailure(.externalRoutineException, "its first column must name input rows, ascending") }
+            for place in answer.invalid.indices { answer.invalid[place].row = Int(origins[answer.invalid[place].row]) }
+            for (row, later) in zip(origins, origins.dropFirst(TableFunction.rowsMax)) where row == later {
+                if answer.invalid.last?.row != Int(row) {
+                    answer.invalid.append(TableFunction.tooMany("it", row: Int(row)))
+                }
+            }
+            if rows.lowerBound > 0 { answer.columns[0] = first.mapped { (row: Int32) in row + Int32(rows.lowerBound) } }
+        } else if first.count != rows.count {
+            throw RowFailure(.externalRoutineException, "it gives \(first.count) values for \(rows.count) rows")
+        }
+        guard !answer.errors.isEmpty || !answer.invalid.isEmpty else { return answer }
+        var failed: Set<Int> = []
+        answer.errors = (answer.errors + answer.invalid).filter { failed.insert($0.row).inserted }
+            .map { RowError(row: $0.row + rows.lowerBound, code: $0.code, message: $0.message) }.sorted {
+                $0.row < $1.row
+            }
+        if !givesBatch { answer.columns[0] = first.masked(by: Validity(count: first.count) { !failed.contains($0) }) }
+        return answer
+    }
+
+    // MARK: Purity
+
+    /// Computes the last rows again, in another batch.
+    private func check(_ made: Answer, _ inputs: [ArrowInput], count: Int) {
+        for start in Set([max(count - Self.checkedRowsMax, 0), count - 1]) {
+            let again: Answer = answer(inputs, start..<count)
+            let skipped: Int =
+                givesBatch ? made.columns[0].withValues(as: Int32.self) { $0.count { $0 < start } } : start
+            let isSame: Bool =
+                zip(made.columns, again.columns).allSatisfy { Self.areSame($0, from: skipped, $1) }
+                && made.errors.filter { $0.row >= start } == again.errors
+            if !isSame { return noteImpure() }
+        }
+    }
+
+    /// Says that two calls have not given the same.
+    func noteImpure() { PluginPurity.note(item.signature.key, finding: "it gave two results for the same arguments") }
+
+    /// Whether the rows of `first` from `start` on are those of `second`.
+    static func areSame(_ first: Column, from start: Int = 0, _ second: Column) -> Bool {
+        first.count - start == second.count
+            && (0..<second.count).allSatisfy { row in
+                if first.isNull(start + row) || second.isNull(row) {
+                    return first.isNull(start + row) == second.isNull(row)
+                }
+                return first.withRaw(start + row) { raw in second.withRaw(row) { raw.elementsEqual($0) } }
+            }
+    }
+}
