@@ -16,7 +16,7 @@ extension ConnectorRegistry {
                 HTTPConnector(poster: poster, secrets: secrets),
                 FileConnector(folders: folders),
                 GeneratorConnector(),
-                KafkaConnector(secrets: reach.secrets),
+                KafkaConnector(reach: reach),
                 AMQPConnector(reach: reach),
                 MQTTConnector(reach: reach),
                 NATSConnector(reach: reach),

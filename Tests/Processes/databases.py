@@ -10,7 +10,8 @@ from urllib.parse import urlsplit
 import conformance
 import psycopg
 import pymysql
-from node import Node
+import pytest
+from node import Node, Refused
 from postgres_client import connect
 from real_mariadb import real_mariadb
 from real_postgres import real_postgres
@@ -172,11 +173,46 @@ def check_transfers(node: Node, db: Database, reads: int) -> None:
     same(node, db, "SELECT * FROM savings ORDER BY id")
 
 
+def finish(node: Node) -> None:
+    """Drops the version that a release keeps, if there is one."""
+    with suppress(Refused):
+        node.sql("FINISH RELEASE")
+
+
+def check_releases(node: Node, db: Database) -> None:
+    """Each version of a release has the values of its columns whenever it can be seen."""
+    db("CREATE TABLE t (id int PRIMARY KEY, a int, b int)", f"INSERT INTO t SELECT n, 1, n % 3 FROM {db.series(1, 300)}")
+    for name, more in (("captured", "chunk_rows = 20"), ("polled", "cursor = 'id', overlap = '0', interval = '1 hour'")):
+        def file(column: str, rule: str = "", name: str = name, more: str = more) -> str:
+            return f"""$$ CREATE SOURCE {name} (id int PRIMARY KEY, {column}) WITH (connection = 'shop', table = 't', {more});
+                CREATE MATERIALIZED VIEW {name}_sum AS SELECT sum({column.split()[0]}) AS total FROM {name}; {rule} $$ WITH (file = '{name}')"""
+        node.sql(f"APPLY RELEASE {file('a int')}")
+        same(node, db, "SELECT sum(a) FROM t", f"SELECT total FROM {name}_sum")
+        # Both columns have the same sum.
+        node.sql(f"STAGE RELEASE {file('b bigint', f'GATE {name}_sum UNCHANGED;')}")
+        assert rows(node, f"SELECT total FROM staged.{name}_sum") == [(300,)]
+        node.sql("SWITCH RELEASE")
+        if name == "captured":
+            db("UPDATE t SET a = 2 WHERE id = 1", "UPDATE t SET a = 0 WHERE id = 2")
+            same(node, db, "SELECT id, a FROM t ORDER BY id", "SELECT * FROM previous.captured ORDER BY id")
+        for _ in range(2):
+            node.sql(f"ALTER TABLE {name} ADD COLUMN a int")
+            assert rows(node, f"SELECT sum(a), count(a) FROM {name}") == [(300, 300)]
+            node.sql(f"ALTER TABLE {name} DROP COLUMN a")
+
+    node.sql("APPLY RELEASE $$ CREATE TABLE other (n int) $$ WITH (file = 'captured')")
+    node.sql("DROP SOURCE polled CASCADE")
+    with pytest.raises(Refused, match=r"previous\.captured, which release \d+ keeps for its rollback"):
+        node.sql("DROP CONNECTION shop")
+    finish(node)
+    node.sql("DROP CONNECTION shop")
+
+
 def check_columns(node: Node, db: Database) -> None:
     """One of three tables gets a column, and then another name for one."""
     for name in "abc":
         db(f"CREATE TABLE {name} (id int PRIMARY KEY, note text)", f"INSERT INTO {name} VALUES (1, 'one')")
-        capture(node, name)
+        capture(node, name, "(id int PRIMARY KEY, note text)" if name == "b" else "")
     copied(node, *"abc")
     restarts = status(node, "a")["restarts"]
     db("ALTER TABLE b ADD COLUMN size int DEFAULT 7", "INSERT INTO b VALUES (2, 'two', 8)", "INSERT INTO a VALUES (2, 'two')")
@@ -193,6 +229,10 @@ def check_columns(node: Node, db: Database) -> None:
     if db.connector == "mysql":
         db("ALTER TABLE b CHANGE remark words text AFTER size", "INSERT INTO b VALUES (4, 10, 'four')")
         same(node, db, "SELECT id, words FROM b ORDER BY id", "SELECT id, note FROM b ORDER BY id")
+    # A source that names no columns gets it by itself. The task has never begun anew, so it has counted all records.
+    db("ALTER TABLE c ADD COLUMN size int DEFAULT 3")
+    until("the new column", lambda: rows(node, "SELECT * FROM c ORDER BY id") == db("SELECT * FROM c ORDER BY id") or finish(node))
+    assert status(node, "a")["records"] >= 2 and status(node, "a")["restarts"] == restarts
     db("DROP TABLE c", "INSERT INTO a VALUES (3, 'three')")
     says(node, "c", "has no table c")
     same(node, db, "SELECT * FROM a ORDER BY id")
@@ -215,6 +255,15 @@ def check_keys(node: Bare, db: Database) -> None:
         node.kill()
         node.start()
     same(node, db, plain)
+    node.sql("DROP SOURCE plain")
+    db("INSERT INTO plain VALUES (11)")
+    capture(node, "plain")
+    same(node, db, plain)
+    node.sql("ALTER TABLE plain ALTER COLUMN n TYPE bigint")
+    same(node, db, plain)
+    for table, columns, words in (("pears", "(name text)", "no table pears"), ("pairs", "(name text, nota text)", 'no column "nota", but day, note')):
+        with pytest.raises(Refused, match=words):
+            node.sql(f"CREATE SOURCE wrong {columns} WITH (connection = 'shop', table = '{table}')")
     db("UPDATE pairs SET name = 'other' WHERE name = 'it''s 3'", "DELETE FROM pairs WHERE name = 'it''s 4'")
     same(node, db, pairs)
     db("TRUNCATE pairs", "INSERT INTO pairs VALUES ('a', '2026-05-05', NULL)", "UPDATE plain SET n = 1 WHERE n = 2")

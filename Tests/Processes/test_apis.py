@@ -2,12 +2,16 @@
 
 import base64
 import datetime
+import io
 import itertools
 import json
 import time
 import urllib.parse
 
 import conformance
+import fastavro
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from node import Refused
 from stand_ins import Server
@@ -140,6 +144,68 @@ def test_paging_and_its_limits(bare):
     for more, words in {"schedule = '0 0 30 2 *'": "cron", "mode = 'state'": "primary key", "overlap = '1'": "cursor_field"}.items():
         with pytest.raises(Refused, match=words):
             bare.sql(f"CREATE SOURCE bad (id bigint) WITH (connector = 'api', url = '{server.url}', {more})")
+
+
+def test_a_404_behind_the_last_page_ends_the_round(bare):
+    last = [3]
+
+    def answer(request):
+        page = int(query(request).get("page", 1))
+        if page > last[0] or request.path == "/none":
+            return 404, "no such page"
+        return 200, json.dumps([{"id": page}]), {"Link": f'</?page={page + 1}>; rel="next"'}
+
+    server = Server(answer)
+    bare.start()
+    for name, url, paging in (("counted", "", "page"), ("linked", "", "link"), ("absent", "none", "page")):
+        bare.sql(f"CREATE SOURCE {name} (id bigint PRIMARY KEY) WITH (connector = 'api', url = '{server.url}/{url}', {OFTEN}, "
+                 f"paging = '{paging}', mode = 'state')")
+    has(bare, "counted", [1, 2, 3])
+    last[0] = 2
+    has(bare, "counted", [1, 2])
+    # A page that the API has named must be there, and so must the first.
+    fails(bare, "linked", "404")
+    fails(bare, "absent", "404")
+
+
+def test_answers_in_other_formats(bare):
+    state = [{"id": 1, "note": "a, b"}, {"id": 2, "note": None}, {"id": 3, "note": "c"}]
+    schema = {"type": "record", "name": "r", "fields": [{"name": "id", "type": "long"}, {"name": "note", "type": ["null", "string"]}]}
+
+    def answer(request):
+        form, given, file = request.path.split("/")[1], query(request), io.BytesIO()
+        if not state:
+            return 200, "<html>\nsorry\n</html>", {"Content-Type": "text/html"}
+        found = [row for row in state if row["id"] > int(given.get("after", 0))][int(given.get("offset", 0)):][:2]
+        if form == "avro":
+            fastavro.writer(file, schema, found)
+        elif form == "parquet":
+            pq.write_table(pa.Table.from_pylist(found, pa.schema([("id", pa.int64()), ("note", pa.string())])), file)
+        else:
+            file.write("".join({"csv": ["note;id\n"] + [f"{row['note'] or ''};{row['id']}\n" for row in found],
+                                "json": [json.dumps(row) + "\n" for row in found],
+                                "debezium": [json.dumps({"op": "c", "after": row}) + "\n" for row in found]}[form]).encode())
+        return 200, file.getvalue()
+
+    server, forms = Server(answer), ("csv", "json", "avro", "parquet", "debezium")
+    bare.start()
+    for form in forms:
+        common = f"connector = 'api', url = '{server.url}/{form}/{{parameter}}', parameters = 'x', format = '{form}', {OFTEN}, paging = 'offset'"
+        bare.sql(f"CREATE SOURCE all_{form} (id bigint, note text, shop text, PRIMARY KEY (id, shop)) WITH ({common}, mode = 'state', parameter_column = 'shop')")
+        columns = "(id bigint, note text)" if form == "debezium" else ""
+        bare.sql(f"CREATE SOURCE new_{form} {columns} WITH ({common}, cursor_field = 'id', cursor_parameter = 'after', id_field = 'id')")
+    for _ in range(2):
+        for form in forms:
+            until(form, lambda form=form: bare.sql(f"SELECT * FROM all_{form} ORDER BY id") == [row | {"shop": "x"} for row in state])
+            has(bare, f"new_{form}", range(1, state[-1]["id"] + 1))
+        state[:] = [state[1] | {"note": "new"}, state[2], {"id": state[-1]["id"] + 1, "note": "more"}]
+    assert len([line for line in bare.sql("CHECK CONNECTOR all_csv") if line["kind"] == "record"]) == 2
+    state.clear()
+    for form in forms:
+        fails(bare, f"all_{form}", f"/{form}/x")
+        assert ids(bare, f"all_{form}")
+    with pytest.raises(Refused, match="path in JSON"):
+        bare.sql(f"CREATE SOURCE bad (id bigint) WITH (connector = 'api', url = '{server.url}', format = 'csv', records = 'data')")
 
 
 def test_a_whole_state_with_etags(bare):

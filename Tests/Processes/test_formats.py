@@ -365,3 +365,32 @@ def test_debezium_over_avro(topics, bare):
     bare.start().sql(f"CREATE SOURCE goods WITH ({topics.options}, format = 'debezium_avro')")
     until("the last change", lambda: bare.sql("SELECT id FROM goods ORDER BY id") == [{"id": 1}, {"id": 4}])
     assert rows_of(bare, "goods", 2)[0] == one | {"day": date(1970, 1, 3), "at": datetime.fromisoformat("1970-01-01 00:00:01.000001"), "doc": {"a": 1}}
+
+
+def test_a_sink_writes_debezium_over_avro(topics, bare):
+    bare.start().sql(f"CREATE TABLE t ({COLUMNS}, PRIMARY KEY (id)) WITH (format = 'avro')")
+    assert push(bare, "t", avro_file(AVRO, ROWS))[0] == 200
+    bare.sql("CREATE MATERIALIZED VIEW flags AS SELECT flag FROM t WHERE id = 0")
+    for name in ("t", "flags"):
+        topics.create(f"{name}_out")
+        bare.sql(f"CREATE SINK to_{name} FROM {name} WITH ({topics.options}, topic = '{name}_out', format = 'debezium_avro', delivery = 'at_least_once')")
+    avros = AvroDeserializer(topics.registry)
+    found = sorted(topics.read("t_out", 3, avros, avros), key=lambda pair: pair[0]["id"])
+    assert found == [({"id": row["id"]}, {"before": None, "after": row, "op": "c"}) for row in ROWS]
+    bare.sql(f"CREATE SOURCE t_out ({COLUMNS}, PRIMARY KEY (id)) WITH ({topics.options}, format = 'debezium_avro')")
+    assert rows_of(bare, "t_out", 3) == ROWS
+    topics.read("flags_out", 1, avros, avros)
+    bare.sql("DELETE FROM t WHERE id = 0")
+    assert rows_of(bare, "t_out", 2) == ROWS[::2]
+    assert topics.read("flags_out", 2, avros, avros)[1][1] == {"before": {"flag": None}, "after": None, "op": "d"}
+
+
+def test_protobuf_keeps_names_that_differ_only_in_case(bare, folder):
+    columns = '"Id" int, id int, i_d int[]'
+    (folder / "out").mkdir()
+    bare.start().sql(f"CREATE TABLE t ({columns}); INSERT INTO t VALUES (1, 2, '{{3,4}}')")
+    bare.sql(f"CREATE SINK s FROM t WITH (connector = 'file', path = '{folder}/out', format = 'protobuf')")
+    until("a file", lambda: list(folder.glob("out/*.binpb")))
+    schema = bare.sql("SELECT notes FROM dataprism.tasks WHERE name = 's'")[0]["notes"].split("its schema is: ")[1]
+    bare.sql(f"CREATE SOURCE back ({columns}) WITH (connector = 'file', path = '{folder}/out/*.binpb', format = 'protobuf', schema = '{schema}')")
+    assert rows_of(bare, "back", 1) == [{"Id": 1, "id": 2, "i_d": [3, 4]}]

@@ -141,6 +141,19 @@ def test_virtual_source_goes_on_when_its_brokers_are_back(node, broker):
     until("the rows", lambda: ids(node, "v") == [0, 1, 2])
 
 
+def test_a_connection_reaches_only_the_brokers_that_the_node_allows(bare, broker):
+    bare.extra = ["--post-to", "127.0.0.1:1"]
+    bare.start().sql(f"CREATE CONNECTION bus WITH (connector = 'kafka', brokers = '{broker.address}')")
+    bare.sql("CREATE SOURCE t (id bigint) WITH (connection = 'bus'); CREATE SINK s FROM t WITH (connection = 'bus', topic = 'out')")
+    until("refusals", lambda: ["--post-to" in str(task) for task in bare.sql("SELECT error FROM dataprism.tasks")] == [True, True])
+    assert "--post-to" in str(bare.sql("CHECK CONNECTOR bus"))
+    # Earlier releases have allowed this.
+    assert "there is no topic" in str(bare.sql(f"CHECK CONNECTOR WITH (connector = 'kafka', brokers = '{broker.address}', topic = 'none')"))
+    bare.kill()
+    bare.extra = ["--post-to", broker.address]
+    assert bare.start().sql("CHECK CONNECTOR bus")[-1]["text"] == "ok"
+
+
 def test_with_an_old_librdkafka_each_source_and_sink_says_what_will_not_work(node, folder):
     """A library that is loaded first names an old version."""
     (folder / "old.c").write_text('int rd_kafka_version(void) { return 0x020002ff; } char *rd_kafka_version_str(void) { return "2.0.2"; }')

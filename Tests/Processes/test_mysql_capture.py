@@ -70,6 +70,11 @@ def test_one_of_three_tables_gets_a_column(bare: Bare, my: Database) -> None:
     databases.check_columns(bare, my)
 
 
+@pytest.mark.seconds(30)
+def test_a_release_waits_for_the_columns_that_it_adds(bare: Bare, my: Database) -> None:
+    databases.check_releases(bare, my)
+
+
 def test_keys_truncates_and_polling(bare: Bare, my: Database) -> None:
     databases.check_keys(bare, my)
     until("dead letters of the updates", lambda: rows(bare, 'SELECT DISTINCT message FROM "plain.dead"')
@@ -104,6 +109,52 @@ def test_what_the_log_does_not_tell_row_by_row(bare: Bare, my: Database) -> None
     bare.start()
     says(bare, "t", "purged")
     same(bare, my, query)
+
+
+def test_a_burst_of_alterations_loses_no_column(bare: Bare, my: Database) -> None:
+    my("CREATE TABLE t (id int PRIMARY KEY, a int, b int, c int)", "INSERT INTO t VALUES (1, 10, 20, 30)")
+    capture(bare, "t")
+    same(bare, my, "SELECT * FROM t")
+    bare.sql("ALTER SOURCE t PAUSE")
+    my("ALTER TABLE t ADD COLUMN x int FIRST", "ALTER TABLE t RENAME COLUMN a TO first_name", "INSERT INTO t VALUES (0, 2, 11, 21, 31)",
+       "ALTER TABLE t CHANGE first_name second_name int AFTER c", "ALTER TABLE t RENAME COLUMN id TO k", "ALTER TABLE t RENAME COLUMN b TO spare",
+       "ALTER TABLE t RENAME COLUMN c TO b", "ALTER TABLE t RENAME COLUMN spare TO c", "ALTER TABLE t RENAME COLUMN k TO number",
+       "ALTER TABLE t DROP COLUMN x", "INSERT INTO t VALUES (3, 22, 32, 12)")
+    bare.sql("ALTER SOURCE t RESUME")
+    same(bare, my, "SELECT number, second_name, c, b FROM t ORDER BY 1", "SELECT * FROM t ORDER BY 1")
+    my("UPDATE t SET second_name = 5, c = 6")
+    same(bare, my, "SELECT number, second_name, c, b FROM t ORDER BY 1", "SELECT * FROM t ORDER BY 1")
+
+
+@pytest.mark.seconds(40)
+def test_a_failover_goes_on_from_the_gtids(bare: Bare) -> None:
+    settings = {"gtid-mode": "ON", "enforce-gtid-consistency": "ON"} if MYSQLD else {"log-slave-updates": "ON"}
+    with database("mysql", **settings) as old, database("mysql", **settings, **{"server-id": "2"}) as new:
+        for server in (old, new):
+            server("RESET BINARY LOGS AND GTIDS" if MYSQLD else "RESET MASTER")
+        old("CREATE TABLE plain (n int)", "INSERT INTO plain VALUES (1)")
+        old.name_in(bare.start())
+        capture(bare, "plain")
+        query = "SELECT n FROM plain ORDER BY n"
+        same(bare, old, query)
+        old("INSERT INTO plain VALUES (2)")
+        same(bare, old, query)
+        # So far, it is a stranger.
+        bare.sql(f"ALTER CONNECTION shop SET (port = '{new.port}')")
+        says(bare, "plain", "another server")
+        bare.sql("ALTER SOURCE plain PAUSE")
+        word, by_gtids = ("SOURCE", "SOURCE_AUTO_POSITION = 1") if MYSQLD else ("MASTER", "MASTER_USE_GTID = slave_pos")
+        old("INSERT INTO plain VALUES (3)")
+        new("FLUSH LOCAL BINARY LOGS", f"CHANGE {'REPLICATION ' * bool(MYSQLD)}{word} TO {word}_HOST = '127.0.0.1', {word}_PORT = {old.port}, "
+            f"{word}_USER = 'root', {by_gtids}", "START REPLICA")
+        until("a replica", lambda: new("SHOW TABLES") and new(query) == old(query))
+        new("STOP REPLICA", "INSERT INTO plain VALUES (4)", "FLUSH LOCAL BINARY LOGS", "INSERT INTO plain VALUES (5)")
+        bare.sql("ALTER SOURCE plain RESUME")
+        same(bare, new, query)
+        bare.kill()
+        new("INSERT INTO plain VALUES (6)")
+        same(bare.start(), new, query)
+        assert rows(bare, 'SELECT message FROM "plain.dead"') == []
 
 
 def test_check_names_what_is_missing(bare: Bare, my: Database) -> None:

@@ -11,7 +11,7 @@ import conformance
 import databases
 import pytest
 from databases import Database, capture, copied, database, rows, same, says, status
-from node import Refused
+from node import Refused, free_port
 from support import Bare, Cluster, until
 
 
@@ -73,6 +73,11 @@ def test_one_of_three_tables_gets_a_column(bare: Bare, pg: Database) -> None:
     databases.check_columns(bare, pg)
 
 
+@pytest.mark.seconds(30)
+def test_a_release_waits_for_the_columns_that_it_adds(bare: Bare, pg: Database) -> None:
+    databases.check_releases(bare, pg)
+
+
 def test_keys_truncates_and_polling(bare: Bare, pg: Database) -> None:
     databases.check_keys(bare, pg)
     databases.check_polling(bare, pg)
@@ -121,6 +126,7 @@ def test_idle_table_lost_slot_and_drop(bare: Bare, pg: Database, megabytes: int,
     until("a status that says so", lambda: status(bare, "idle")["held_bytes"] < 32 << 20)
 
     bare.sql("ALTER SOURCE idle PAUSE")
+    says(bare, "other", "it waits with idle")
     bare.sql("ALTER SOURCE other PAUSE")
     until("a free slot", lambda: pg("SELECT active FROM pg_replication_slots") == [(False,)])
     pg("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots", "DELETE FROM idle WHERE id % 3 = 0", "UPDATE idle SET note = 'new' WHERE id < 9")
@@ -169,17 +175,16 @@ def test_a_publication_with_some_columns_or_rows(bare: Bare, pg: Database) -> No
     pg("CREATE TABLE t (id int PRIMARY KEY, private text, note text)", "INSERT INTO t VALUES (1, 'mine', 'a')", "CREATE TABLE u (id int PRIMARY KEY)",
        "CREATE TABLE plain (n int)", "INSERT INTO plain VALUES (1)", "CREATE PUBLICATION some_of FOR TABLE t (id, note), u WHERE (id < 10), plain")
     pg.name_in(bare, "narrow", publication="some_of")
-    for name in ("t", "u", "plain"):
+    for name in ("t", "plain"):
         capture(bare, name, connection="narrow")
-    says(bare, "u", "without WHERE")
+    with pytest.raises(Refused, match="without WHERE"):
+        capture(bare, "u", connection="narrow")
     same(bare, pg, "SELECT id, note FROM t", "SELECT * FROM t")
     pg("UPDATE t SET note = 'b'")
     same(bare, pg, "SELECT id, note FROM t", "SELECT * FROM t")
     says(bare, "plain", "only inserted rows")
     assert "only inserted rows" not in str(bare.sql("SELECT * FROM dataprism.tasks WHERE name = 't'"))
     same(bare, pg, "SELECT * FROM plain")
-    bare.sql("ALTER SOURCE plain RESET")
-    says(bare, "plain", "may be there twice")
     pg("CREATE TABLE more (n int)")
     assert "REPLICA IDENTITY FULL, then run ALTER PUBLICATION" in str(bare.sql("CHECK CONNECTOR narrow WITH (table = 'more')"))
 
@@ -198,6 +203,11 @@ def test_check_names_what_is_missing_and_tls_is_verified(bare: Bare, folder: Pat
             assert mending in found
         with pytest.raises(Refused, match="no table nothing"):
             capture(bare, "nothing")
+        with pytest.raises(Refused, match="GRANT SELECT ON"):
+            capture(bare, "t", "(id int PRIMARY KEY)", cursor="id")
+        # A server that is away may come later.
+        pg.name_in(bare, "away", port=str(free_port()))
+        capture(bare, "t", "(id int PRIMARY KEY)", connection="away")
 
         def check(**options: str) -> str:
             return str(bare.sql(f"CHECK CONNECTOR WITH (connector = 'postgres', table = 't', cursor = 'id', {conformance.listed(pg.options(**options))})"))

@@ -25,6 +25,9 @@ package protocol ConnectorKind: Sendable {
     /// The source of a group, or of one table. This does no I/O. By default, it is ``source(_:_:)``.
     func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource
 
+    /// For a connector that copies tables: what the positions of its source say about one. This does no I/O.
+    func copyState(of table: TableSchema, in positions: [String: [UInt8]]) throws(ConnectorError) -> CopyState
+
     /// Looks at the other side, on an ``OwnThread``. It throws if it cannot connect or log in.
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings
 
@@ -45,6 +48,10 @@ extension ConnectorKind {
     package func group(of table: TableSchema) -> String? { nil }
 
     package func spreadsTasks(of table: TableSchema) -> Bool { true }
+
+    package func copyState(of table: TableSchema, in positions: [String: [UInt8]]) -> CopyState {
+        CopyState(isComplete: true)
+    }
 
     package func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {
         try source(tables[0].schema, tables[0].context)

@@ -220,9 +220,11 @@ final class APIClient {
                 batch.set("wait \(task.index)", to: Array("\(until)".utf8))
                 try await task.append(batch)
             } else {
-                throw ConnectorError(
+                var refusal: ConnectorError = ConnectorError(
                     "\(Self.shown(url)) answers \(status): \(Self.shown(answer.body, without: secrets))",
                     isMissing: status == 404)
+                refusal.status = status
+                throw refusal
             }
         }
         throw ConnectorError("\(Self.shown(url)) still answers \(status) after \(Self.triesMax) requests")

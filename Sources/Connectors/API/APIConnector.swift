@@ -100,7 +100,6 @@ struct APIConnector: ConnectorKind {
         try need(
             options["overlap"].flatMap { Int64($0) ?? OptionType.microseconds($0) } ?? -1 >= 0, "overlap",
             "must be an interval or a number")
-        try need(options["format"] == "json" || mode == "events", "format", "must be json for a polled API")
         try need(
             options["oauth_client_id"] != nil && options["oauth_client_secret"] != nil, "oauth_url",
             "needs the client's id and secret")
@@ -111,6 +110,20 @@ struct APIConnector: ConnectorKind {
 
     @Sendable private static func check(_ table: TableSchema) throws(OptionProblem) {
         try BusPart.check(table)
+        if table.formatName != "json",
+            let name: String = ["records", "next_field", "more_field"].first(where: { table.options[$0] != nil })
+        {
+            throw OptionProblem(
+                "option \"\(name)\" is a path in JSON, but the format is \(table.formatName)", option: name)
+        }
+        // The log keeps no other fields of CSV.
+        for name in ["id_field", "cursor_field"] where table.formatName == "csv" && !table.columns.isEmpty {
+            guard let field: String = table.options[name], !table.columns.contains(where: { $0.name == field }) else {
+                continue
+            }
+            throw OptionProblem(
+                "in CSV, option \"\(name)\" must name a column, but there is no \"\(field)\"", option: name)
+        }
         guard table.options["mode"] == "state", table.primaryKey.isEmpty, !table.columns.isEmpty else { return }
         throw OptionProblem("mode = 'state' needs a primary key, by which rows are deleted", option: "mode")
     }
@@ -133,7 +146,13 @@ struct APIConnector: ConnectorKind {
         do throws(ConnectorError) {
             let (url, response) = try await client.open(home, home: home)
             guard probe.options.text("mode") != "events" else { return findings }
-            findings.samples = Array(try pages.records(try await client.whole(url, response)).prefix(probe.samplesMax))
+            let answer: APIClient.Answer = try await client.whole(url, response)
+            if let files: AnswerFiles = AnswerFiles(table, probe.format) {
+                try files.look(
+                    at: answer, parameter: pages.parameters.first ?? "", samplesMax: probe.samplesMax, &findings)
+            } else {
+                findings.samples = Array(try pages.records(answer).prefix(probe.samplesMax))
+            }
         } catch {
             guard error.isMissing else { throw error }
             findings.missing = [error.message]

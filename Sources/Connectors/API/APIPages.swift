@@ -45,11 +45,23 @@ struct APIPages: Sendable {
             return !lines.isEmpty && lines.allSatisfy { $0.withUnsafeBytes { fields.read($0) } } ? lines : nil
         }
         if let found { return found }
-        guard answer.status != 204 else { return [] }
+        guard !hasNoRecords(answer) else { return [] }
         let place: String = path.text.isEmpty ? "" : " at \"\(path.text)\""
         throw ConnectorError(
             "\(APIClient.shown(answer.url)) has no JSON records\(place): \(String(decoding: answer.body.prefix(200), as: UTF8.self))"
         )
+    }
+
+    /// Lines may be none at all. But an empty body as the only page must not count as a state without rows.
+    func hasNoRecords(_ answer: APIClient.Answer) -> Bool {
+        answer.status == 204
+            || answer.body.allSatisfy { $0 == 0x0A || $0 == 0x0D } && options.text("records") == nil
+                && (options.text("mode") != "state" || paging != "none")
+    }
+
+    /// Whether the next page is asked for although the API has not named it. A 404 then means that there is none.
+    var guessesNext: Bool {
+        paging == "page" || paging == "offset" || options.text("next_field")?.contains("[-1]") == true
     }
 
     /// Some APIs tell a failure only in the body. Their `null` must not count as a state without rows.

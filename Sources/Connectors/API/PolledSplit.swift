@@ -38,6 +38,9 @@ final class PolledSplit {
     private let pages: APIPages
     private let options: OptionValues
     private let messages: BusMessages
+    /// nil for JSON. Otherwise its records go to ``converted``, and not to ``messages``.
+    private let files: AnswerFiles?
+    private var converted: RecordSet = RecordSet()
     private let prefix: String
     private var place: Place = Place()
     /// By id: a hash of the record, and the value of the cursor's field.
@@ -47,6 +50,7 @@ final class PolledSplit {
     init(_ parameter: String, number: Int, _ table: FedTable, _ positions: [String: [UInt8]]) throws(ConnectorError) {
         (self.parameter, self.number, self.table, options) = (parameter, number, table, table.context.options)
         (pages, messages) = (APIPages(options: options), BusMessages(table.schema, table.context.format))
+        files = AnswerFiles(table.schema, table.context.format)
         prefix = "seen \(parameter),"
         for (name, bytes) in positions where name.hasPrefix(prefix) && bytes.count == 16 {
             seen[String(name.dropFirst(prefix.count))] = bytes.withUnsafeBytes { bytes in
@@ -103,8 +107,9 @@ final class PolledSplit {
         do throws(ConnectorError) {
             try await round(client, task)
         } catch {
-            // After a 4xx, the page's address may have expired. Other failures go on at the same page. What was not appended is forgotten with this object.
-            guard error.message.contains(" answers 4"),
+            // After a 4xx, the page's address may have expired. Other failures go on at the same page. What was not
+            // appended is forgotten with this object.
+            guard (400...499).contains(error.status ?? 0),
                 let bytes: [UInt8] = try await task.positions()["split " + parameter]
             else {
                 throw error
@@ -130,19 +135,28 @@ final class PolledSplit {
         if place.next == nil { place.began = WallClock.microseconds }
         let first: URL = firstPage(home)
         var url: URL = place.next ?? first
-        var (visited, present, previous): (Set<URL>, Set<String>, [[UInt8]]) = ([], [], [])
+        var (visited, present, previous): (Set<URL>, Set<String>, [PageRecord]) = ([], [], [])
         while true {
             visited.insert(url)
             let tag: String? = url == first && place.tag?.last == url.absoluteString ? place.tag?.first : nil
-            let opened = try await client.open(url, home: home, tag.map { ["If-None-Match": $0] } ?? [:])
-            let answer: APIClient.Answer = try await client.whole(opened.url, opened.response)
+            var answer: APIClient.Answer = APIClient.Answer(url: url, status: 204, headers: [:])
+            do throws(ConnectorError) {
+                let opened = try await client.open(url, home: home, tag.map { ["If-None-Match": $0] } ?? [:])
+                answer = try await client.whole(opened.url, opened.response)
+            } catch {
+                guard error.status == 404, url != first, pages.guessesNext else { throw error }
+            }
             let isSame: Bool = answer.status == 304
-            let records: [[UInt8]] = isSame ? [] : try pages.records(answer)
+            let records: [PageRecord] =
+                isSame || pages.hasNoRecords(answer)
+                ? [] : try files?.records(answer) ?? pages.records(answer).map { PageRecord(bytes: $0) }
             var batch: TaskBatch = TaskBatch()
             for record in records { try add(record, &present, &batch) }
             if place.next == nil { place.nextCursor = place.highest }
-            let isNew: Bool = messages.count > 0
-            batch.add(messages.take(), to: table, from: origin, partition: partition)
+            let isNew: Bool = messages.count + converted.count > 0
+            batch.add(
+                files == nil ? messages.take() : exchange(&converted, with: RecordSet()), to: table, from: origin,
+                partition: partition)
             var next: URL? = isSame ? nil : pages.next(after: url, answer, count: records.count)
             let repeats: Bool = next.map(visited.contains) == true
             if repeats, records.isEmpty { next = nil }
@@ -189,14 +203,19 @@ final class PolledSplit {
         for id in seen.filter({ hasCursor ? $0.value[1] < floor : !present.contains($0.key) }).keys {
             seen[id] = nil
             batch.set(prefix + id, to: nil)
-            if id.hasPrefix("{") { deletions.append(key: Array(id.utf8), value: nil) }
+            if id.hasPrefix("{") { deletions.append(key: (files?.mark ?? []) + id.utf8, value: nil) }
         }
         batch.add(deletions, to: table)
     }
 
-    private func add(_ record: [UInt8], _ present: inout Set<String>, _ batch: inout TaskBatch) throws(ConnectorError) {
+    private func add(_ whole: PageRecord, _ present: inout Set<String>, _ batch: inout TaskBatch) throws(ConnectorError)
+    {
+        let record: [UInt8] = files == nil ? whole.bytes : Array(whole.bytes[(whole.start ?? 0)...])
         var order: Int64 = 0
-        if let field: String = options.text("cursor_field") {
+        if record.first == 0 {
+            // The format has refused it, and says why.
+            order = place.highest ?? 0
+        } else if let field: String = options.text("cursor_field") {
             let text: String = JSONPath.text(field, in: record) ?? ""
             guard let value: Int64 = Int64(text) ?? Self.time(text) else {
                 let id: String = "?\(XXH3_64bits(record, record.count))"
@@ -208,7 +227,7 @@ final class PolledSplit {
             guard value >= floor(place.cursor) ?? .min else { return }
             (order, place.isTime, place.highest) = (value, Int64(text) == nil, max(place.highest ?? .min, value))
         }
-        var hash: Int64 = Int64(bitPattern: XXH3_64bits(record, record.count))
+        var hash: Int64 = Int64(bitPattern: XXH3_64bits(record, record.count)) ^ (whole.isDeletion ? 1 : 0)
         var id: String = "#\(hash)"
         if options.text("mode") == "state" {
             id = key(of: record) ?? id
@@ -220,6 +239,7 @@ final class PolledSplit {
         present.insert(id)
         guard seen.updateValue([hash, order], forKey: id) != [hash, order] else { return }
         batch.set(prefix + id, to: [hash, order].withUnsafeBytes { Array($0) })
+        if let files { return files.add(whole, parameter: parameter, to: &converted) }
         Array(parameter.utf8).withUnsafeBytes { route in
             record.withUnsafeBytes { messages.add(BusMessage(body: $0, route: route)) }
         }

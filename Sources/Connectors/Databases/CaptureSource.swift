@@ -42,6 +42,18 @@ struct CaptureSource: SplitSource {
         try await task.removePositions { task.tables.isEmpty || $0 == CapturedTable.positionName(table) }
     }
 
+    static func copyState(of table: TableSchema, in positions: [String: [UInt8]]) throws(ConnectorError) -> CopyState {
+        guard let state: CaptureState = try StoredJSON.value(positions[CapturedTable.positionName(table.topic)]),
+            let position: StreamPosition = try StoredJSON.value(positions[streamName])
+        else { return CopyState(isComplete: false) }
+        // Before that, a column that looks new may turn out to be a renamed one.
+        let added: [String] = position.offset >= state.described ? state.added ?? [] : []
+        let names: Set<String> = Set(table.columns.map(\.name))
+        return CopyState(
+            isComplete: state.copy == nil && !state.hasGap && Set(table.columnMarks).isSubset(of: state.columns ?? []),
+            newColumns: added.filter { !names.contains($0) }.compactMap { state.binding.table[$0]?.schema() })
+    }
+
     fileprivate func stream(of session: any DatabaseSession, _ task: SourceTask) -> any ChangeStream {
         session.stream(named: "dataprism_" + task.token, options)
     }
@@ -77,6 +89,8 @@ private final class Capture {
     private var (looked, served): (Int, Int) = (0, 0)
     /// What each table's status says.
     private var shown: [String: String] = [:]
+    /// Where the stream was at the last look for lost keys, and when the next may be.
+    private var keysSeen: (offset: UInt64, next: ContinuousClock.Instant) = (0, .now)
 
     /// The offset that the log has synced.
     private final class Synced: Sendable {
@@ -85,6 +99,8 @@ private final class Capture {
 
     /// How often one table is looked at, and how often a position is appended that covers no records.
     private static let lookInterval: Duration = .milliseconds(500)
+
+    private static let keyInterval: Duration = .milliseconds(10)
 
     private var isMySQL: Bool { session.isMySQL }
 
@@ -98,9 +114,11 @@ private final class Capture {
         defer { for table in tables.all { table.copy = nil } }
         let synced: Synced = Synced()
         var (recorded, lookAt): (StreamPosition?, ContinuousClock.Instant) = (nil, .now)
-        var behindSince: Int64?
+        var (behindSince, schemaVersion): (Int64?, Int) = (nil, 0)
         while true {
             guard !Task.isCancelled else { throw .cancelled }
+            let schemas: [String: TableSchema] = task.schemas(after: &schemaVersion)
+            if !schemas.isEmpty { try tables.adopt(schemas) }
             let isLookDue: Bool = .now >= lookAt
             if isLookDue {
                 try look(at: tables, behindSince)
@@ -122,7 +140,9 @@ private final class Capture {
             }
             let isCopying: Bool = try await readChunks(of: tables)
             try stream.confirm(synced.offset.load(ordering: .acquiring))
-            behindSince = try await stream.read(into: tables, patience: .milliseconds(isCopying ? 2 : 100))
+            try lookForLostKeys(tables)
+            let patience: Duration = keysSeen.offset == position.offset ? .milliseconds(100) : Self.keyInterval
+            behindSince = try await stream.read(into: tables, patience: isCopying ? .milliseconds(2) : patience)
         }
     }
 
@@ -133,6 +153,20 @@ private final class Capture {
             let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(fed)])
             all.append(CapturedTable(fed, name: fed.schema.remoteName, state: state, isMySQL: isMySQL))
         }
+        var known: StreamPosition? = try StoredJSON.value(positions[CaptureSource.streamName])
+        if let old: StreamPosition = known, old.server != server,
+            let same: StreamPosition = try stream.find(old, on: server)
+        {
+            known = same
+            for table in all {
+                guard var state: CaptureState = table.state, state.server == old.server else { continue }
+                // These offsets mean nothing here.
+                if max(state.since, state.described) > old.offset { state.hasGap = true }
+                (state.server, state.since, state.described) = (server, 0, 0)
+                table.state = state
+            }
+            task.note("after a failover, it goes on from its GTIDs on the server \(server)")
+        }
         if let first: CapturedTable = all.first, all.allSatisfy({ $0.state?.server ?? server != server }) {
             throw ConnectorError(CapturedTables.otherServer(first.name))
         }
@@ -141,7 +175,6 @@ private final class Capture {
         proof.set(CaptureSource.streamName, to: positions[CaptureSource.streamName] ?? [])
         try await task.append(proof)
 
-        let known: StreamPosition? = try StoredJSON.value(positions[CaptureSource.streamName])
         let loss: String =
             (isMySQL ? "the server has purged binary logs" : "the replication slot was lost")
             + ", with changes that were not read"
@@ -159,7 +192,8 @@ private final class Capture {
                 table.state?.since = 0
                 table.state?.described = 0
             }
-            try tables.look(at: table, amend: amend(goesOn: goesOn && table.state?.hasGap == false))
+            try tables.look(
+                at: table, keepsDescription: goesOn && table.state?.hasGap == false && stream.tellsAlterations)
             if isLost, table.trouble == nil {
                 tables.copyAgain(table, because: loss)
             }
@@ -168,9 +202,14 @@ private final class Capture {
         return tables
     }
 
-    /// If the stream tells alterations, it has yet to reach those that the catalogue shows.
-    private func amend(goesOn: Bool) -> (inout RemoteTable, RemoteTable) -> Void {
-        goesOn && stream.tellsAlterations ? { $0 = $1 } : { $0.keepIDs(of: $1) }
+    /// The database refuses its users' updates of a published table that has lost its key. So that is looked for soon
+    /// after anything was written, but in a twentieth of the time at most.
+    private func lookForLostKeys(_ tables: CapturedTables) throws(ConnectorError) {
+        guard keysSeen.offset != stream.position.offset, case let began = ContinuousClock.now, began >= keysSeen.next
+        else { return }
+        let ids: [UInt32] = try stream.tablesWithoutIdentity()
+        keysSeen = (stream.position.offset, .now + min(max((.now - began) * 20, Self.keyInterval), Self.lookInterval))
+        for table in tables.all where table.remote.map({ ids.contains($0.id) }) == true { try tables.look(at: table) }
     }
 
     private func look(at tables: CapturedTables, _ behindSince: Int64?) throws(ConnectorError) {
@@ -232,11 +271,6 @@ private final class Capture {
                 try await task.flush()
                 progress = CaptureState.Copy(order: copy.order.map(\.id), ends: try await task.ends(of: table.fed))
                 table.state?.copy = progress
-                if !table.rows.hasKey, progress.ends?.contains(where: { $0 > 0 }) == true {
-                    task.note(
-                        "it has no key, and its topic had records before this copy, so rows may be there twice. "
-                            + "To begin without these, create it with a new topic = '…'", of: table.fed)
-                }
             }
             table.copy = copy
             copy.readChunk(after: progress.after, with: idle.popLast() ?? DatabaseLink(source.access))
@@ -250,4 +284,10 @@ private final class Capture {
 extension TableSchema {
     /// The database's table that feeds it.
     var remoteName: String { options["table"] ?? name }
+
+    /// What a copy knows its columns by. One that was dropped and added again does not read its old values, so it has
+    /// another mark than before.
+    var columnMarks: [String] { columns.map { mark(of: $0.name) } }
+
+    func mark(of column: String) -> String { lineage?.retired.contains(column) == true ? "\u{1}" + column : column }
 }

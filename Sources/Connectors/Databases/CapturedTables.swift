@@ -26,11 +26,15 @@ struct CaptureState: Sendable, Equatable, Codable {
     var copy: Copy?
     /// Whether changes were left out, so that it must be copied when it can be read again.
     var hasGap: Bool = false
+    /// The marks of our columns when the table was described.
+    var columns: [String]?
+    /// The names of the columns that the database's table has got since it was first described, and that we do not read.
+    var added: [String]?
 }
 
 /// A table that a stream feeds.
 final class CapturedTable {
-    let fed: FedTable
+    fileprivate(set) var fed: FedTable
     /// The option `table`.
     let name: String
     let rows: RowEncoder
@@ -50,7 +54,8 @@ final class CapturedTable {
     var positionName: String { Self.positionName(fed) }
     var remote: RemoteTable? { state?.binding.table }
 
-    static func positionName(_ fed: FedTable) -> String { "table/" + fed.schema.topic }
+    static func positionName(_ fed: FedTable) -> String { positionName(fed.schema.topic) }
+    static func positionName(_ topic: String) -> String { "table/" + topic }
 
     init(_ fed: FedTable, name: String, state: CaptureState?, isMySQL: Bool) {
         (self.fed, self.name, self.state) = (fed, name, state)
@@ -153,21 +158,41 @@ final class CapturedTables {
 
     // MARK: Descriptions
 
+    /// Goes on with other columns of ours. Call it between two transactions.
+    func adopt(_ schemas: [String: TableSchema]) throws(ConnectorError) {
+        for table in all {
+            guard let schema: TableSchema = schemas[table.fed.schema.topic], schema != table.fed.schema else {
+                continue
+            }
+            let hasSameColumns: Bool =
+                schema.columns == table.fed.schema.columns && schema.columnMarks == table.fed.schema.columnMarks
+            table.fed.schema = schema
+            guard !hasSameColumns else { continue }
+            (table.copy, table.since) = (nil, .max)
+            try look(at: table)
+        }
+    }
+
     /// Describes the database's table again, and follows what has changed. What is wrong with it stops no other table.
     ///
-    /// - Parameter amend: may give the new columns the ids of the old ones.
+    /// - Parameters:
+    ///   - renamed: former names of columns by new ones, in capitals.
+    ///   - keepsDescription: the stream has yet to reach the alterations that the catalogue shows, and will tell them.
     func look(
-        at table: CapturedTable, amend: (_ new: inout RemoteTable, _ old: RemoteTable) -> Void = { $0.keepIDs(of: $1) }
+        at table: CapturedTable, renamed: [String: String] = [:], keepsDescription: Bool = false
     ) throws(ConnectorError) {
         guard table.state?.server ?? server == server else { return stop(table, Self.otherServer(table.name)) }
         guard var found: RemoteTable = try session.describe(table.name) else {
             return stop(table, "the database has no table \(table.name), or the user may not see it")
         }
         let (old, schema): (CaptureState?, TableSchema) = (table.state, table.fed.schema)
-        if let known: RemoteTable = old?.binding.table { amend(&found, known) }
-        if found == old?.binding.table, table.since != .max { return }
+        if let known: RemoteTable = old?.binding.table {
+            if keepsDescription { found = known } else { found.keepIDs(of: known, renamed: renamed) }
+        }
+        if found == old?.binding.table, table.since != .max, renamed.isEmpty { return }
         var binding: TableBinding = old?.binding ?? TableBinding(found, to: schema)
-        let differs: Bool = binding.follow(found, for: schema) && old != nil
+        let isBack: Bool = schema.columnMarks.contains { $0.hasPrefix("\u{1}") && old?.columns?.contains($0) == false }
+        let differs: Bool = binding.follow(found, for: schema, renamed: renamed) && old != nil || isBack
         let obstacle: String? = binding.obstacle(for: schema, captures: true)
         do throws(ConnectorError) {
             // Also a table that has lost its key: the server would refuse its users' updates.
@@ -176,13 +201,22 @@ final class CapturedTables {
             guard error != .cancelled else { throw error }
             return stop(table, obstacle ?? error.message)
         }
-        if let obstacle { return stop(table, obstacle) }
+        if let obstacle {
+            // The next statement may rename these columns again.
+            if !renamed.isEmpty { table.state?.binding = binding }
+            return stop(table, obstacle)
+        }
 
         let end: UInt64 = try stream.end()
         var state: CaptureState = old ?? CaptureState(server: server, binding: binding, since: end, described: end)
         if old == nil, table.fed.context.options.isOn("copy") { state.copy = CaptureState.Copy() }
         if found != old?.binding.table { state.described = end }
-        (state.binding, state.hasGap) = (binding, false)
+        let was: RemoteTable = state.binding.table
+        state.added = binding.unread.filter { column in
+            old?.added?.contains(column.name) == true
+                || was[column.name] == nil && (was.id != found.id || !was.columns.contains { $0.id == column.id })
+        }.map(\.name)
+        (state.binding, state.hasGap, state.columns) = (binding, false, schema.columnMarks)
         (table.state, table.since, table.trouble) = (state, state.since, nil)
         if old?.binding != binding { table.copy = nil }
         table.rows.use(binding.fields(of: schema))
@@ -218,7 +252,7 @@ final class CapturedTables {
             guard let field: TableBinding.Field = table.rows.fields.first(where: { $0.remote.id == column.id }) else {
                 guard was == nil else { continue }
                 note(
-                    "\(new.fullName) has a new column. To read it, run "
+                    "\(new.fullName) has a new column. Unless \(own.name) has it by now, run "
                         + "ALTER TABLE \(own.name) ADD COLUMN \"\(column.name)\" \(type)")
                 continue
             }
@@ -235,11 +269,10 @@ final class CapturedTables {
 }
 
 extension RemoteTable {
-    /// For a database that does not number its columns: those with the same name are the same. So is one with a new
-    /// name that has taken the place of another, unless that one may have been dropped.
+    /// For a database that does not number its columns: those with the same name are the same, and so are renamed ones.
     ///
     /// - Parameter renamed: former names by new ones, in capitals.
-    mutating func keepIDs(of old: RemoteTable, mayHaveDropped: Bool = true, renamed: [String: String] = [:]) {
+    mutating func keepIDs(of old: RemoteTable, renamed: [String: String]) {
         guard id == 0 else { return }
         var next: Int = old.columns.map(\.id).max() ?? 0
         for place in columns.indices {
@@ -249,11 +282,6 @@ extension RemoteTable {
                 self[was.name] == nil
             {
                 columns[place].id = was.id
-            } else if !mayHaveDropped, place < old.columns.count, self[old.columns[place].name] == nil,
-                !renamed.values.contains(old.columns[place].name.uppercased())
-                    || renamed.keys.allSatisfy({ self[$0] == nil })
-            {
-                columns[place].id = old.columns[place].id
             } else {
                 next += 1
                 columns[place].id = next

@@ -66,6 +66,12 @@ struct DatabaseConnector: ConnectorKind {
 
     func spreadsTasks(of table: TableSchema) -> Bool { false }
 
+    func copyState(of table: TableSchema, in positions: [String: [UInt8]]) throws(ConnectorError) -> CopyState {
+        table.options["cursor"] == nil
+            ? try CaptureSource.copyState(of: table, in: positions)
+            : try PollingSource.copyState(of: table, in: positions)
+    }
+
     func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {
         let options: OptionValues = tables[0].context.options
         let access: DatabaseAccess = try DatabaseAccess(kind, options, reach)
@@ -102,12 +108,12 @@ struct DatabaseConnector: ConnectorKind {
         at declared: TableSchema, _ probe: Probe, _ session: any DatabaseSession, _ findings: inout Findings
     ) throws(ConnectorError) {
         guard let remote: RemoteTable = try session.describe(declared.remoteName) else {
-            throw ConnectorError("the database has no table \(declared.remoteName), or the user may not see it")
+            throw ConnectorError(
+                "the database has no table \(declared.remoteName), or the user may not see it", isMissing: true)
         }
         let cursor: String? = probe.options.text("cursor")
-        // The database may allow NULL later, and leaves out large values.
         let columns: [ColumnSchema] = remote.columns.filter { $0.isLogged || cursor != nil }.map {
-            ColumnSchema(name: $0.name, type: $0.type, modifier: $0.modifier, isNullable: !remote.key.contains($0.name))
+            $0.schema(isKey: remote.key.contains($0.name))
         }
         findings.columns = FoundColumns(columns, key: remote.key)
         var table: TableSchema = declared
@@ -128,7 +134,10 @@ struct DatabaseConnector: ConnectorKind {
         if let obstacle: String = binding.obstacle(for: table, captures: cursor == nil) {
             findings.missing.append(obstacle)
         }
-        findings.missing += binding.unfed(of: table).map { "\(remote.fullName) has no column \"\($0)\"" }
+        let others: String = binding.unread.prefix(20).map(\.name).joined(separator: ", ")
+        findings.missing += binding.unfed(of: table).map {
+            "\(remote.fullName) has no column \"\($0)\"" + (others.isEmpty ? "" : ", but \(others)")
+        }
         if cursor == nil, let caveat: String = remote.caveat { findings.notes.append(caveat) }
         let rows: RowEncoder = RowEncoder(binding.fields(of: table), isMySQL: session.isMySQL)
         guard !rows.fields.isEmpty else { return }

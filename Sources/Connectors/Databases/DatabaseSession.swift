@@ -125,6 +125,8 @@ struct StreamPosition: Sendable, Equatable, Codable {
     var offset: UInt64
     /// Tells the file of the offset from an earlier one of the same name. 0 if it is not known.
     var file: UInt64 = 0
+    /// The transactions before it. nil unless the log names them all.
+    var gtids: GTIDs?
 }
 
 /// The committed changes of a database, in order.
@@ -134,6 +136,8 @@ protocol ChangeStream: AnyObject {
     ///
     /// - Parameter willWait: called before it waits for a new beginning.
     func open(at position: StreamPosition?, server: String, willWait: () -> Void) async throws(ConnectorError) -> Bool
+    /// The same place in the log of this server, if that is a replica of the position's. Otherwise nil.
+    func find(_ other: StreamPosition, on server: String) throws(ConnectorError) -> StreamPosition?
     /// Behind the last transaction that was read.
     var position: StreamPosition { get }
     /// Adds whole transactions to their tables. Returns when there are some and no more are waiting, when the tables
@@ -149,7 +153,9 @@ protocol ChangeStream: AnyObject {
     var tellsAlterations: Bool { get }
     /// Has the server log a table's changes. It must never make a statement of the database's users fail.
     func include(_ table: RemoteTable) throws(ConnectorError)
-    /// Undoes that for all other tables.
+    /// The ids of the tables whose updates the server refuses until they are included anew.
+    func tablesWithoutIdentity() throws(ConnectorError) -> [UInt32]
+    /// Undoes ``include(_:)`` for all other tables.
     func keepOnly(_ tables: [RemoteTable]) throws(ConnectorError)
     /// Removes all that was made on the server.
     func remove() async throws(ConnectorError)

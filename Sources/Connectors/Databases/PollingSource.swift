@@ -19,6 +19,9 @@ struct PollingSource: SplitSource {
         var after: [String]?
         /// Where our partitions ended before the first pass.
         var ends: [Int64]?
+        /// The columns of ours that have had values since the first pass began, and those that were last asked for.
+        var fed: [String]?
+        var asked: [String]?
     }
 
     private static let name: String = "poll"
@@ -26,29 +29,51 @@ struct PollingSource: SplitSource {
     private static let knownMax: Int = 1 << 20
 
     func run(_ task: SourceTask) async throws(ConnectorError) {
-        let (fed, session): (FedTable, any DatabaseSession) = (task.tables[0], try await access.connect())
+        var fed: FedTable = task.tables[0]
+        let session: any DatabaseSession = try await access.connect()
         let server: String = try session.identity()
         var position: Position = try StoredJSON.value(await task.positions()[Self.name]) ?? Position(server: server)
         guard position.server == server else { throw ConnectorError(CapturedTables.otherServer(fed.schema.remoteName)) }
         if position.passed == nil, position.ends == nil { position.ends = try await task.ends(of: fed) }
-        var known: Set<Int> = []
+        var (known, version): (Set<Int>, Int) = ([], 0)
         while true {
-            try await pass(session, task, &position, &known)
+            fed.schema = task.schemas(after: &version)[fed.schema.topic] ?? fed.schema
+            try await pass(fed, session, task, &position, &known)
             task.report(SourceLag(records: 0, microseconds: 0))
-            try await ConnectorError.sleep(for: interval)
+            // A release that waits for new columns need not wait for the next poll.
+            let due: ContinuousClock.Instant = .now + interval
+            var seen: Int = version
+            repeat {
+                try await ConnectorError.sleep(for: min(due - .now, .milliseconds(200)))
+            } while .now < due && task.schemas(after: &seen).isEmpty
         }
     }
 
+    static func copyState(of table: TableSchema, in positions: [String: [UInt8]]) throws(ConnectorError) -> CopyState {
+        guard let position: Position = try StoredJSON.value(positions[name]) else {
+            return CopyState(isComplete: false)
+        }
+        return CopyState(
+            isComplete: position.ends == nil && Set(position.asked ?? []).isSuperset(of: table.columnMarks))
+    }
+
     private func pass(
-        _ session: any DatabaseSession, _ task: SourceTask, _ position: inout Position, _ known: inout Set<Int>
+        _ fed: FedTable, _ session: any DatabaseSession, _ task: SourceTask, _ position: inout Position,
+        _ known: inout Set<Int>
     ) async throws(ConnectorError) {
-        let fed: FedTable = task.tables[0]
         guard let table: RemoteTable = try session.describe(fed.schema.remoteName),
             let column: RemoteColumn = table[cursor]
         else { throw ConnectorError("the database has no table \(fed.schema.remoteName) with a column \"\(cursor)\"") }
         let binding: TableBinding = TableBinding(table, to: fed.schema)
         if let obstacle: String = binding.obstacle(for: fed.schema, captures: false) { throw ConnectorError(obstacle) }
         let rows: RowEncoder = RowEncoder(binding.fields(of: fed.schema), isMySQL: session.isMySQL)
+        var stored: Position = position
+        (position.fed, position.asked) = (rows.fields.map { fed.schema.mark(of: $0.own.name) }, fed.schema.columnMarks)
+        // The rows that do not change lack a new column, so all are read again.
+        if let before: [String] = stored.fed, !Set(before).isSuperset(of: position.fed ?? []) {
+            try await task.flush()
+            (position.passed, position.after, position.ends, known) = (nil, nil, try await task.ends(of: fed), [])
+        }
         let name: String = session.quoted(column.name)
         var order: [RemoteColumn] =
             table.key.isEmpty ? rows.fields.filter(\.isKey).map(\.remote) : table.key.compactMap { table[$0] }
@@ -78,7 +103,8 @@ struct PollingSource: SplitSource {
                 if let ends: [Int64] = position.ends.take() { batch.sweep(fed, below: ends) }
                 position.passed = position.highest
             }
-            guard !batch.isEmpty else { continue }
+            guard !batch.isEmpty || position.asked != stored.asked || position.ends != stored.ends else { continue }
+            stored = position
             batch.set(Self.name, to: try StoredJSON.bytes(position))
             try await task.submit(batch)
         } while position.after != nil

@@ -18,6 +18,11 @@ struct RemoteColumn: Sendable, Equatable, Codable {
     /// It changes with each statement that alters the column.
     var stamp: String?
 
+    /// The database may allow NULL later, and leaves out large values. So only a key needs a value.
+    func schema(isKey: Bool = false) -> ColumnSchema {
+        ColumnSchema(name: name, type: type, modifier: modifier, isNullable: !isKey)
+    }
+
     /// The first word of ``declared``.
     var family: Substring { declared.prefix { $0.isLetter || $0.isNumber } }
 }
@@ -78,6 +83,9 @@ struct TableBinding: Sendable, Equatable, Codable {
     private(set) var table: RemoteTable
     /// The id of the database's column, by the name that ours has in records.
     private var ids: [String: Int] = [:]
+    /// For a database that does not number its columns: what it calls each of ours at the stream's position. Its
+    /// catalogue may be several statements ahead.
+    private var names: [String: String]?
 
     /// A column of ours, and where its values come from.
     struct Field: Sendable {
@@ -103,21 +111,30 @@ struct TableBinding: Sendable, Equatable, Codable {
 
     /// Takes a newer description of either table. Returns whether rows may now differ in ways that the database's log
     /// does not tell.
-    mutating func follow(_ new: RemoteTable, for schema: TableSchema) -> Bool {
+    ///
+    /// - Parameter renamed: former names by new ones, in capitals, of a statement that the stream has reached.
+    mutating func follow(_ new: RemoteTable, for schema: TableSchema, renamed: [String: String] = [:]) -> Bool {
         let (old, before): (RemoteTable, [String: Int]) = (table, new.id == table.id ? ids : [:])
         let isRewritten: Bool = old.files.contains { new.files[$0.key] != $0.value }
         var differs: Bool = new.id != old.id || !Set(new.attached).isSubset(of: old.files.keys)
         // Truncating or dropping a partition leaves nothing in the log.
         if isRewritten, old.files[String(old.id)] == nil { differs = true }
-        (table, ids) = (new, [:])
+        let called: [String: String] = names ?? [:]
+        (table, ids, names) = (new, [:], new.id == 0 ? [:] : nil)
         for own in schema.columns {
             let formerName: String? = schema.lineage?.fields.aliases.first {
-                $0.value == own.name && before[$0.key] != nil
+                $0.value == own.name && (before[$0.key] != nil || called[$0.key] != nil)
             }?.key
-            let known: RemoteColumn? = new.columns.first { $0.id == before[formerName ?? own.name] }
+            let id: Int? = before[formerName ?? own.name]
+            var known: RemoteColumn? = new.columns.first { $0.id == id }
+            if new.id == 0 {
+                var name: String = called[formerName ?? own.name] ?? old.columns.first { $0.id == id }?.name ?? own.name
+                name = renamed.first { $0.value == name.uppercased() }?.key ?? name
+                (names, known) = ((names ?? [:]).merging([own.name: name]) { $1 }, new[name])
+            }
             guard let column: RemoteColumn = known ?? new[own.name] else { continue }
             ids[own.name] = column.id
-            guard let was: RemoteColumn = old.columns.first(where: { $0.id == known?.id }) else {
+            guard column.id == id, let was: RemoteColumn = old.columns.first(where: { $0.id == id }) else {
                 differs = true
                 continue
             }
@@ -150,6 +167,9 @@ struct TableBinding: Sendable, Equatable, Codable {
         return "the database's log does not name \"\(field.remote.name)\" when a row of \(table.fullName) changes: "
             + "give that table this primary key, or run ALTER TABLE \(table.fullName) REPLICA IDENTITY FULL"
     }
+
+    /// The database's columns that could feed one of ours, and do not.
+    var unread: [RemoteColumn] { table.columns.filter { $0.isLogged && !ids.values.contains($0.id) } }
 
     /// The columns of ours that get no values.
     func unfed(of schema: TableSchema) -> [String] { schema.columns.map(\.name).filter { ids[$0] == nil } }

@@ -7,7 +7,9 @@ struct KafkaAccess: Sendable {
     private let brokers: String
     /// By option name.
     private let properties: [String: String]
-    private let secrets: Secrets
+    private let reach: Reach
+    /// Statements of earlier releases may reach any broker. They have no connection.
+    private let isLimited: Bool
 
     static let brokers = ConnectorOption(
         "brokers", .text, "The brokers of the Kafka cluster, separated by commas.",
@@ -48,25 +50,26 @@ struct KafkaAccess: Sendable {
 
     private static let all = properties + writing
 
-    init(_ options: OptionValues, _ secrets: Secrets) throws(OptionError) {
+    init(_ options: OptionValues, _ reach: Reach) throws(OptionError) {
         brokers = try options.required("brokers")
         var properties: [String: String] = [:]
         for option in Self.all where options.text(option.name) != option.standard {
             properties[option.name] = options.text(option.name)
         }
         self.properties = properties
-        self.secrets = secrets
+        (self.reach, isLimited) = (reach, options.text(Connection.option) != nil)
     }
 
     /// With the secrets as they are now.
-    func settings() throws(LogError) -> KafkaSettings {
+    func settings() async throws(LogError) -> KafkaSettings {
+        if isLimited { try await checkBrokers() }
         var values: [String: String] = [:]
         for option in Self.all {
             guard var value = properties[option.name] else { continue }
             let name = option.name.replacing("_", with: ".")
             if case .secret = option.type {
                 do throws(ConnectorError) {
-                    value = try secrets.value(value)
+                    value = try reach.secrets.value(value)
                 } catch {
                     throw LogError(.nameInvalid, "option \"\(option.name)\": \(error.message)")
                 }
@@ -74,5 +77,25 @@ struct KafkaAccess: Sendable {
             values[name] = value
         }
         return KafkaSettings(brokers: brokers, values: values)
+    }
+
+    /// Each is `[PROTOCOL://]HOST[:PORT]`, with brackets around an address of IPv6.
+    private func checkBrokers() async throws(LogError) {
+        for broker in brokers.split(whereSeparator: { $0 == "," || $0 == " " }) {
+            let address: Substring =
+                broker.firstRange(of: "://").map { broker[$0.upperBound...].prefix { $0 != "/" } } ?? broker
+            var (name, port): (Substring, Int) = (address, 9092)
+            if let colon: String.Index = address.lastIndex(of: ":"),
+                address.firstIndex(of: ":") == colon || address[..<colon].hasSuffix("]")
+            {
+                (name, port) = (address[..<colon], Int(address[colon...].dropFirst()) ?? port)
+            }
+            let host: String = name.isEmpty ? "localhost" : String(name.filter { $0 != "[" && $0 != "]" })
+            // One broker of the list may be gone.
+            if reach.targets.isNamed(host, port: port) == false, await HostAddress.all(of: host).isEmpty { continue }
+            do throws(ConnectorError) { _ = try await reach.addresses(of: host, port: port) } catch {
+                throw LogError(.nameInvalid, error.message)
+            }
+        }
     }
 }

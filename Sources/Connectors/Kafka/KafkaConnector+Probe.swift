@@ -9,7 +9,7 @@ extension KafkaConnector {
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
         let asker: KafkaConsumer
         do {
-            asker = try KafkaConsumer(KafkaAccess(probe.options, secrets).settings())
+            asker = try await KafkaConsumer(KafkaAccess(probe.options, reach).settings())
         } catch {
             throw ConnectorError("\(error)")
         }

@@ -5,9 +5,7 @@ internal import Reading
 
 /// Copies records from a Kafka topic or reads them in place, and writes changes to one.
 struct KafkaConnector: ConnectorKind {
-    let secrets: Secrets
-
-    init(secrets: Secrets) { self.secrets = secrets }
+    let reach: Reach
 
     var shortcomings: String? { KafkaLibrary.shortcomings }
 
@@ -95,18 +93,18 @@ struct KafkaConnector: ConnectorKind {
     }
 
     func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource {
-        try KafkaSource(table, context.format, secrets)
+        try KafkaSource(table, context.format, reach)
     }
 
     func virtualTopic(
         _ table: TableSchema, format: any RecordFormat, partitions: [String]
     ) throws(OptionError) -> any VirtualTopic {
-        try KafkaTopic(table, format: format, starts: partitions, secrets)
+        try KafkaTopic(table, format: format, starts: partitions, reach)
     }
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
         let options = context.options
-        let output = KafkaTopicOutput(try KafkaAccess(options, secrets), topic: try options.required("topic"))
+        let output = KafkaTopicOutput(try KafkaAccess(options, reach), topic: try options.required("topic"))
         return KafkaSink(sink, format: context.format, output: output)
     }
 }

@@ -54,7 +54,8 @@ actor KafkaTopicOutput: KafkaOutput {
 
     func open(hasMarks: Bool) async throws(LogError) {
         producer = nil
-        found = try await using(try KafkaConsumer(try access.settings())) { [topic] (consumer) async throws(LogError) in
+        found = try await using(try KafkaConsumer(try await access.settings())) {
+            [topic] (consumer) async throws(LogError) in
             guard let state = try await consumer.state(of: topic) else {
                 throw LogError(.topicUnknown, "there is no topic \"\(topic)\": create it there")
             }
@@ -98,12 +99,13 @@ actor KafkaTopicOutput: KafkaOutput {
     }
 
     func end(_ id: String) async throws(LogError) {
-        try await KafkaProducer(try access.settings(), transactionalID: id).fence()
+        try await KafkaProducer(try await access.settings(), transactionalID: id).fence()
     }
 
     func marksEnd() async throws(LogError) -> Int64 {
         // Others' transactions may be open: their marks lie below those to come.
-        try await using(try KafkaConsumer(try access.settings(), seesOpen: true)) { (consumer) async throws(LogError) in
+        try await using(try KafkaConsumer(try await access.settings(), seesOpen: true)) {
+            (consumer) async throws(LogError) in
             // An old end would hide marks, and their rows would be written again.
             try await consumer.confirmLeaders(of: [Self.marks])
             return try await consumer.offsets([Self.marks], at: .end)[Self.marks] ?? 0
@@ -114,7 +116,7 @@ actor KafkaTopicOutput: KafkaOutput {
         guard start <= end else { throw Self.lost("ends at offset \(end), before \(start)") }
         let key = Array(key.utf8)
         return try await using(
-            try KafkaConsumer(try access.settings(), wait: Self.wait)
+            try KafkaConsumer(try await access.settings(), wait: Self.wait)
         ) { (consumer) async throws(LogError) in
             let earliest = try await consumer.offsets([Self.marks], at: .earliest)[Self.marks] ?? 0
             let cursor = try await consumer.cursor(
@@ -157,7 +159,7 @@ actor KafkaTopicOutput: KafkaOutput {
     }
 
     func begin(_ id: String?) async throws(LogError) {
-        let producer = try KafkaProducer(try access.settings(), transactionalID: id)
+        let producer = try KafkaProducer(try await access.settings(), transactionalID: id)
         if id != nil { try await producer.fence() }
         self.producer = producer
     }

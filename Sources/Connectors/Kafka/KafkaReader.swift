@@ -35,11 +35,13 @@ final class KafkaReader: TopicReader {
         return messages.batches(found, partition: partition, from: start, to: end)
     }
 
-    private func connected() throws(LogError) -> KafkaTopicReader {
-        try connection.withLock { (connection) throws(LogError) in
+    private func connected() async throws(LogError) -> KafkaTopicReader {
+        if let open: KafkaTopicReader = connection.withLock({ $0 }) { return open }
+        let settings: KafkaSettings = try await topic.access.settings()
+        return connection.withLock { connection in
             if let connection { return connection }
             let made = KafkaTopicReader(
-                try topic.access.settings(), topic: topic.table.topic, aheadBytes: Self.aheadBytes)
+                settings, topic: topic.table.topic, aheadBytes: Self.aheadBytes)
             connection = made
             return made
         }

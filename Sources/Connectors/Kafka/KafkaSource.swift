@@ -20,11 +20,11 @@ struct KafkaSource: DividedSource {
     /// How often to look for new partitions.
     private static let partitionsInterval = Duration.seconds(10)
 
-    init(_ schema: TableSchema, _ format: any RecordFormat, _ secrets: Secrets) throws(OptionError) {
+    init(_ schema: TableSchema, _ format: any RecordFormat, _ reach: Reach) throws(OptionError) {
         let options = OptionValues(schema, KafkaConnector.tables)
         self.schema = schema
         self.format = format
-        access = try KafkaAccess(options, secrets)
+        access = try KafkaAccess(options, reach)
         start = try KafkaConnector.start(options)
         continuesAfterGaps = options.text("on_gap") == "continue"
     }
@@ -49,7 +49,7 @@ struct KafkaSource: DividedSource {
         // Its questions do not wait behind those for records.
         let asker: KafkaConsumer
         do throws(LogError) {
-            let settings = try access.settings()
+            let settings = try await access.settings()
             asker = try KafkaConsumer.asker(settings)
             let partitions = try await asker.partitionCounts(of: schema.topic)[schema.topic] ?? 1
             consumer = try KafkaConsumer(

@@ -14,8 +14,8 @@ struct KafkaTopic: OutsideTopic {
     let format: any RecordFormat
     let access: KafkaAccess
 
-    init(_ table: TableSchema, format: any RecordFormat, starts: [String], _ secrets: Secrets) throws(OptionError) {
-        access = try KafkaAccess(OptionValues(table, KafkaConnector.tables), secrets)
+    init(_ table: TableSchema, format: any RecordFormat, starts: [String], _ reach: Reach) throws(OptionError) {
+        access = try KafkaAccess(OptionValues(table, KafkaConnector.tables), reach)
         var shared = table
         (shared.name, shared.id, shared.eventTime) = ("", "", nil)
         (self.table, self.format, self.starts) = (shared, format, starts.map { Int64($0) ?? 0 })

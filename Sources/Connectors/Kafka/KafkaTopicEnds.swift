@@ -166,7 +166,7 @@ package actor KafkaTopicEnds {
             if let consumer {
                 open = consumer
             } else {
-                open = try KafkaConsumer.asker(try source.access.settings())
+                open = try KafkaConsumer.asker(try await source.access.settings())
                 consumer = open
             }
             return try await body(open)

@@ -20,6 +20,8 @@ final class BinlogEvents {
     /// The rows of XA transactions that wait for their decision, and the name of the open one.
     private var prepared: [String: [(table: CapturedTable, records: RecordSet)]] = [:]
     private var branch: String = ""
+    /// Of the last GTID.
+    private var origin: (id: (UInt64, UInt64), name: String) = ((0, 0), "")
 
     private enum Kind: UInt8 {
         case query = 2
@@ -67,7 +69,8 @@ final class BinlogEvents {
     func read(_ start: WireCursor, into tables: CapturedTables, outer: UInt64? = nil) throws(ConnectorError) -> Bool {
         var header: WireCursor = start
         let (seconds, kind): (UInt64, Kind?) = (header.little(4), Kind(rawValue: header.byte()))
-        header.skip(8)
+        let server: UInt64 = header.little(4)
+        header.skip(4)
         let (place, isMadeUp): (UInt64, Bool) = (header.little(4), header.little(2) & 0x20 != 0)
         guard kind != .heartbeat, kind != .newHeartbeat else { return true }
         var body: WireCursor = WireCursor(header.bytes(header.remaining - (outer == nil ? checksumBytes : 0)))
@@ -87,9 +90,14 @@ final class BinlogEvents {
             isInTransaction = false
             return false
         case .description: describeFile(start)
-        case .gtid, .anonymousGTID, .taggedGTID: (isInTransaction, isAlone) = (true, true)
+        case .anonymousGTID, .taggedGTID: (isInTransaction, isAlone, position.gtids) = (true, true, nil)
+        case .gtid:
+            body.skip(1)
+            note(origin: (body.big(8), body.big(8)), body.little(8))
+            (isInTransaction, isAlone) = (true, true)
         case .mariaGTID:
-            body.skip(12)
+            let number: UInt64 = body.little(8)
+            note(origin: (body.little(4), server), number)
             (isInTransaction, isAlone) = (true, body.byte() & 1 != 0)
         case .query, .load, .packedQuery: try readStatement(&body, kind, end: end, tables)
         case .commit: commit(end, tables)
@@ -106,6 +114,17 @@ final class BinlogEvents {
         guard !body.isBroken, !header.isBroken else { throw broken }
         if !isInTransaction { position.offset = end }
         return false
+    }
+
+    private func note(origin id: (UInt64, UInt64), _ number: UInt64) {
+        if origin.id != id || origin.name.isEmpty {
+            var digits: [Character] = [id.0, id.1].flatMap { half in
+                stride(from: 60, through: 0, by: -4).flatMap { String(half >> $0 & 15, radix: 16) }
+            }
+            for place in [20, 16, 12, 8] { digits.insert("-", at: place) }
+            origin = (id, session.isMariaDB ? "\(id.0)-\(id.1)" : String(digits))
+        }
+        position.gtids?[origin.name] = number
     }
 
     private func commit(_ end: UInt64, _ tables: CapturedTables) {
@@ -274,9 +293,7 @@ final class BinlogEvents {
         }
         let alters: Bool = statement.alters(state.binding.table)
         guard alters || statement.mayChangeRows(of: state.binding.table) else { return }
-        try tables.look(at: table) {
-            $0.keepIDs(of: $1, mayHaveDropped: statement.has("DROP"), renamed: statement.renamed)
-        }
+        try tables.look(at: table, renamed: alters ? statement.renamed : [:])
         if statement.mayChangeRows(of: state.binding.table) {
             tables.copyAgain(table, because: "a statement may have changed rows that are not in the binary log")
         } else if position.offset < state.described {

@@ -67,10 +67,16 @@ final class BinlogStream: ChangeStream {
 
     func open(at known: StreamPosition?, server: String, willWait: () -> Void) async throws(ConnectorError) -> Bool {
         if let known, try await begin(at: known) { return true }
-        guard try await begin(at: StreamPosition(server: server, offset: session.endOfLog())) else {
+        guard try await begin(at: session.endPosition(server: server)) else {
             throw session.access.failure("the end of the binary log cannot be read")
         }
         return false
+    }
+
+    func find(_ other: StreamPosition, on server: String) throws(ConnectorError) -> StreamPosition? {
+        try session.offset(after: other.gtids ?? [:]).map {
+            StreamPosition(server: server, offset: $0, gtids: other.gtids)
+        }
     }
 
     private func begin(at start: StreamPosition) async throws(ConnectorError) -> Bool {
@@ -119,6 +125,7 @@ final class BinlogStream: ChangeStream {
     func confirm(_ offset: UInt64) {}
     func heldBytes() -> Int64? { nil }
     func include(_ table: RemoteTable) {}
+    func tablesWithoutIdentity() -> [UInt32] { [] }
     func keepOnly(_ tables: [RemoteTable]) {}
     func remove() {}
 }

@@ -26,6 +26,13 @@ final class PostgresStream: ChangeStream {
     func open(at known: StreamPosition?, server: String, willWait: () -> Void) async throws(ConnectorError) -> Bool {
         // The stream must not wait long for a table's lock.
         try session.query("SET lock_timeout = '1s'")
+        try session.query(
+            """
+            PREPARE without_identity AS SELECT c.oid
+            FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid
+            WHERE pubname = '\(slot)' AND relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid
+                AND indisvalid AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END)
+            """)
         // The server looks them up as of each change, so they must be older than the slot.
         var isNew: Bool = false
         for (name, changes) in publication == nil ? [(slot, "insert, update, delete"), (inserts, "insert")] : []
@@ -63,6 +70,9 @@ final class PostgresStream: ChangeStream {
         return goesOn
     }
 
+    /// A standby has the identity and the offsets of its primary.
+    func find(_ other: StreamPosition, on server: String) -> StreamPosition? { nil }
+
     /// Ends the session of an earlier task, which may not know that its client is gone.
     private func release() async throws(ConnectorError) {
         let ending: String =
@@ -96,6 +106,11 @@ final class PostgresStream: ChangeStream {
             present.map { "ALTER PUBLICATION \($0) DROP TABLE ONLY \(session.name(of: table))" }
             + ["ALTER PUBLICATION \(wanted) ADD TABLE ONLY \(session.name(of: table))"]
         try session.query(changes.joined(separator: "; "))
+    }
+
+    func tablesWithoutIdentity() throws(ConnectorError) -> [UInt32] {
+        publication == nil
+            ? try session.query("EXECUTE without_identity").compactMap { $0[0].flatMap { UInt32($0) } } : []
     }
 
     func keepOnly(_ tables: [RemoteTable]) throws(ConnectorError) {

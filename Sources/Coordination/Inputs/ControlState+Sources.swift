@@ -16,7 +16,20 @@ extension ControlState {
 
     /// The table whose options and columns the topic's source follows. nil if it has no task.
     private func fedTable(of topic: Topic) -> TableSchema? {
-        servingTables(of: topic).last { connectors.hasTask($0.schema) }?.schema
+        guard var table: TableSchema = servingTables(of: topic).last(where: { connectors.hasTask($0.schema) })?.schema
+        else { return nil }
+        // Such a connector stores only the columns that it is asked for, and the other version of a release needs its own.
+        for other in topic.tables.map(\.schema) where other.id != table.id && connectors.copiesTables(table) {
+            // A renamed column is read under its other name.
+            var known: Set<String> = Set(table.columns.map(\.name)).union((table.lineage?.fields.aliases ?? [:]).keys)
+            if let later = other.lineage, later.predecessor == table.id {
+                known.formUnion(later.renamed.values)
+            } else {
+                known.formUnion(table.lineage?.retired ?? [])
+            }
+            table.columns += other.columns.filter { !known.contains($0.name) }
+        }
+        return table
     }
 
     /// What any version of a topic's table was told.

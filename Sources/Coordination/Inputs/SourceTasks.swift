@@ -21,6 +21,8 @@ internal import Logging
     /// Tables whose connectors on this node have nothing more to read, with the reason.
     private(set) var idle: [RelationID: String] = [:]
     var holds: Holds
+    /// The positions that this node has looked at, by source.
+    private var watched: [String: PositionLog] = [:]
     /// Rings when other connectors must run.
     private nonisolated let bell = Doorbell()
 
@@ -31,9 +33,10 @@ internal import Logging
 
     /// A task that the control log has given to this node.
     private struct Placed {
-        let group: SourceGroup
+        var group: SourceGroup
         /// nil while it is paused or held.
         var connector: Connector?
+        var start: SourceStart?
         /// Why it must not run.
         var hold: String?
         var hasBegun: Bool = false
@@ -88,36 +91,46 @@ internal import Logging
                 wanted[Key(source: group.id, index: index)] = Placed(group: group, hold: hold)
             }
         }
+        if !watched.isEmpty {
+            let ids: Set<String> = Set(state.sourceGroups.map(\.id))
+            watched = watched.filter { ids.contains($0.key) }
+        }
         if !generation.leads { left = [] }
         for id in left {
             wanted[Key(source: id, index: 0)] = Placed(group: SourceGroup(id: id, members: [], taskCount: 1))
         }
         for (key, old) in tasks {
-            guard wanted[key]?.group != old.group || wanted[key]?.hold != old.hold else {
+            if let new: Placed = wanted[key], new.hold == old.hold,
+                new.group == old.group || old.failure == nil && old.start?.adopt(new.group) == true
+            {
                 wanted[key] = old
+                wanted[key]?.group = new.group
                 continue
             }
             old.connector?.stop()
             if wanted[key]?.group.isPaused == true { wanted[key]?.former = old.connector ?? old.former }
         }
         for (key, task) in wanted where task.connector == nil && task.hold == nil && !task.group.isPaused {
-            wanted[key]?.connector = connector(key, of: task.group)
+            let start: SourceStart = SourceStart(
+                task.group, task: key.index, version: state.catalogVersion, context.connectors)
+            wanted[key]?.start = start
+            wanted[key]?.connector = connector(key, start)
         }
         tasks = wanted
         noteFailures()
         bell.ring()
     }
 
-    private func connector(_ key: Key, of group: SourceGroup) -> Connector {
-        Connector(
-            name: group.members.first?.schema.connector ?? "", log: context.log,
-            SourceStart(group, task: key.index, version: state.catalogVersion, context.connectors),
+    private func connector(_ key: Key, _ start: SourceStart) -> Connector {
+        let group: SourceGroup = start.group
+        return Connector(
+            name: group.members.first?.schema.connector ?? "", log: context.log, start,
             isPlaced: context.cluster != nil,
             failed: { [weak self] error in await self?.note(error, of: key, group) })
     }
 
     private func note(_ error: ConnectorError?, of key: Key, _ group: SourceGroup) {
-        guard tasks[key]?.group == group else { return }
+        guard tasks[key]?.start?.group == group else { return }
         tasks[key]?.failure = error?.message
         noteFailures()
         guard let error else { return }
@@ -159,12 +172,33 @@ internal import Logging
                 } else if task.group.isPaused {
                     status.state = active[key.source] == nil ? .paused : .running
                     status.behind = nil
+                    let paused: [RelationID] = task.group.members.filter { $0.orders?.isPaused == true }.map(
+                        \.schema.id)
+                    if state.catalog[table.id]?.orders?.isPaused != true {
+                        let names: String = state.catalog.names(of: paused).joined(separator: ", ")
+                        status.notes = (status.notes ?? []) + ["it waits with \(names), whose position it shares"]
+                    }
                 }
                 (status.node, status.task) = (seat.own?.name.text, task.group.taskCount > 1 ? key.index : nil)
                 found[table.id, default: []].append(status)
             }
         }
         return found
+    }
+
+    /// What the log says about the copy of a table, wherever its task runs. nil if the log cannot be read.
+    func copyState(of table: TableSchema, in group: SourceGroup) async -> CopyState? {
+        do {
+            let topic: String = PositionLog.topic(of: group.id, in: context.log)
+            if watched[group.id] == nil, try await context.log.topics().contains(where: { $0.name == topic }) {
+                watched[group.id] = PositionLog(topic: topic, log: context.log)
+            }
+            let positions: [String: [UInt8]] = try await watched[group.id]?.newest() ?? [:]
+            return try context.connectors.kind(named: table.connector)?.copyState(of: table, in: positions)
+        } catch {
+            context.logger.debug("a source's positions were not read", metadata: ["error": "\(error)"])
+            return nil
+        }
     }
 
     /// Why the clean-up after dropped sources does not end.

@@ -115,7 +115,20 @@ struct DropConnection: OwnStatement {
             return .nothing(notice: "connection \"\(name)\" does not exist, skipping")
         }
         _ = try catalog.connection(name, at: location)
-        var dropped: Set<RelationID> = Set(catalog.users(ofConnection: name).map(\.id))
+        let users: [Relation] = catalog.users(ofConnection: name)
+        var dropped: Set<RelationID> = Set(users.map(\.id))
+        if let kept: Relation = users.first(where: { $0.standby != nil }), !cascades,
+            users.allSatisfy({ $0.standby != nil }),
+            let release: Release = catalog.releases.all.last(where: { release in
+                release.members.contains { $0.old?.id == kept.id || $0.new?.id == kept.id }
+            })
+        {
+            throw Failure(
+                .dependentObjectsStillExist,
+                "connection \"\(name)\" is used by \(kept.name), which release \(release.number) keeps for its "
+                    + (release.state == .switched ? "rollback" : "switch"), at: location,
+                hint: "Run \(release.isOpen ? "DISCARD" : "FINISH") RELEASE \(release.number) first.")
+        }
         guard cascades || dropped.isEmpty else {
             throw Failure(
                 .dependentObjectsStillExist,

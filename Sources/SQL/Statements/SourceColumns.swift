@@ -4,7 +4,7 @@ package import Dataflow
 /// what is stored and replayed does not depend on the other system.
 extension ParsedStatement {
     /// It tells these columns from those that a user has written.
-    private static let foundMark: String = "(\n    -- as the source had them\n"
+    fileprivate static let foundMark: String = "(\n    -- as the source had them\n"
 
     private var tableSyntax: CreateTableSyntax? {
         switch syntax {
@@ -74,6 +74,26 @@ extension ParsedStatement {
             map: SourceMap(original: parsed.map.original, charactersBefore: map.charactersBefore))
         new.style = style
         return new
+    }
+}
+
+extension Relation {
+    /// Whether it is a source that has taken its columns from the other side, and was not altered by hand since.
+    package var hasFoundColumns: Bool { schema != nil && statement.contains(ParsedStatement.foundMark) }
+
+    /// The release that gives such a source more columns. A pipeline file still knows the statement as its own.
+    package func release(adding new: [ColumnSchema]) -> ReleaseDraft? {
+        guard let start: String.Index = statement.firstRange(of: ParsedStatement.foundMark)?.upperBound,
+            let last: Substring = statement[start...].split(separator: "\n").dropFirst(columns.count - 1).first
+        else { return nil }
+        var text: String = statement
+        text.insert(
+            contentsOf: ",\n" + SQLText.definitions(of: new, key: []),
+            at: last.hasSuffix(",") ? statement.index(before: last.endIndex) : last.endIndex)
+        var draft: ReleaseDraft = ReleaseDraft(source: "new columns of \(name)", tag: "ALTER TABLE")
+        draft.statements = [ReleaseDraft.Statement(text, replaces: id)]
+        (draft.statements[0].searchPath, draft.keep) = ([schemaName], 0)
+        return draft
     }
 }
 

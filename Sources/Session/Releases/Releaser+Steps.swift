@@ -76,6 +76,7 @@ extension Releaser {
                 var line: ReleaseLine = ReleaseLine(release)
                 do throws(SessionError) {
                     if release.isOpen { line = ReleaseLine(release, progress: try await progress(of: release)) }
+                    if await awaitedCopy(of: release, catalog) != nil { line.state = "building" }
                 } catch { line.note = error.message }
                 lines.append(line)
                 continue
@@ -140,7 +141,7 @@ extension Releaser {
     /// With `force`, neither the gate nor missing history stops it.
     package func switchOver(_ number: Int?, force: Bool) async throws(SessionError) -> ReleaseOutcome {
         let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
-        try await wait(for: release.number)
+        try await wait(for: release.number, withCopies: !force)
         let diff: ReleaseDiff? =
             force || release.rules.isEmpty
             ? nil : try await diff(release.number, samples: ReleaseDiff.standardSamples, onlyRuled: true)

@@ -256,7 +256,8 @@ package struct Releaser: Sendable {
     }
 
     /// Waits until the new versions have their rows, and tells the client how far they are.
-    package func wait(for number: Int) async throws(SessionError) {
+    package func wait(for number: Int, withCopies: Bool = true) async throws(SessionError) {
+        if withCopies { try await awaitCopies(of: number) }
         var watch: BuildWatch?
         while true {
             let catalog: Catalog = await platform.catalog().0
@@ -404,6 +405,7 @@ extension Sessions {
     package func tendReleases(failed: @Sendable (String) -> Void) async {
         let releaser: Releaser = Releaser(self, for: .node)
         var told: String?
+        var tried: (version: Int64, tables: Set<RelationID>) = (0, [])
         while true {
             do { try await Task.sleep(for: .seconds(told == nil ? 1 : 10)) } catch { return }
             guard await coordinator.drives, await coordinator.findsRows else { continue }
@@ -411,6 +413,7 @@ extension Sessions {
                 for release in await coordinator.catalog().0.releases.all where release.isKept {
                     try await releaser.tend(release)
                 }
+                try await releaser.addNewColumns(&tried)
                 told = nil
             } catch {
                 if error.isFinal, told != error.message { failed(error.message) }
@@ -426,7 +429,9 @@ extension Releaser {
         guard release.isOpen else { return }
         do {
             // Only the driver knows all builds that have failed.
-            guard try await progress(of: release) == nil, release.isAutomatic else { return }
+            guard try await progress(of: release) == nil, release.isAutomatic,
+                await awaitedCopy(of: release, platform.catalog().0) == nil
+            else { return }
             _ = try await exchange(release.number, toNew: true)
         } catch {
             guard error.isFinal else { throw error }

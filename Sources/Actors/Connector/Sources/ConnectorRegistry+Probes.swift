@@ -66,6 +66,18 @@ extension ConnectorRegistry {
         return found
     }
 
+    /// What the other side lacks for a table, such as a column or a right.
+    ///
+    /// - Throws: if it cannot be asked.
+    package func missing(for table: TableSchema) async throws(ConnectorError) -> [String] {
+        do {
+            return try await look(at: .source(table), table.connector, table.options).missing
+        } catch {
+            guard error.isMissing else { throw error }
+            return [error.message]
+        }
+    }
+
     private static func untold(_ draft: TableSchema, _ findings: Findings) -> String {
         findings.samples.isEmpty && findings.beginning == nil
             ? "it has no schema, and no records that could be looked at"

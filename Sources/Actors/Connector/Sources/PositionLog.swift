@@ -49,6 +49,12 @@ package actor PositionLog {
 
     var positions: [String: [UInt8]] { fold.positions }
 
+    /// The positions as the log has them now. The topic must exist.
+    package func newest() async throws(ConnectorError) -> [String: [UInt8]] {
+        try await read()
+        return positions
+    }
+
     func own(_ name: String) -> [UInt8]? { fold.own[Self.ownPrefix + name] }
 
     /// The names of Dataprism's own entries.

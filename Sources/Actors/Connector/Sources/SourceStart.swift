@@ -8,7 +8,8 @@ package import Log
 /// true, task 0 fences all other tasks, cleans up after dropped tables, resets tables, and writes the new plan. The other
 /// tasks wait for it. So two tasks never own the same split.
 package struct SourceStart: Sendable {
-    let group: SourceGroup
+    package let group: SourceGroup
+    let schemas: LiveSchemas = LiveSchemas()
     let index: Int
     /// Of the catalog that the group is from. It keeps a node that is behind from undoing a later plan.
     let version: Int64
@@ -71,7 +72,7 @@ package struct SourceStart: Sendable {
         guard let source, let plan else { return }
         let task: SourceTask = SourceTask(
             index: index, count: group.taskCount, token: plan.token, tables: tables, writer: writer, stored: stored,
-            host: host)
+            host: host, schemas: schemas)
         host.meter.begin()
         try await task.perform { () async throws(ConnectorError) in try await source.run(task) }
     }

@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 internal import Log
 package import Reading
 internal import Synchronization
@@ -18,6 +18,7 @@ package final class SourceTask: Sendable {
     let writer: any LogWriter
     let stored: PositionLog
     let host: SourceHost
+    private let schemas: LiveSchemas
     private let state: Mutex<State> = Mutex(State())
     private let placements: Mutex<[String: KeyPlacement]> = Mutex([:])
     /// Rings when something was submitted.
@@ -47,11 +48,15 @@ package final class SourceTask: Sendable {
 
     init(
         index: Int, count: Int, token: String, tables: [FedTable], writer: any LogWriter, stored: PositionLog,
-        host: SourceHost
+        host: SourceHost, schemas: LiveSchemas = LiveSchemas()
     ) {
         (self.index, self.count, self.token, self.tables) = (index, count, token, tables)
-        (self.writer, self.stored, self.host) = (writer, stored, host)
+        (self.writer, self.stored, self.host, self.schemas) = (writer, stored, host, schemas)
     }
+
+    /// For a connector that copies tables: their newest columns, by topic. Empty if nothing has changed after this
+    /// version, which is 0 for ``tables``. Keys and options stay the same.
+    package func schemas(after version: inout Int) -> [String: TableSchema] { schemas.take(after: &version) }
 
     // MARK: Splits
 

@@ -35,7 +35,7 @@ extension SplitSource {
 package struct FedTable: Sendable {
     /// Its options include those of its connection. Know a table by `schema.topic`, which stays through renames and
     /// releases.
-    package let schema: TableSchema
+    package var schema: TableSchema
     package let context: SourceContext
     package let partitionCount: Int
 

@@ -31,8 +31,12 @@ struct AvroFormat: SchemaFormat, SchemaWriting, PackedFormat {
 
     /// Every field may be null, and has that as its default. So a registry accepts a sink with more or fewer columns.
     func layout(of fields: [SinkField], named name: String, options: [String: String]) -> any RowLayout {
+        Self.layout(of: fields, named: name, Self.type)
+    }
+
+    static func layout(of fields: [SinkField], named name: String, _ typeOf: (SinkField) -> String) -> any RowLayout {
         let texts: [String] = zip(SinkField.identifiers(fields.map(\.name)), fields).map { name, field in
-            let type: String = Self.type(of: field)
+            let type: String = typeOf(field)
             let whole: String = field.isList ? #"{"type":"array","items":["null",\#(type)]}"# : type
             return #"{"name":"\#(name)","type":["null",\#(whole)],"default":null}"#
         }
@@ -41,7 +45,7 @@ struct AvroFormat: SchemaFormat, SchemaWriting, PackedFormat {
         return Layout(schema: SchemaText(language: .avro, text: text), fields: fields)
     }
 
-    private static func type(of field: SinkField) -> String {
+    static func type(of field: SinkField) -> String {
         func logical(_ base: String, _ name: String) -> String { #"{"type":"\#(base)","logicalType":"\#(name)"}"# }
         return switch field.kind {
         case .boolean: #""boolean""#

@@ -4,16 +4,23 @@ internal import Reading
 
 /// Debezium's changes in Avro. Each becomes the JSON that Debezium would have sent with its schema, so both forms mean
 /// the same.
-struct DebeziumAvroFormat: SchemaFormat {
+struct DebeziumAvroFormat: SchemaFormat, SchemaWriting {
     let reach: Reach
+    let needsMark: Bool = false
     let language: SchemaText.Language = .avro
     let description: FormatDescription = FormatDescription(
         name: "debezium_avro", help: "Changes of rows in [Debezium's Avro](formats.md#debezium-over-avro).",
-        options: SchemaRegistry.options + DebeziumRecordFormat().description.options, isText: false,
+        options: SchemaRegistry.options + DebeziumRecordFormat().description.options,
+        output: .init(mediaType: "application/avro", ending: ".avro", options: SchemaRegistry.options + [.subject]) {
+            (connector, options) throws(OptionProblem) in
+            try check(options, isOfFiles: SchemaSink.filing.contains(connector))
+        }, isText: false,
         rules: ReadingRules.origins
-    ) { (table, _) throws(OptionProblem) in
-        try SchemaRegistry.check(table.options)
-        guard table.options["schema_registry"] == nil || SchemaSink.filing.contains(table.connector) else { return }
+    ) { (table, _) throws(OptionProblem) in try check(table.options, isOfFiles: table.readsFiles) }
+
+    private static func check(_ options: [String: String], isOfFiles: Bool) throws(OptionProblem) {
+        try SchemaRegistry.check(options)
+        guard options["schema_registry"] == nil || isOfFiles else { return }
         throw OptionProblem(
             "format \"debezium_avro\" is for messages, such as Kafka's, and needs the option \"schema_registry\"",
             option: "format")
@@ -27,6 +34,55 @@ struct DebeziumAvroFormat: SchemaFormat {
         -> any MessageDecoder
     {
         ChangeDecoder(try AvroSchema(schema))
+    }
+
+    func layout(of fields: [SinkField], named name: String, options: [String: String]) -> any RowLayout {
+        let row: any RowLayout = AvroFormat.layout(
+            of: fields, named: options.isEmpty ? name : name + "_value", Self.type)
+        guard !options.isEmpty else { return row }
+        let text: String =
+            #"{"type":"record","name":"\#(name)","namespace":"dataprism","fields":["#
+            + #"{"name":"before","type":["null",\#(row.schema.text)],"default":null},"#
+            + #"{"name":"after","type":["null","\#(name)_value"],"default":null},{"name":"op","type":"string"}]}"#
+        return ChangeLayout(schema: SchemaText(language: .avro, text: text), row: row)
+    }
+
+    /// Avro's type, with the name by which Kafka Connect knows it.
+    private static func type(of field: SinkField) -> String {
+        let plain: String = AvroFormat.type(of: field)
+        let names: [SinkField.Kind: String] = [
+            .date: "io.debezium.time.Date", .time: "io.debezium.time.MicroTime", .document: "io.debezium.data.Json",
+            .timestamp: "io.debezium.time.MicroTimestamp", .timestamptz: "io.debezium.time.MicroTimestamp",
+            .uuid: "io.debezium.data.Uuid", .decimal: "org.apache.kafka.connect.data.Decimal",
+        ]
+        guard let name: String = names[field.kind] else { return plain }
+        let scale: String = field.kind == .decimal ? #","connect.parameters":{"scale":"\#(field.digits.scale)"}"# : ""
+        return #"\#(plain.dropLast()),"connect.name":"\#(name)"\#(scale)}"#
+    }
+}
+
+private struct ChangeLayout: RowLayout {
+    let schema: SchemaText
+    let row: any RowLayout
+    let afterID: [UInt8] = []
+
+    func writer(isMessages: Bool) -> any RowWriter { ChangeWriter(row.writer(isMessages: true)) }
+}
+
+/// As in JSON, a row that replaces the one with its key is a creation, too.
+private final class ChangeWriter: RowWriter {
+    private let values: any RowWriter
+
+    init(_ values: any RowWriter) { self.values = values }
+
+    func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
+        // A union begins with 0 for null, and 2 for the row. A text of one byte begins with 2.
+        if !isRemoved { bytes.append(0) }
+        bytes.append(2)
+        values.append(columns, row: row, isRemoved: false, to: &bytes)
+        if isRemoved { bytes.append(0) }
+        bytes.append(2)
+        bytes.append(UInt8(ascii: isRemoved ? "d" : "c"))
     }
 }
 

@@ -12,7 +12,7 @@ struct ParquetFormat: PackedFormat {
             (connector, _) throws(OptionProblem) in try check(connector)
         },
         isText: false, rules: ReadingRules.origins
-    ) { (table, _) throws(OptionProblem) in try check(table.connector) }
+    ) { (table, _) throws(OptionProblem) in if !table.readsFiles { try check(table.connector) } }
 
     private static func check(_ connector: String) throws(OptionProblem) {
         guard !SchemaSink.filing.contains(connector) else { return }

@@ -61,7 +61,7 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
         -> any RowLayout
     {
         let names: [String] = SinkField.identifiers(fields.map(\.name))
-        let schema: SchemaText = try ownSchema(options) ?? ProtobufLayout.schema(zip(names, fields), named: name)
+        let schema: SchemaText = try ownSchema(options) ?? ProtobufLayout.schema(Array(zip(names, fields)), named: name)
         return try ProtobufLayout(schema, compile(schema, isRegistered: false, options), Array(zip(names, fields)))
     }
 }

@@ -19,7 +19,7 @@ struct ProtobufLayout: RowLayout {
     private static let timestamp: String = "google.protobuf.Timestamp"
 
     /// The schema of a sink that names none. Fields are numbered like the columns.
-    static func schema(_ fields: some Sequence<(String, SinkField)>, named name: String) -> SchemaText {
+    static func schema(_ fields: some Collection<(String, SinkField)>, named name: String) -> SchemaText {
         let types: [SinkField.Kind: String] = [
             .boolean: "bool", .integer: "int32", .bigint: "int64", .real: "float", .double: "double", .bytes: "bytes",
             .timestamp: timestamp, .timestamptz: timestamp,
@@ -27,8 +27,10 @@ struct ProtobufLayout: RowLayout {
         let lines: [String] = zip(1..., fields).map { number, pair in
             "\(pair.1.isList ? "repeated" : "optional") \(types[pair.1.kind] ?? "string") \(pair.0) = \(number); "
         }
+        // Version 3 refuses names that differ only in case and underscores.
+        let folded: Set<String> = Set(fields.map { $0.0.lowercased().filter { $0 != "_" } })
         let text: String =
-            #"syntax = "proto3"; package dataprism; import "google/protobuf/timestamp.proto"; "#
+            #"syntax = "proto\#(folded.count < lines.count ? 2 : 3)"; package dataprism; import "google/protobuf/timestamp.proto"; "#
             + "message \(name) { \(lines.joined())}"
         return SchemaText(language: .protobuf, text: text)
     }

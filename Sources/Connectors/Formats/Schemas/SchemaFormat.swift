@@ -40,7 +40,7 @@ extension SchemaFormat {
     static func check(_ table: TableSchema) throws(OptionProblem) {
         try SchemaRegistry.check(table.options)
         let count: Int = ["schema", "schema_registry"].count { table.options[$0] != nil }
-        guard count == 2 || count == 0 && !SchemaSink.filing.contains(table.connector) else { return }
+        guard count == 2 || count == 0 && !table.readsFiles else { return }
         throw OptionProblem(
             "format \"\(table.formatName)\" needs either the option \"schema_registry\" or \"schema\"",
             hint: "Add schema_registry = 'http://HOST:8081' if the producers use one.", option: "format")

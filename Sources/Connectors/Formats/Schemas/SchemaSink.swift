@@ -88,6 +88,8 @@ struct SinkField: Sendable {
 /// A format whose sinks write by a schema, which a registry may have to know first.
 protocol SchemaWriting: PreparedFormat {
     var reach: Reach { get }
+    /// Whether a removed row needs a field that says so.
+    var needsMark: Bool { get }
 
     /// - Parameter options: those of the sink, or none for a key.
     func layout(of fields: [SinkField], named name: String, options: [String: String]) throws(ConnectorError)
@@ -104,6 +106,8 @@ protocol RowLayout: Sendable {
 }
 
 extension SchemaWriting {
+    var needsMark: Bool { true }
+
     func prepared(for sink: SinkDefinition, _ target: (any RecordFormat) throws(OptionError) -> any SinkTarget)
         throws(OptionError) -> any SinkTarget
     {
@@ -170,7 +174,7 @@ struct SchemaSink: SinkTarget {
         // Only Kafka's messages have keys of any bytes, and remove a row by themselves.
         let hasKeys: Bool = sink.connector == "kafka" && !sink.key.isEmpty
         let name: String = SinkField.identifiers([sink.name])[0]
-        let mark: [SinkField] = sink.isAppendOnly || hasKeys ? [] : [.mark(beside: sink.columns)]
+        let mark: [SinkField] = sink.isAppendOnly || hasKeys || !format.needsMark ? [] : [.mark(beside: sink.columns)]
         var value: Written = Written(
             layout: try format.layout(of: sink.columns.map(SinkField.init) + mark, named: name, options: sink.options))
         var key: Written?
@@ -197,6 +201,11 @@ struct SchemaSink: SinkTarget {
             "option \"schema_registry\" is for messages, but the connector \"\(connector)\" writes files or requests",
             option: "schema_registry")
     }
+}
+
+extension TableSchema {
+    /// Whether its connector reads whole files, requests or answers.
+    var readsFiles: Bool { SchemaSink.filing.contains(connector) || connector == "api" && options["mode"] != "events" }
 }
 
 private final class MessageWriter: RowWriter {

@@ -76,6 +76,9 @@ package struct CSVRecordFormat: LogForm {
 
     // MARK: In the log
 
+    /// A record that begins with it goes on as a JSON object.
+    package static var objectMark: UInt8 { NamedFields.mark }
+
     package func parser(for table: TableSchema) -> any RecordParser {
         guard table.rules >= ReadingRules.lenient else { return FirstCSVParser(table) }
         var options = ReadingOptions(table.options)

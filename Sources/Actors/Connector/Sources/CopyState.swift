@@ -1,0 +1,55 @@
+package import Dataflow
+internal import Synchronization
+
+/// How far the log has a table that is copied from another system.
+package struct CopyState: Sendable {
+    /// Whether it has all rows, with all columns that are asked for.
+    package var isComplete: Bool
+    /// The columns that the other system's table has got since, and that nobody asks for.
+    package var newColumns: [ColumnSchema]
+
+    package init(isComplete: Bool, newColumns: [ColumnSchema] = []) {
+        (self.isComplete, self.newColumns) = (isComplete, newColumns)
+    }
+}
+
+/// The newest columns of a group's tables. A task that copies tables takes them while it runs, so that the group's other
+/// tables do not pause.
+final class LiveSchemas: Sendable {
+    private let state: Mutex<(version: Int, byTopic: [String: TableSchema])> = Mutex((0, [:]))
+
+    func set(_ schemas: [TableSchema]) {
+        state.withLock { $0 = ($0.version + 1, Dictionary(schemas.map { ($0.topic, $0) }) { $1 }) }
+    }
+
+    /// Empty if there are none after this version.
+    func take(after version: inout Int) -> [String: TableSchema] {
+        let newest: (version: Int, byTopic: [String: TableSchema]) = state.withLock { $0 }
+        return exchange(&version, with: newest.version) == newest.version ? [:] : newest.byTopic
+    }
+}
+
+extension SourceStart {
+    /// Lets the task go on with a later state of its group. Returns false if it must begin anew for that.
+    package func adopt(_ later: SourceGroup) -> Bool {
+        func rest(_ member: SourceGroup.Member) -> SourceGroup.Member {
+            let table: TableSchema = member.schema
+            var rest: SourceGroup.Member = member
+            rest.schema = TableSchema(
+                name: "", topic: table.topic, columns: table.primaryKey.map { table.columns[$0] }, format: table.format,
+                connector: table.connector, options: table.options, rules: table.rules)
+            return rest
+        }
+        guard let first: SourceGroup.Member = later.members.first, connectors.copiesTables(first.schema),
+            later.members.map(rest) == group.members.map(rest)
+        else { return false }
+        schemas.set(later.members.map(\.schema))
+        return true
+    }
+}
+
+extension ConnectorRegistry {
+    package func copiesTables(_ table: TableSchema) -> Bool {
+        description(of: table.connector)?.source?.copiesTables == true
+    }
+}

@@ -1,0 +1,70 @@
+internal import Actors
+
+/// Global transaction ids, as the highest number that each origin has given. An origin is a server's UUID in MySQL, and
+/// `domain-server` in MariaDB. This is a stored format.
+typealias GTIDs = [String: UInt64]
+
+extension GTIDs {
+    /// From `uuid:1-5:7,…` or `0-1-5,…`, with any words around them.
+    init(listed text: String) {
+        self = [:]
+        for word in text.split(whereSeparator: { !$0.isLetter && !$0.isNumber && $0 != "-" && $0 != ":" }) {
+            guard let cut: String.Index = word.firstIndex(of: ":") ?? word.lastIndex(of: "-"),
+                let number: UInt64 = word.split(whereSeparator: { $0 == "-" || $0 == ":" }).last.flatMap({ UInt64($0) })
+            else { continue }
+            add([word[..<cut].lowercased(): number])
+        }
+    }
+
+    mutating func add(_ others: GTIDs) { merge(others, uniquingKeysWith: Swift.max) }
+
+    func has(_ others: GTIDs) -> Bool { others.allSatisfy { self[$0.key] ?? 0 >= $0.value } }
+}
+
+/// Positions are files and places. Their GTIDs find the same place in the log of another server, after a failover.
+extension MySQLSession {
+    func endPosition(server: String) throws(ConnectorError) -> StreamPosition {
+        // This has all origins, but may be older than the place.
+        var gtids: GTIDs = GTIDs(listed: isMariaDB ? try row("SELECT @@gtid_binlog_state", count: 1)[0] : "")
+        let status: [String] = try logStatus()
+        let place: UInt64 = UInt64(status[1]) ?? 0
+        let last: String? =
+            isMariaDB
+            ? try row("SELECT binlog_gtid_pos(\(literal(status[0])), \(place))", count: 1)[0]
+            : status.dropFirst(4).first
+        gtids.add(GTIDs(listed: last ?? ""))
+        return StreamPosition(server: server, offset: BinlogStream.offset(file: status[0], place), gtids: gtids)
+    }
+
+    /// The offset before which the log has exactly these transactions. nil if there is none.
+    func offset(after wanted: GTIDs) throws(ConnectorError) -> UInt64? {
+        let all: String = try row(isMariaDB ? "SELECT @@gtid_binlog_state" : "SELECT @@gtid_executed", count: 1)[0]
+        guard !wanted.isEmpty, GTIDs(listed: all).has(wanted) else { return nil }
+        for file in try query("SHOW BINARY LOGS").reversed().compactMap({ $0[0] }) {
+            // An event has a file, a place, a type, a server, an end and a text.
+            func events(from place: String, count: Int) throws(ConnectorError) -> [[String]] {
+                try query("SHOW BINLOG EVENTS IN \(literal(file)) FROM \(place) LIMIT \(count)").map {
+                    $0.map { $0 ?? "" }
+                }
+                .filter { $0.count >= 6 }
+            }
+            guard
+                let head: [String] = try events(from: "4", count: 4).first(where: {
+                    ["Gtid_list", "Previous_gtids"].contains($0[2])
+                })
+            else { return nil }
+            var (passed, place): (GTIDs, String) = (GTIDs(listed: head[5]), head[4])
+            guard wanted.has(passed) else { continue }
+            reading: while case let page = try events(from: place, count: 10_000), !page.isEmpty {
+                for event in page {
+                    let own: GTIDs = event[2] == "Gtid" ? GTIDs(listed: event[5]) : [:]
+                    guard wanted.has(own) else { break reading }
+                    passed.add(own)
+                    place = event[4]
+                }
+            }
+            return passed == wanted ? BinlogStream.offset(file: file, UInt64(place) ?? 0) : nil
+        }
+        return nil
+    }
+}

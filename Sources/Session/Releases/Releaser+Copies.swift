@@ -1,0 +1,116 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+/// Releases of tables that are copied from a database. The log has only the columns that were asked for, so a new
+/// column needs a new copy.
+extension Releaser {
+    /// The tables that the release adds, or to which it adds columns.
+    func copiedTables(of release: Release, _ catalog: Catalog) -> [RelationID] {
+        release.members.compactMap { $0.new?.id.flatMap { catalog[$0]?.schema } }.filter { table in
+            coordinator.connectors.copiesTables(table) && table.lineage?.origins.contains(nil) != false
+        }.map(\.id)
+    }
+
+    /// A table whose rows or columns the log still lacks. Without a gate, nobody waits for a paused one.
+    func awaitedCopy(of release: Release, _ catalog: Catalog) async -> Relation? {
+        guard release.isOpen else { return nil }
+        for (id, state) in await coordinator.copyStates(of: copiedTables(of: release, catalog)) where !state.isComplete
+        {
+            if release.isAutomatic, await coordinator.sourceGroup(of: id)?.isPaused == true { continue }
+            return catalog[id]
+        }
+        return nil
+    }
+
+    /// Waits until queries see the copies, and tells the client about them.
+    ///
+    /// - Throws: if a source has not gone on for a while.
+    func awaitCopies(of number: Int) async throws(SessionError) {
+        var (due, failures): (ContinuousClock.Instant, Int) = (.now + .seconds(2), 0)
+        while case let catalog = await platform.catalog().0, let release: Release = catalog.releases[number] {
+            guard let table: Relation = await awaitedCopy(of: release, catalog) else {
+                do throws(CoordinationError) {
+                    return try await coordinator.awaitRecords(of: copiedTables(of: release, catalog))
+                } catch { throw Task.isCancelled ? .cancelled : SessionError(error) }
+            }
+            do { try await Task.sleep(for: .milliseconds(50)) } catch { throw .cancelled }
+            guard .now >= due else { continue }
+            due = .now + .seconds(5)
+            let name: String = catalog.name(of: table.standby?.serving ?? table.id)
+            let status: ConnectorStatus? = await coordinator.status(isBrief: true).connectors[name]
+            let reason: String? =
+                status?.state == .paused ? "it is paused" : status?.isFailing == true ? status?.lastError : nil
+            failures = reason == nil ? 0 : failures + 1
+            if let reason, failures > 2 {
+                throw Self.refusal(
+                    "release \(number) needs a copy of \"\(name)\", but that source does not go on: \(reason)",
+                    hint: release.isAutomatic ? "Mend or pause the source." : "Mend the source, or switch with --force."
+                )
+            }
+            platform.connection?.ask(.notice("\"\(name)\" is being copied\(reason.map { ", but waits: \($0)" } ?? "")"))
+        }
+    }
+
+    /// On the driver: gives a source that names no columns those that its database's table has got.
+    ///
+    /// - Parameter tried: what was tried with this catalog.
+    func addNewColumns(_ tried: inout (version: Int64, tables: Set<RelationID>)) async throws(SessionError) {
+        let (catalog, version): (Catalog, Int64) = await platform.catalog()
+        // It would take the way back from somebody's release.
+        guard !catalog.releases.all.contains(where: \.isKept) else { return }
+        if tried.version != version { tried = (version, []) }
+        let tables: [Relation] = catalog.ordered.filter {
+            $0.schema.map(coordinator.connectors.copiesTables) == true && !$0.key.isEmpty && $0.hasFoundColumns
+                && !tried.tables.contains($0.id)
+        }
+        let states: [RelationID: CopyState] = await coordinator.copyStates(of: tables.map(\.id))
+        for table in tables {
+            let new: [ColumnSchema] = states[table.id]?.newColumns ?? []
+            guard !new.isEmpty, let draft: ReleaseDraft = table.release(adding: new) else { continue }
+            tried.tables.insert(table.id)
+            // What a sink writes must not change by itself.
+            let versions: [ReleasePlan.Version] = try await compile(draft, catalog).versions
+            let widened: Set<RelationID> = Set(
+                versions.filter { $0.old?.columns.count != $0.new.relation.columns.count }.compactMap(\.old?.id))
+            guard
+                !versions.contains(where: {
+                    $0.old?.kind == .sink && $0.old?.dependencies.contains(where: widened.contains) == true
+                }),
+                await platform.catalog().version == version
+            else { continue }
+            _ = try await begin(draft, isAutomatic: true)
+            return
+        }
+    }
+}
+
+extension Platform {
+    /// Refuses new sources for which their database lacks a table, a column, a right or a setting. One that cannot be
+    /// asked may come later.
+    func checkSources(of operations: [CatalogOperation], _ before: Catalog) async throws(SessionError) {
+        let connectors: ConnectorRegistry = coordinator.connectors
+        let tables: [TableSchema] = operations.deployments.compactMap(\.relation.schema).filter { table in
+            connectors.copiesTables(table) && !before.ordered.contains { $0.schema?.topic == table.topic }
+        }
+        guard !tables.isEmpty else { return }
+        var (catalog, silent): (Catalog, Set<[String?]>) = (before, [])
+        for case .connection(let name, let connection) in operations { catalog.apply(.connection(name, connection)) }
+        for table in tables.map(catalog.connected) {
+            let server: [String?] = [table.options["host"], table.options["port"]]
+            let missing: [String]
+            guard !silent.contains(server) else { continue }
+            do throws(ConnectorError) { missing = try await connectors.missing(for: table) } catch {
+                guard !Task.isCancelled else { throw .cancelled }
+                connection?.ask(.notice("source \"\(table.name)\" waits for its database: \(error.message)"))
+                silent.insert(server)
+                continue
+            }
+            guard !missing.isEmpty else { continue }
+            throw SessionError(
+                .node(.refused), .invalidTableDefinition,
+                "source \"\(table.name)\" cannot be read: \(missing.joined(separator: ". "))")
+        }
+    }
+}
