@@ -147,9 +147,7 @@ final class PolledSplit {
                 guard error.status == 404, url != first, pages.guessesNext else { throw error }
             }
             let isSame: Bool = answer.status == 304
-            let records: [PageRecord] =
-                isSame || pages.hasNoRecords(answer)
-                ? [] : try files?.records(answer) ?? pages.records(answer).map { PageRecord(bytes: $0) }
+            let records: [PageRecord] = isSame ? [] : try records(in: answer)
             var batch: TaskBatch = TaskBatch()
             for record in records { try add(record, &present, &batch) }
             if place.next == nil { place.nextCursor = place.highest }
@@ -190,6 +188,11 @@ final class PolledSplit {
             guard let next else { return }
             (url, previous) = (next, records)
         }
+    }
+
+    private func records(in answer: APIClient.Answer) throws(ConnectorError) -> [PageRecord] {
+        guard let files else { return try pages.records(answer).map { PageRecord(bytes: $0) } }
+        return pages.hasNoRecords(answer) ? [] : try files.records(answer)
     }
 
     /// Forgets what cannot come again. In a whole state, those rows are gone.
