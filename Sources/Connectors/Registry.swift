@@ -37,6 +37,7 @@ extension ConnectorRegistry {
                 ParquetFormat(),
                 JSONSchemaFormat(reach: reach),
                 DebeziumAvroFormat(reach: reach),
+                AlertmanagerFormat(),
             ])
     }
 

@@ -187,7 +187,10 @@ package import Logging
         _ relations: [RelationID], for query: QueryPlan? = nil, after: Frontier = Frontier(), needsClock: Bool = false,
         timeout: Duration = .seconds(30)
     ) async throws(CoordinationError) -> ViewRead {
-        try await reads.read(relations, for: query, after: after, needsClock: needsClock, timeout: timeout)
+        let read: ViewRead = try await reads.read(
+            relations, for: query, after: after, needsClock: needsClock, timeout: timeout)
+        guard let hold: ViewHold = read.hold else { return read }
+        return try await pastReads.read(relations, for: query, heldBy: hold, served.catalog, timeout: timeout)
     }
 
     /// Whether a query would find rows.

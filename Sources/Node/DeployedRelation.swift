@@ -42,7 +42,7 @@ struct DeployedRelation: Sendable, Equatable, Codable {
         return (relations ?? catalog.ordered).map { relation in
             let targets: [RelationID] = relation.constraints?.compactMap(\.target) ?? []
             return DeployedRelation(
-                name: relation.name, kind: relation.kind.statementName, statement: relation.statement,
+                name: relation.name, kind: relation.statementName, statement: relation.statement,
                 dependencies: catalog.names(of: relation.dependencies), lostRecords: relation.cut.map { _ in true },
                 lostRows: relation.lostRows.map { _ in true }, since: relation.since, rights: rights[relation.id],
                 references: targets.isEmpty ? nil : catalog.names(of: Set(targets)))

@@ -115,6 +115,12 @@ struct NodeAssembly {
             })
         services.append(BodyService { await assembly.sessions.tendErasures() })
         services.append(BodyService { await assembly.sessions.tendReplays() })
+        services.append(
+            BodyService { [logger] in
+                await assembly.sessions.watchAlerts {
+                    logger.warning("an alert's state cannot be written", metadata: ["alert": "\($0)", "reason": "\($1)"])
+                }
+            })
         if isHeld { services.append(BodyService { await assembly.followHolds() }) }
         services.append(
             BodyService {

@@ -30,7 +30,7 @@ struct Pipeline: Sendable {
         do throws(SQLError) {
             draft = try ReleaseDraft(text: text, file: Self.name(of: path), own: SQLSession.ownStatements)
             let connectors: [ConnectorDescription] = ConnectorRegistry.shared.descriptions
-            var (catalog, checked): (Catalog, ReleaseDraft) = (Catalog(), draft)
+            var (catalog, checked): (Catalog, ReleaseDraft) = (.forFiles, draft)
             catalog.numbersIDs = true
             // Only a node asks sources for their columns. So the check ends before the first source that must be asked.
             for (place, statement) in draft.lackingColumns.sorted(by: { $0.key < $1.key }) {

@@ -49,7 +49,7 @@ extension SQLSession {
             // Changing the catalog copies it, and only later statements need that.
             if !others.isEmpty { catalog.apply(deployment) }
             deployments.append(deployment)
-            results.append(StatementResult(.created(deployment.relation.kind), notice: catalog.notice(of: deployment)))
+            results.append(StatementResult(deployment.relation.creation, notice: catalog.notice(of: deployment)))
         }
         add(first)
         others: for statement in others.prefix(while: { $0.command == nil && !$0.isWrite }) {

@@ -28,7 +28,7 @@ extension SQLSession {
         }
         switch bound {
         case .create(let deployment, _):
-            return StatementResult(.created(deployment.relation.kind), notice: catalog.notice(of: deployment))
+            return StatementResult(deployment.relation.creation, notice: catalog.notice(of: deployment))
         case .drop(let ids): return StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))
         case .change(let operations, let tag): return StatementResult(.session(tag), notice: operations.notice)
         case .write(let plan): return try await write(plan, in: open)

@@ -46,6 +46,16 @@ package struct StatementResult: Sendable {
     }
 }
 
+extension Relation {
+    /// The same as that of its kind, but for expectations and alerts.
+    package var statementName: String { expectation != nil ? "EXPECTATION" : alert != nil ? "ALERT" : kind.statementName }
+
+    /// What its CREATE statement answers.
+    var creation: StatementResult.Effect {
+        statementName == kind.statementName ? .created(kind) : .session("CREATE \(statementName)")
+    }
+}
+
 extension Relation.Kind {
     /// The kind of relation as CREATE and DROP statements name it.
     package var statementName: String {

@@ -455,6 +455,7 @@ final class Lane {
         if id == .main, !firstRead.isEmpty { report.firstRead = firstRead }
         if !overgrown.isEmpty { report.overgrown = overgrown }
         if !slow.isEmpty { report.slow = slow }
+        report.violated = plan.watched?.filter { shards.views[$0]?.assumeIsolated { $0.size.rows > 0 } == true }
         if taps.donorsErr { report.donorsErr = true }
         slow = []
         return report

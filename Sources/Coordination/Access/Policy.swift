@@ -12,6 +12,8 @@ package enum Identity: Hashable, Sendable {
     case user(String)
     /// By the token with this id.
     case token(String)
+    /// The role that owns an alert. Only the node itself acts so.
+    case owner(String)
     /// A user of an identity provider, until `expires`.
     case guest(String, provider: String, roles: [String], expires: Int64)
 }
@@ -68,6 +70,7 @@ package final class Policy: Sendable {
         case .user(let name):
             guard access[role: name]?.canLogIn == true else { return nil }
             return Rights(self, user: name, roles: [name])
+        case .owner(let name): return Rights(self, user: name, roles: [name])
         case .token(let id):
             guard let token: Token = access.tokens[id], access[role: token.user]?.canLogIn == true else { return nil }
             rights = Rights(self, user: token.user, roles: [token.user], scope: token.scope, expires: token.expires)

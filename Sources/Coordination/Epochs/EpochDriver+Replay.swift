@@ -70,8 +70,8 @@ extension EpochDriver {
     mutating func replay(_ turn: inout Turn) {
         startEnds = ends
         guard let last = start?.last else { return begin(&turn) }
-        // The snapshot is of the last epoch: nothing is left to replay.
-        if origin?.manifest.epoch == last.epoch { return covered(last, &turn) }
+        // The snapshot is of the last epoch: nothing is left to replay. But only a step tells of violations.
+        if origin?.manifest.epoch == last.epoch, holding.watched == nil { return covered(last, &turn) }
         let targets = bounds(last.frontier, turn.fold)
         let largest = targets.map { $0.value.end - reached[$0.key] }.max() ?? 0
         // At least a hundred steps, so that progress is visible, but none too small to be worth a step.
@@ -102,7 +102,7 @@ extension EpochDriver {
             watermarks: reports.watermarks(turn.fold), clock: replay.isLast ? time : nil, forgetBefore: replay.label,
             setAside: takeAsides())
         plan.viewTime = viewTime(upTo: replay.bounds.mapValues(\.end), after: reached, turn.fold)
-        plan.memoryLimits = memoryLimits(turn.fold)
+        (plan.memoryLimits, plan.watched) = (memoryLimits(turn.fold), holding.watched)
         if let stop, replay.isStop {
             plan.clock = isAhead(stop) ? nil : stop.clock
             plan.cuts = stop.cuts
@@ -145,6 +145,7 @@ extension EpochDriver {
             publish(&turn)
             return continueReplay(replay, &turn)
         }
+        holding.replayed = stepReports
         covered(replay.last, &turn)
     }
 
@@ -169,6 +170,7 @@ extension EpochDriver {
     private mutating func begin(_ turn: inout Turn) {
         guard let start else { preconditionFailure("a generation begins with something") }
         for id in start.relations { activeSince[id] = committed.epoch }
+        reviewHolds(holding.replayed, after: holding.before, isLive: false, turn.fold)
         rebuildSinks(of: start.stops, &turn)
         // Constant rows and aggregates of nothing appear with the first epoch. What was set aside leaves with it.
         isForced = !asides.isEmpty || start.last == nil && !nodes.isEmpty

@@ -154,6 +154,7 @@ package struct EpochDriver: Sendable {
         package var term: Term
         /// The newest valid epoch. nil before the first.
         package var last: EpochRecord?
+        package var beforeLast: EpochRecord?
         /// The last tick below that epoch's frontier.
         package var clock: Int64?
         /// For each sink, the last batch that it wrote.
@@ -302,6 +303,7 @@ package struct EpochDriver: Sendable {
     var isForced = false
     var builds: [LaneID: Build] = [:]
     var slices: Slices = Slices()
+    var holding: Holding = Holding()
     var nextLane = 1
     /// Views whose shared operators must run again, to find their row errors.
     var repeatsErrors: Set<RelationID> = []
@@ -480,6 +482,7 @@ package struct EpochDriver: Sendable {
         sparesUnchanged = turn.fold.cluster.speaks(WireVersions.changesOnly, in: generation)
         resumesBuilds = turn.fold.cluster.speaks(WireVersions.resumedBuilds, in: generation)
         origin = opening.snapshot
+        holding.begin(opening, turn.fold)
         passedOver = Set(turn.fold.snapshots.map(\.epoch).filter { $0 > opening.snapshot?.manifest.epoch ?? .min })
         // Everything accepted until now is in the control state, so it belongs to the generation from its start.
         let idle = turn.fold.idle
@@ -528,6 +531,8 @@ package struct EpochDriver: Sendable {
         if case .measuring = phase { return replay(&turn) }
         guard case .looking = phase else { preconditionFailure("nobody asked for a look") }
         noteTrims(turn.fold)
+        holding.read(turn.fold)
+        if holding.isDue { isForced = true }
         let decided = clock.handle(.ends(ends, paced: look.paced, isForced: isForced), now: turn.now.microseconds)
         switch decided.first {
         case .begin(_, let frontier, let limited):
@@ -545,7 +550,8 @@ package struct EpochDriver: Sendable {
         var record = EpochRecord(
             epoch: clock.epoch, frontier: frontier, controlVersion: turn.fold.version, generation: generation,
             term: term)
-        record.building = unfinished(turn.fold)
+        holding.read(turn.fold)
+        (record.building, record.holds) = (unfinished(turn.fold), holding.record)
         step += 1
         var plan = StepPlan(
             lane: .main, step: step, epoch: clock.epoch, bounds: bounds(frontier, turn.fold),
@@ -554,7 +560,7 @@ package struct EpochDriver: Sendable {
         plan.viewTime = viewTime(upTo: frontier.offsets, after: committed.frontier, turn.fold)
         (plan.deadBelow, plan.dismissed) = (takeDeadBelow(), takeDismissed())
         plan.snapshot = beginSnapshot(turn)
-        plan.memoryLimits = memoryLimits(turn.fold)
+        (plan.memoryLimits, plan.watched) = (memoryLimits(turn.fold), holding.watched)
         plan.superseded = takeSuperseded()
         // While a change waits, the lane may still feed a table that the fold no longer has.
         if sparesUnchanged, changes.isEmpty, switching.isEmpty {
@@ -570,12 +576,13 @@ package struct EpochDriver: Sendable {
     private mutating func finish(_ running: Running, _ turn: inout Turn) {
         phase = .running(running)
         guard running.isRecorded, let stepReports = running.reports else { return }
-        let before = committed.frontier
+        let (before, former) = (committed.frontier, committed)
         committed = Committed(epoch: running.record.epoch, frontier: running.record.frontier, clock: time)
         reached = committed.frontier
         history.append((committed.epoch, turn.now))
         while history.count > 1, history[1].time <= turn.now + -settings.keptTime { history.removeFirst() }
         take(stepReports, &turn)
+        reviewHolds(stepReports, after: former, isLive: true, turn.fold)
         var bytesRead: [TopicPartition: Int] = [:]
         for report in stepReports { bytesRead.merge(report.bytesRead) { $0 + $1 } }
         _ = clock.handle(.finished(bytesRead: bytesRead), now: turn.now.microseconds)
@@ -590,7 +597,7 @@ package struct EpochDriver: Sendable {
 
     /// Versions below this are never read again.
     private var forgetLimit: Epoch {
-        min(committed.epoch, pinned ?? .max, history.first?.epoch ?? .max)
+        min(committed.epoch, pinned ?? .max, history.first?.epoch ?? .max, holding.kept ?? .max)
     }
 
     func publish(_ turn: inout Turn) { turn.effects.append(.publish(notice(turn.fold))) }
@@ -608,6 +615,7 @@ package struct EpochDriver: Sendable {
             frontier: committed.frontier.token, clock: committed.clock, activeSince: activeSince, isReady: isCaughtUp,
             replay: replayTotal, builds: progress, stale: stale.isEmpty ? nil : stale)
         notice.activeVersion = activeVersion
+        notice.holds = holding.holds.isEmpty ? nil : holding.holds
         notice.switching = switching.isEmpty ? nil : Set(switching.keys)
         return notice
     }

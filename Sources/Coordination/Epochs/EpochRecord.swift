@@ -19,6 +19,8 @@ package struct EpochRecord: Hashable, Sendable, Codable {
     package var building: [RelationID]?
     /// The last tick below the frontier, because old ticks are deleted. nil without one, and from earlier releases.
     package var clock: Int64?
+    /// nil if no expectation can hold views.
+    package var holds: RecordedHolds?
 
     package init(epoch: Epoch, frontier: Frontier, controlVersion: Int64, generation: Generation, term: Term) {
         self.epoch = epoch
@@ -37,7 +39,7 @@ package struct EpochRecord: Hashable, Sendable, Codable {
 
 extension EpochRecord {
     private enum Keys: String, CodingKey {
-        case epoch, frontier, controlVersion, generation, term, building, clock
+        case epoch, frontier, controlVersion, generation, term, building, clock, holds
     }
 
     package init(from decoder: any Decoder) throws {
@@ -54,6 +56,7 @@ extension EpochRecord {
             term: try values.decode(Term.self, forKey: .term))
         building = try values.decodeIfPresent([RelationID].self, forKey: .building)
         clock = try values.decodeIfPresent(Int64.self, forKey: .clock)
+        holds = try values.decodeIfPresent(RecordedHolds.self, forKey: .holds)
     }
 
     package func encode(to encoder: any Encoder) throws {
@@ -65,5 +68,6 @@ extension EpochRecord {
         try values.encode(term, forKey: .term)
         try values.encodeIfPresent(building, forKey: .building)
         try values.encodeIfPresent(clock, forKey: .clock)
+        try values.encodeIfPresent(holds, forKey: .holds)
     }
 }

@@ -22,6 +22,7 @@ struct EpochProgress: Sendable, SourceFaults {
     let activeSince: [RelationID: Epoch]
     let failedBuilds: [RelationID: String]
     let sinks: SinkRoster
+    let holds: [ViewHold]
 
     /// The frontier names of the topics that epochs read.
     let readTopics: Set<String>
@@ -47,6 +48,7 @@ struct EpochProgress: Sendable, SourceFaults {
         (pending, activeSince, failedBuilds) = (driver.pending, driver.activeSince, driver.failedBuilds)
         (readTopics, ends, sinks) = (driver.readTopics, driver.ends, driver.roster)
         (reports, stoppedSources) = (driver.reports, driver.stoppedSources)
+        holds = driver.holding.holds
         restored = driver.origin?.frontier ?? Frontier()
         (begunSnapshot, isSnapshotDamaged) = (driver.begunSnapshot, driver.snapshots.isDamaged)
         (startEnds, reached, builds) = (driver.startEnds, driver.reached, driver.builds)

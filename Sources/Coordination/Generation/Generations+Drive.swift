@@ -212,7 +212,7 @@ extension Generations {
         try await appends.releaseOthers()
         let writer = try await context.openWriter("coordinator")
         current.epochWriter = writer
-        let last = try await lastEpoch()
+        let (last, beforeLast) = try await lastEpochs()
         try await ticks.find()
         let clock: Int64? = if let last { try await ticks.time(at: last.frontier) } else { nil }
         try await control.readOn()
@@ -222,7 +222,7 @@ extension Generations {
             last, clock: clock, sinks: sinks, owners: part.placement.owners, term: Term(writer.epoch))
         var opening = EpochDriver.Opening(
             term: Term(writer.epoch), last: last, clock: clock, sinks: sinks, snapshot: snapshot)
-        opening.unreadableSinks = unreadable
+        (opening.unreadableSinks, opening.beforeLast) = (unreadable, beforeLast)
         return opening
     }
 
@@ -248,18 +248,18 @@ extension Generations {
 
     // MARK: The epochs' topic
 
-    private func lastEpoch() async throws(CoordinationError) -> EpochRecord? {
-        var last: EpochRecord?
+    private func lastEpochs() async throws(CoordinationError) -> (last: EpochRecord?, before: EpochRecord?) {
+        var (last, before): (EpochRecord?, EpochRecord?) = (nil, nil)
         // Reads the last few records. The very last one may repeat a record whose first append seemed to have failed.
         for batch in try await context.retrying({ () async throws(LogError) in
             try await context.log.last(Int(Self.epochsKept), of: PlatformTopic.epochs)
         }) {
             for record in batch.records.records {
                 guard let next = try ControlCodec.decodeEpoch(record.value ?? []) else { continue }
-                if last == nil || next.follows(last) { last = next }
+                if last == nil || next.follows(last) { (last, before) = (next, last) }
             }
         }
-        return last
+        return (last, before)
     }
 
     private func append(_ record: EpochRecord) async throws(CoordinationError) {

@@ -36,11 +36,13 @@ struct Serving: Sendable {
     /// The control version that the driver knew, and the changes up to it whose names have not switched yet.
     var controlVersion: Int64
     var switching: Set<Int64>
+    var holds: [ViewHold]
 
     init(_ notice: CommitNotice, frontier: Frontier, in group: WorkerGroup) {
         (self.group, self.frontier) = (group, frontier)
         (epoch, clock, activeSince, stale) = (notice.epoch, notice.clock, notice.activeSince, notice.stale ?? [:])
         (controlVersion, switching) = (notice.controlVersion, notice.switching ?? [])
+        holds = notice.holds ?? []
     }
 
     /// Whether the names of a change have not switched yet.
@@ -72,6 +74,8 @@ package struct CommitNotice: Sendable, Codable, Hashable {
     package var stale: [RelationID: Stale]?
     /// The versions of changes whose names have not switched yet (``NameSwitch``). nil if there are none.
     package var switching: Set<Int64>?
+    /// nil if no expectation holds views.
+    package var holds: [ViewHold]?
 
     /// The last epoch in which a view's rows are correct.
     package struct Stale: Sendable, Codable, Hashable {

@@ -70,7 +70,12 @@ package final class PinnedEpoch: Sendable {
     let time: Int64
     let lease: Lease = Lease()
 
-    init(_ moment: Moment, time: Int64) { (self.moment, self.time) = (moment, time) }
+    /// The expectations that held views then.
+    let holds: [ViewHold]
+
+    init(_ moment: Moment, time: Int64, holds: [ViewHold] = []) {
+        (self.moment, self.time, self.holds) = (moment, time, holds)
+    }
 
     deinit { lease.isOver.store(true, ordering: .relaxed) }
 

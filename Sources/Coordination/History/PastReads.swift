@@ -12,7 +12,13 @@ extension Coordinator {
     package func read(
         _ relations: [RelationID], for query: QueryPlan?, at point: ReadPoint, timeout: Duration
     ) async throws(CoordinationError) -> ViewRead {
-        try await pastReads.read(relations, for: query, at: point, timeout: timeout)
+        // The versions of a release are compared as they are.
+        if case .pinned(let pinned) = point, let hold: ViewHold = pinned.holds.oldest(over: relations),
+            relations.allSatisfy({ served.catalog[$0]?.standby == nil })
+        {
+            return try await pastReads.read(relations, for: query, heldBy: hold, served.catalog, timeout: timeout)
+        }
+        return try await pastReads.read(relations, for: query, at: point, timeout: timeout)
     }
 
     /// Waits for an epoch that covers `after`, and keeps it readable.
@@ -102,7 +108,7 @@ extension Coordinator {
     func pin(after: Frontier, needsClock: Bool, timeout: Duration) async throws(CoordinationError) -> PinnedEpoch {
         _ = try await reads.read([], for: nil, after: after, needsClock: needsClock, timeout: timeout)
         guard let moment: Moment = served.serving?.moment else { throw served.catchingUp }
-        let pinned: PinnedEpoch = PinnedEpoch(moment, time: (needsClock ? moment.clock : nil) ?? WallClock.microseconds)
+        let pinned: PinnedEpoch = PinnedEpoch(moment, time: (needsClock ? moment.clock : nil) ?? WallClock.microseconds, holds: served.serving?.holds ?? [])
         served.pin(moment.epoch)
         if pins.isEmpty { bell.ring() }
         pins.append(Pin(lease: pinned.lease, epoch: moment.epoch, records: Self.records(below: moment.frontier)))

@@ -269,9 +269,14 @@ extension Coordinator {
         guard seat.holdsLease else {
             throw CoordinationError(.notReady, "this node has lost touch with the control log")
         }
-        guard let serving: Serving = served.serving, serving.hasSeen(serving.epoch, of: view) else {
+        guard var serving: Serving = served.serving, serving.hasSeen(serving.epoch, of: view) else {
             throw CoordinationError(.notReady, "\"\(name)\" is being built", progress: served.buildProgress(view))
         }
+        guard let hold: ViewHold = serving.holds.oldest(over: [view]) else { return serving }
+        guard hold.isKept, serving.hasSeen(hold.since.epoch, of: view) else {
+            throw CoordinationError(.notWritable, "an expectation holds \"\(name)\"; subscribe again once it is met")
+        }
+        (serving.epoch, serving.frontier, serving.clock) = (hold.since.epoch, hold.moment.frontier, hold.since.clock)
         return serving
     }
 

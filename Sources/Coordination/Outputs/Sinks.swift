@@ -208,6 +208,10 @@ internal import Logging
         return runs[sink.id]?.failure ?? hold(of: sink)
     }
 
+    private func expectation(holding sink: SinkDefinition) -> String? {
+        generation.progress.holds.oldest(over: [sink.relation])?.reason(for: sink.relation, state.catalog)
+    }
+
     /// An epoch was committed.
     func committed() {
         for run in runs.values { run.committed.ring() }
@@ -236,7 +240,7 @@ internal import Logging
             let (sinks, epochs) = (state.sinks, generation.progress)
             for sink in sinks {
                 let pause: String? = orders(of: sink)?.isPaused == true ? "it is paused" : nil
-                guard let reason = failure(of: sink) ?? pause else { continue }
+                guard let reason = failure(of: sink) ?? pause ?? expectation(holding: sink) else { continue }
                 throw CoordinationError(
                     .sourceFailed, "sink \"\(state.catalog.name(of: sink.relation))\" cannot start: \(reason)")
             }
@@ -261,6 +265,9 @@ internal import Logging
         for sink in state.sinks {
             var status = await runs[sink.id]?.task?.status ?? statusWithoutTask(sink)
             if status.state != .stopped, orders(of: sink)?.isPaused == true { status.state = .paused }
+            if [.running, .starting].contains(status.state), let reason: String = expectation(holding: sink) {
+                (status.state, status.lastError) = (.waiting, reason)
+            }
             status.node = seat.own?.name.text
             found[state.catalog.name(of: sink.relation)] = status
         }
@@ -314,19 +321,36 @@ private struct CommittedChanges: SinkFeed {
         }
         // Missing rows must not look like deleted ones.
         if let reason = epochs.lostReason(sink, control.state) { throw ConnectorError(reason) }
-        let committed = epochs.committed
+        let committed = due ?? EpochDriver.Committed()
         return SinkPoint(
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock, input: input)
     }
 
+    /// How far it may write. nil if an expectation holds it at an epoch that the shards do not have.
+    @NodeActor private var due: EpochDriver.Committed? {
+        let epochs = generation.progress
+        guard let hold: ViewHold = epochs.holds.oldest(over: [sink]) else { return epochs.committed }
+        guard hold.isKept, hold.since.epoch >= since else { return nil }
+        return EpochDriver.Committed(epoch: hold.since.epoch, frontier: hold.moment.frontier, clock: hold.since.clock)
+    }
+
+    /// Where the next batch ends.
+    @NodeActor private func nextEnd() async throws(ConnectorError) -> SinkPoint {
+        while due == nil {
+            guard !Task.isCancelled else { throw ConnectorError("the sink has stopped") }
+            await bell.wait()
+        }
+        return try newest()
+    }
+
     func wait(after epoch: Epoch) async {
-        while !Task.isCancelled, await generation.progress.committed.epoch <= epoch { await bell.wait() }
+        while !Task.isCancelled, await due?.epoch ?? .min <= epoch { await bell.wait() }
     }
 
     @NodeActor func changes(
         after epoch: Epoch, upTo end: SinkPoint?
     ) async throws(ConnectorError) -> (upTo: SinkPoint, changes: [Delta]) {
-        let point = if let end { end } else { try newest() }
+        let point = if let end { end } else { try await nextEnd() }
         // Nothing is awaited before this, so the epoch stays readable until it is released.
         served.pin(point.epoch)
         defer { served.release(point.epoch) }
@@ -344,7 +368,7 @@ private struct CommittedChanges: SinkFeed {
     @NodeActor func holdingNewest(_ take: @Sendable (SinkPoint) async throws(ConnectorError) -> Int64)
         async throws(ConnectorError) -> (upTo: SinkPoint, count: Int64)
     {
-        let point: SinkPoint = try newest()
+        let point: SinkPoint = try await nextEnd()
         served.pin(point.epoch)
         defer { served.release(point.epoch) }
         let count: Int64 = try await take(point)
@@ -353,7 +377,8 @@ private struct CommittedChanges: SinkFeed {
     }
 
     @NodeActor func laterChanges(after epoch: Epoch) async throws(ConnectorError) -> [Delta] {
-        let end: Epoch = try newest().epoch
+        _ = try newest()
+        let end: Epoch = generation.progress.committed.epoch
         served.pin(end)
         defer { served.release(end) }
         do throws(CoordinationError) {

@@ -22,6 +22,8 @@ package struct ViewRead: Sendable {
     package var fragments: [RelationID: QueryFragment] = [:]
     /// With ``QueryPlan/scansLogs``: these give the results for tables without a key, and `rows` has none.
     package var scans: [RelationID: TableScan] = [:]
+    /// Set if the rows are those of the epoch at which an expectation holds them.
+    package var hold: ViewHold?
 }
 
 /// Answers queries with the rows of one committed epoch.
@@ -87,6 +89,10 @@ package struct ViewRead: Sendable {
         }
         while true {
             guard let serving = served.serving, !served.isOutlived else { throw served.catchingUp }
+            if let hold: ViewHold = serving.holds.oldest(over: relations) {
+                // The caller reads its epoch.
+                return ViewRead(epoch: serving.epoch, frontier: serving.frontier, rows: [:], stoppedTables: [], hold: hold)
+            }
             do throws(CoordinationError) {
                 return try await read(relations, tables, query, at: serving)
             } catch {

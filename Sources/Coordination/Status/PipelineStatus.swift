@@ -81,6 +81,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         package var failure: String?
         /// Stopped tables that it reads. They make it stale.
         package var stoppedTables: [String]
+        /// Which expectation holds it. nil if none does.
+        package var held: String?
     }
 
     package struct Source: Sendable, Hashable, Codable {

@@ -104,11 +104,13 @@ extension Reports {
             let isActive = served.serving?.isActive(name) ?? false
             let suspension = idle.contains(name) ? state.suspension(of: name) : nil
             // Of a view that is built again the last rows are shown.
-            let isStale = served.serving?.stale[name] != nil
+            let hold: ViewHold? = served.serving?.holds.oldest(over: [name])
+            let isStale = served.serving?.stale[name] != nil || hold != nil
             var view = PipelineStatus.View(
                 isActive: isActive, rows: 0, bytes: 0, progress: isActive ? nil : served.buildProgress(name),
                 failure: suspension ?? epochs.lostReason(name, state) ?? pause,
                 stoppedTables: isStale ? [relation.name] : self.connectors.staleTables(under: name))
+            view.held = hold?.reason(for: name, state.catalog)
             if let size = facts.views[relation.id] {
                 view.rows = size.rows
                 view.bytes = size.bytes

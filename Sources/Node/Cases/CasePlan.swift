@@ -39,7 +39,7 @@ struct CasePlan: Sendable {
     /// The relations of a pipeline file. Its other statements, such as the rules of a release, play no part.
     static func catalog(of path: String) throws(ConfigurationFailure) -> Catalog {
         let text: String = String(decoding: try CaseFile.contents(of: path), as: UTF8.self)
-        var catalog: Catalog = Catalog()
+        var catalog: Catalog = .forFiles
         catalog.numbersIDs = true
         do throws(SQLError) {
             for parsed in try SQLCompiler.parse(text, own: SQLSession.ownStatements) {

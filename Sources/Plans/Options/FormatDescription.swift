@@ -30,12 +30,14 @@ package struct FormatDescription: Sendable {
         package var options: [ConnectorOption]
         /// Refuses a sink that cannot have this format.
         package var check: (@Sendable (_ connector: String, _ options: [String: String]) throws(OptionProblem) -> Void)?
+        package var checkColumns: (@Sendable ([ColumnSchema]) throws(OptionProblem) -> Void)?
 
         package init(
             mediaType: String, ending: String, options: [ConnectorOption] = [],
-            check: (@Sendable (String, [String: String]) throws(OptionProblem) -> Void)? = nil
+            check: (@Sendable (String, [String: String]) throws(OptionProblem) -> Void)? = nil,
+            checkColumns: (@Sendable ([ColumnSchema]) throws(OptionProblem) -> Void)? = nil
         ) {
-            self.check = check
+            (self.check, self.checkColumns) = (check, checkColumns)
             self.options = options
             self.mediaType = mediaType
             self.ending = ending

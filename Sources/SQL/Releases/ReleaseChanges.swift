@@ -167,8 +167,9 @@ struct ReleaseChanges {
         }
         var (changes, others): ([Int: Release.Member.Change], [Item]) = ([:], [])
         var renewed: Set<RelationID> = []
+        let refiltered: Set<RelationID> = refiltered(named, dropped.union(draft.rebuilt))
         for old in inputsFirst where old.standby == nil {
-            let input: RelationID? = old.dependencies.first(where: renewed.contains)
+            let input: RelationID? = old.dependencies.first { renewed.contains($0) || refiltered.contains($0) && old.takesExclusions }
             var change: Release.Member.Change? = draft.rebuilt.contains(old.id) ? .rebuilt : input.map { _ in .follows }
             if let place: Int = places[old.id] {
                 let (text, isRenamed): (CreateText, Bool) = (written[place].text, old.name != written[place].name.text)
@@ -201,6 +202,22 @@ struct ReleaseChanges {
             items.append(Item(change: change, old: new.old, statement: new.statement, name: new.name))
         }
         items += others
+    }
+
+    /// The relations whose readers get other rows, because an expectation with `EXCLUDE` comes, changes or is among those that `go`.
+    private func refiltered(_ named: Catalog, _ going: Set<RelationID>) -> Set<RelationID> {
+        var (ids, going): (Set<RelationID>, Set<RelationID>) = ([], going)
+        for (statement, text, name, old) in written where text.kind == "EXPECTATION" || old?.expectation != nil {
+            if let old, text.describes(old, in: named) || renamesOnly(text, old, named),
+                statement.style.map({ $0 == old.style }) != false || old.name != name.text
+            {
+                continue
+            }
+            if let old { going.insert(old.id) }
+            if let target: Relation = statement.excluded(in: named) { ids.insert(target.id) }
+        }
+        let rules: [Expectation] = going.compactMap { catalog[$0]?.expectation }.filter { $0.action == .exclude }
+        return ids.union(rules.flatMap(\.targets))
     }
 
     /// Whether the statement differs from the relation's own only by the new names of its inputs.

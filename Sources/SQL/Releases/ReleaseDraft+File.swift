@@ -22,7 +22,7 @@ extension ReleaseDraft {
                 throw SQLError(
                     code: .featureNotSupported,
                     message:
-                        "a pipeline file may hold only CREATE statements of tables, views, sinks, indexes, schemas and connections, comments, and GATE rules",
+                        "a pipeline file may hold only CREATE statements of tables, views, sinks, expectations, alerts, indexes, schemas and connections, comments, and GATE rules",
                     position: parsed.position, hint: "Run other statements with: dataprism sql")
             }
         }
@@ -55,7 +55,8 @@ extension ReleaseDraft {
 
 /// A rule that a release must keep. It stands in the pipeline file.
 struct GateRule: OwnStatement {
-    static let form: String = "GATE {view | ALL} {UNCHANGED | CHANGES AT MOST n {ROWS | PERCENT}} [WHERE condition]"
+    static let form: String = "GATE {view | ALL} {UNCHANGED | CHANGES AT MOST n {ROWS | PERCENT}} [WHERE condition] or GATE {expectation | ALL} {MET | VIOLATED BY AT MOST n ROWS}"
+    private var isExpectation: Bool = false
     private var relation: String?
     private var condition: String?
     private var limit: Double = 0
@@ -63,6 +64,14 @@ struct GateRule: OwnStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) {
         if !parser.take("ALL") { relation = try parser.name().text }
+        if parser.take("MET") || parser.sees("VIOLATED") {
+            isExpectation = true
+            guard parser.take("VIOLATED") else { return }
+            try parser.expect("BY AT MOST")
+            limit = Double(try parser.integer(in: 0...(.max)))
+            if !parser.take("ROW") { try parser.expect("ROWS") }
+            return
+        }
         if !parser.take("UNCHANGED") {
             try parser.expect("CHANGES AT MOST")
             guard let token: Token = parser.rest.first, case .number = token.kind,
@@ -82,7 +91,9 @@ struct GateRule: OwnStatement {
     }
 
     fileprivate func rule(_ text: String) -> Release.Rule {
-        Release.Rule(relation: relation, condition: condition, limit: limit, isPercent: isPercent, text: text)
+        var rule: Release.Rule = Release.Rule(relation: relation, condition: condition, limit: limit, isPercent: isPercent, text: text)
+        rule.isExpectation = isExpectation ? true : nil
+        return rule
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
@@ -101,15 +112,18 @@ struct ReplaceView: OwnStatement {
         parser.rest = []
     }
 
-    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try bind(binder, as: "materialized view") }
+
+    /// `word` is the kind of relation that the statement names.
+    func bind(_ binder: StatementBinder, as word: String) throws(Failure) -> BoundStatement {
         let placed: NameSyntax = try binder.catalog.placed(name)
         guard let old: Relation = binder.catalog[named: placed.text], !binder.isExplained else {
             return try create(binder)
         }
-        guard old.kind == .materializedView else {
-            throw Failure(.wrongObjectType, "\"\(name.name)\" is not a materialized view", at: name.location)
+        guard DropBinder.word(old) == word else {
+            throw Failure(.wrongObjectType, "\"\(name.name)\" is not \(DropBinder.one(word))", at: name.location)
         }
-        return binder.release(of: old, tag: "CREATE MATERIALIZED VIEW")
+        return binder.release(of: old, tag: "CREATE \(word.uppercased())")
     }
 
     private func create(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
@@ -131,9 +145,12 @@ struct ReplaceView: OwnStatement {
 extension StatementBinder {
     /// This CREATE OR REPLACE statement as a release.
     func release(of old: Relation, tag: String) -> BoundStatement {
-        var draft: ReleaseDraft = ReleaseDraft(
-            source: "CREATE OR REPLACE \(DropBinder.word(old).uppercased()) \(old.name)", tag: tag)
-        var statement: ReleaseDraft.Statement = ReleaseDraft.Statement(text, replaces: old.id)
+        release("CREATE OR REPLACE \(DropBinder.word(old).uppercased()) \(old.name)", replacing: old.id, tag: tag)
+    }
+
+    func release(_ source: String, replacing old: RelationID?, tag: String) -> BoundStatement {
+        var draft: ReleaseDraft = ReleaseDraft(source: source, tag: tag)
+        var statement: ReleaseDraft.Statement = ReleaseDraft.Statement(text, replaces: old)
         (statement.position, statement.searchPath, statement.style) = (
             1, catalog.searchPath, TextStyle.current ?? .standard
         )

@@ -78,6 +78,12 @@ package struct ReleaseExchange {
         for text in toNew ? release.additions : [] {
             add(try catalog.additions(of: ReleaseDraft.Statement(text), connectors))
         }
+        if let reader: Relation = catalog.readerWithOtherExclusions {
+            throw SQLError(
+                code: .objectNotInPrerequisiteState,
+                message: "\"\(reader.name)\" would not obey the expectations that exclude rows, because it or one of them came after release \(release.number)",
+                hint: "Release the file that you want to serve again.")
+        }
         add(catalog.closingSchemas)
         release.state = toNew ? .switched : .rolledBack
         if toNew { (release.switched, release.note) = (act, note) } else { release.rolledBack = act }

@@ -50,11 +50,15 @@ package struct ReleasePlan: Sendable {
         for operation in isDirect ? [] : after.openingSchema(for: .staged) { after.apply(operation) }
         for item in changes.items { setAside(item) }
         var waiting: [ReleaseChanges.Item] = changes.items.filter { $0.change != .dropped && $0.change != .renamed }
+        let exclusions: Set<String> = Set(
+            waiting.filter { CreateText($0.statement?.text ?? "")?.body.last == "exclude" }.map(\.name.text))
         while !waiting.isEmpty {
             // What the draft has comes in its order. What follows comes as soon as it can.
             let open: Set<RelationID> = Set(waiting.compactMap(\.old?.id))
+            // An expectation that keeps rows out comes before the readers of its relation.
+            let exclusion: Int? = waiting.firstIndex { exclusions.contains($0.name.text) && $0.statement?.excluded(in: after) != nil }
             let next: Int =
-                waiting.firstIndex { item in
+                exclusion ?? waiting.firstIndex { item in
                     item.statement?.position == nil && item.old?.kind != .sink
                         && item.old?.dependencies.contains(where: open.contains) == false
                 } ?? waiting.firstIndex { CreateText($0.statement?.text ?? "")?.kind != "SINK" } ?? 0
@@ -171,6 +175,9 @@ package struct ReleasePlan: Sendable {
             throw SQLError(
                 code: .undefinedTable, message: "\(rule.text): there is no table or view \"\(name)\"",
                 hint: Suggestion.hint(for: name, among: limit(after).names))
+        }
+        if rule.isExpectation == true, after[named: name]?.expectation == nil {
+            throw SQLError(code: .wrongObjectType, message: "\(rule.text): \"\(name)\" is not an expectation")
         }
         guard let condition: String = rule.condition else { return }
         for (side, subject) in [(relation, rule.text), (old, "\(rule.text): in the old version")] {

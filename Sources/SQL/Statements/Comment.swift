@@ -81,7 +81,7 @@ struct CommentOn: OwnStatement {
 extension StatementParser {
     /// Reads `TABLE`, `SOURCE`, `VIEW`, `MATERIALIZED VIEW` or `SINK`, and returns it as messages name it.
     package mutating func relationKind() -> String? {
-        take("SOURCE") ? "table" : ["table", "view", "materialized view", "sink"].first { take($0) }
+        take("SOURCE") ? "table" : ["table", "view", "materialized view", "sink", "expectation", "alert"].first { take($0) }
     }
 }
 
@@ -91,6 +91,6 @@ extension StatementBinder {
         let found: Relation = try relation(name)
         try catalog.check(.see, found.id, at: name.location)
         guard let kind, DropBinder.word(found) != kind else { return found }
-        throw Failure(.wrongObjectType, "\"\(name.name)\" is not a \(kind)", at: name.location)
+        throw Failure(.wrongObjectType, "\"\(name.name)\" is not \(DropBinder.one(kind))", at: name.location)
     }
 }

@@ -44,6 +44,7 @@ struct CreateSink: OwnStatement {
             do throws(OptionProblem) {
                 let sink: ConnectorDescription.Sink? = binder.connectors.first { $0.name == connector }?.sink
                 try sink?.checkColumns?(options, made.0.relation.columns, made.0.relation.key)
+                try sink?.formats.first { $0.name == options["format"] }?.output?.checkColumns?(made.0.relation.columns)
             } catch {
                 throw OptionCheck.failure(error, Dictionary(written.map { ($0.name, $0) }) { first, _ in first })
             }
@@ -71,9 +72,11 @@ struct CreateSink: OwnStatement {
         }
         let node = lowering.node(.sink(sink), source.inputs, source.columns.map(\.type), "Sink \(name): \(connector)")
         lowering.finish(node)
-        let relation = Relation(
+        var relation = Relation(
             id: id, name: name, kind: .sink, columns: source.columns, node: node, key: source.key,
             isAppendOnly: source.isAppendOnly, dependencies: source.dependencies, statement: statement)
+        let exclusions: [RelationID] = source.dependencies.flatMap(catalog.exclusions(on:)).map(\.id)
+        if source.deadLetters == nil, !exclusions.isEmpty { relation.exclusions = exclusions }
         return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
     }
 

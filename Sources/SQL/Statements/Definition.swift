@@ -15,6 +15,11 @@ struct Definition {
     /// The CREATE statement.
     func create() throws(Failure) -> String {
         let name: String = SQLText.typed(relation)
+        if let own: Expectation = relation.expectation { return try relation.statement(of: own, in: catalog, query: query) }
+        if let alert: Alert = relation.alert {
+            guard relation.statement.hasSuffix(alert.query) else { return relation.statement }
+            return relation.statement.dropLast(alert.query.count) + SQLText.query(of: alert, in: catalog)
+        }
         switch relation.kind {
         case .table: return try table(named: name)
         case .sink: return sink(named: name)
@@ -141,7 +146,9 @@ struct Definition {
     }
 
     private func viewSyntax() throws(Failure) -> CreateViewSyntax {
-        guard case .createView(let view) = try StatementParser.stored(relation.statement) else {
+        let syntax: StatementSyntax = try StatementParser.stored(relation.statement)
+        if case .own(let expectation as CreateExpectation) = syntax { return expectation.view }
+        guard case .createView(let view) = syntax else {
             throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
         }
         return view
@@ -149,6 +156,9 @@ struct Definition {
 
     /// A view's query. It names its inputs by their present names, and their former ones become aliases.
     func query() throws(Failure) -> String {
+        if let check: String = relation.expectation?.check, let on: Relation = relation.dependencies.first.flatMap({ catalog[$0] }) {
+            return "SELECT * FROM \(SQLText.typed(on)) WHERE (\(check)) IS FALSE"
+        }
         let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .maintained)
         binder.allowsSystem = true
         var edits: [Int: (count: Int, text: String)] = [:]

@@ -17,7 +17,7 @@ struct DropSink: OwnStatement {
 }
 
 extension DropSyntax {
-    fileprivate init(_ kind: Kind, _ parser: inout StatementParser) throws(Failure) {
+    init(_ kind: Kind, _ parser: inout StatementParser) throws(Failure) {
         self.init(kind: kind, names: [], ifExists: parser.take("IF EXISTS"), cascade: false)
         repeat { names.append(try parser.name()) } while parser.take(",")
         cascade = !parser.take("RESTRICT") && parser.take("CASCADE")

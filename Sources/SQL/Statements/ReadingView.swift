@@ -11,16 +11,24 @@ struct ReadingView {
     /// The columns of its other inputs.
     private let others: Set<String>
     private let head: String
+    private var tail: String = ""
 
     init(_ view: Relation, of table: Relation, _ catalog: Catalog) {
         let (whole, query): (String, String) = (
             SQLText.orWritten(view) { () throws(Failure) in try Definition(view, catalog).create() },
-            SQLText.query(of: view, in: catalog)
+            view.expectation?.check ?? SQLText.query(of: view, in: catalog)
         )
         let own: [UInt8] = Array(query.utf8)
         (self.view, self.table, text, tokens) = (view, table, own, Lexer.tokens(own))
         words = tokens.map { $0.identifier(in: own) }
         others = Set(view.dependencies.filter { $0 != table.id }.flatMap { catalog[$0]?.columns.map(\.name) ?? [] })
+        if let expectation: Expectation = view.expectation {
+            // A condition stands in brackets, which only words follow.
+            let rest: Int = expectation.check == nil ? 0 : whole.utf8.reversed().prefix { $0 != UInt8(ascii: ")") }.count + 1
+            head = String(decoding: whole.utf8.dropLast(own.count + rest), as: UTF8.self)
+            tail = String(decoding: whole.utf8.suffix(rest), as: UTF8.self)
+            return
+        }
         let start: [UInt8] = Array(whole.utf8.dropLast(own.count))
         let options: ArraySlice<Token> = Lexer.tokens(start).drop { !$0.isWord("with", in: start) }.dropLast()
         head =
@@ -80,6 +88,7 @@ struct ReadingView {
 
     /// Whether a `*` stands for the table's columns.
     private var readsAll: Bool {
+        guard view.expectation?.check == nil else { return false }
         let direct: [Int] = mentions.map(\.tokens.lowerBound)
         return tokens.indices.dropFirst().contains { place in
             let before: Token = tokens[place - 1]
@@ -109,7 +118,7 @@ struct ReadingView {
             || renamed.keys.contains { others.contains($0) || $0 == table.localName }
         guard clashes || !renamed.isEmpty else { return nil }
         guard clashes, !mentions.isEmpty else {
-            return head + Self.renaming(String(decoding: text, as: UTF8.self), renamed)
+            return head + Self.renaming(String(decoding: text, as: UTF8.self), renamed) + tail
         }
         // A sub-query gives it the table as it was.
         let kept: [String] = table.columns.map(\.name).filter {

@@ -73,7 +73,13 @@ struct DropSchema: OwnStatement {
             }
             members += own.map(\.id)
         }
-        let drops: [CatalogOperation] = members.isEmpty ? [] : [.drop(DropBinder.withDependents(members, catalog))]
+        let ids: [RelationID] = DropBinder.withDependents(members, catalog)
+        if let id: RelationID = catalog.usedExclusion(among: ids) {
+            throw Failure(
+                .dependentObjectsStillExist, "expectation \"\(catalog.name(of: id))\" keeps rows from views of other schemas",
+                hint: "Drop it first, with DROP EXPECTATION.")
+        }
+        let drops: [CatalogOperation] = ids.isEmpty ? [] : [.drop(ids)]
         return .change(drops + found.map(CatalogOperation.dropSchema), tag: "DROP SCHEMA")
     }
 }

@@ -64,11 +64,13 @@ struct CreateViewSyntax: Sendable {
     var waitsForRows: Bool = true
     /// `OR REPLACE`.
     var replaces: Bool = false
+    /// Whether it also gets the rows that expectations keep from other readers.
+    var seesAllRows: Bool = false
 }
 
 struct DropSyntax: Sendable {
     /// The kind of relation that the statement names.
-    enum Kind: String { case table, source, sink, view, materializedView = "materialized view" }
+    enum Kind: String { case table, source, sink, view, expectation, alert, materializedView = "materialized view" }
 
     var kind: Kind
     var names: [NameSyntax]

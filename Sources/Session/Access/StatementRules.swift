@@ -63,7 +63,7 @@ extension Caller {
             }
             deployment.relation.owner = former.owner
             operation = .create(deployment)
-            return [.own(former.id)] + reach(of: deployment)
+            return [.own(former.id)] + reach(of: deployment) + Self.sway(of: deployment, catalog)
         case .drop(let ids): return Self.drop(ids, catalog)
         case .dismiss(let id, _), .index(let id, _, _): return [.own(id)]
         case .order(let id, _): return [.steer(id)]
@@ -109,7 +109,7 @@ extension Caller {
     ) async throws(SessionError) -> [Demand] {
         deployment.relation.owner = rights.owner
         let create: Demand = .create(schema: deployment.relation.schemaName)
-        var demands: [Demand] = [create] + reach(of: deployment)
+        var demands: [Demand] = [create] + reach(of: deployment) + Self.sway(of: deployment, catalog)
         if rights.owner == Access.everybody, rights.allows(create, in: catalog) {
             let error: SessionError = SessionError(
                 .statement, .insufficientPrivilege,
@@ -141,6 +141,12 @@ extension Caller {
                 .statement, .insufficientPrivilege,
                 "permission denied: topic \"\(topic)\" exists, and its records belong to somebody else",
                 hint: "Give the table another one with topic = '…'."), rights, "create \(deployment.relation.name)")
+    }
+
+    /// An expectation that excludes or holds changes what others read. A target that the catalog lacks comes with the same release.
+    private static func sway(of deployment: Deployment, _ catalog: Catalog) -> [Demand] {
+        guard let own: Expectation = deployment.relation.expectation, own.action != .count else { return [] }
+        return own.targets.filter { catalog[$0] != nil }.map(Demand.own)
     }
 
     /// What a table's or a sink's connector uses outside of Dataprism.

@@ -98,12 +98,16 @@ struct ReleaseComparison {
     private func compareAll(_ samples: Int, _ onlyRuled: Bool) async throws(SessionError) -> ReleaseDiff {
         var diff: ReleaseDiff = ReleaseDiff(release: release.number)
         var findings: [[(text: String, holds: Bool)]] = release.rules.map { _ in [] }
+        for (place, rule) in release.rules.enumerated() where rule.isExpectation == true {
+            findings[place] = try await rule.violations(after: release, catalog, session)
+        }
         for member in release.members where member.old?.id != nil && member.change != .renamed {
             let pair: Pair = Pair(member, catalog)
             // A plain view has no rows of its own, and may take long.
             let isPlain: Bool = (pair.new ?? pair.old)?.kind == .view && member.change != .changed
             let rules: [Int] = release.rules.indices.filter { place in
-                release.rules[place].relation.map { $0 == member.name } ?? !isPlain
+                guard release.rules[place].isExpectation != true else { return false }
+                return release.rules[place].relation.map { $0 == member.name } ?? !isPlain
             }
             guard !rules.isEmpty || !onlyRuled && !isPlain && member.new != nil else { continue }
             let whole: ReleaseDiff.Relation = try await compare(pair, where: nil, samples, &diff.epoch)

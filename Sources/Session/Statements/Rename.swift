@@ -4,7 +4,7 @@ internal import SQL
 /// Gives a relation another name. Its rows, its readers, and a table's topic and a sink's files stay as they are.
 struct Rename: OwnStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name RENAME TO new_name"
-    static let kinds: [String] = ["TABLE", "SOURCE", "VIEW", "MATERIALIZED VIEW", "SINK"]
+    static let kinds: [String] = ["TABLE", "SOURCE", "VIEW", "MATERIALIZED VIEW", "SINK", "EXPECTATION", "ALERT"]
     private let kind: String
     private let ifExists: Bool
     private let name: NameSyntax
@@ -24,7 +24,7 @@ struct Rename: OwnStatement {
 
     /// As in PostgreSQL, ALTER TABLE also takes views.
     static func fits(_ kind: String, _ relation: Relation) -> Bool {
-        let own: String = relation.kind.statementName
+        let own: String = relation.statementName
         return own == kind || kind == "TABLE" && own != "SINK" || kind == "SOURCE" && own == "TABLE"
     }
 

@@ -25,7 +25,7 @@ extension OwnState {
             .number("lag") { $0.lag },
             .real("progress") { $0.view?.progress.map { $0.total == 0 ? 0 : Double($0.done) / Double($0.total) } },
             .count("dead_letters") { $0.backlog },
-            .text("error") { item in item.inner(item.view?.failure) },
+            .text("error") { item in item.inner(item.view?.failure ?? item.view?.held) },
         ]
     ) { await running($0, where: \.isQueryable) }
 

@@ -6,7 +6,7 @@ internal import SQL
 /// The schema `dataprism`: what the node knows about itself. docs/operating.md lists its relations.
 enum OwnState {
     static let tables: [SystemTable] =
-        ofCatalog + [releases] + ofPipeline + ofConnectors + ofNodes + ofAccess + ofOperating
+        ofCatalog + [releases] + ofPipeline + ofConnectors + ofNodes + ofAccess + ofQuality + ofOperating
 
     /// A column, and how an item of its table gives its value.
     struct Field<Item>: Sendable {
@@ -112,7 +112,7 @@ enum OwnState {
             .text("comment") { $0.relation.comment },
             .text("definition") { item in item.inner(SQLText.definition(of: item.relation, in: item.context.catalog)) },
         ]
-    ) { each($0) { [$0.kind.statementName.lowercased()] } }
+    ) { each($0) { [$0.statementName.lowercased()] } }
 
     private static let columns: SystemTable = table(
         "columns", of: Of<Int>.self,

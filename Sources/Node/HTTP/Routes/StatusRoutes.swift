@@ -59,6 +59,7 @@ struct StatusRoutes {
         var metrics = MetricsText()
         Metrics.append(await coordinator.nodeStatus(), to: &metrics)
         Metrics.append(Array(await coordinator.lastVerifications().values), to: &metrics)
+        if await coordinator.drives { await Metrics.appendQuality(sessions, to: &metrics) }
         HostMetrics.append(to: &metrics, log: logDirectory)
         if let newest = await coordinator.snapshotLines().last {
             metrics.gauge(

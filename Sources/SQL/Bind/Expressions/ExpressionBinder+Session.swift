@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 /// Calls that depend on more than their operands: on chance, or on the session's time zone.
 extension ExpressionBinder {
@@ -57,7 +57,7 @@ extension Expression {
 
 extension Relation {
     /// The style in which its statement was read.
-    var style: TextStyle {
+    package var style: TextStyle {
         get {
             zone == nil && readsDayFirst == nil
                 ? .standard : TextStyle(zone: zone.flatMap(TimeZones.setting), readsDayFirst: readsDayFirst == true)

@@ -70,6 +70,9 @@ final class QueryBinder {
     private var mentions: [(name: NameSyntax, Relation)] = []
     /// The places of the relations and functions that stand in its FROM without an alias.
     var unaliased: Set<Int> = []
+    /// The expectations that keep rows from the statement itself, unless it sees all rows.
+    var exclusions: Set<RelationID> = []
+    var seesAllRows: Bool = false
 
     init(catalog: Catalog, mode: Mode) {
         self.catalog = catalog
@@ -289,6 +292,7 @@ final class QueryBinder {
             for place in relation.columns.indices where place < columns.count {
                 columns[place].label.origin = oid.map { ColumnSchema.Origin(relation: $0, number: Int16(place + 1)) }
             }
+            plan = try excluding(from: plan, columns, of: relation, in: views.last)
             return (plan, columns)
         }
         if let system = try systemRelation(name) { return system }

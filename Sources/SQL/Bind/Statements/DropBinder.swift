@@ -69,6 +69,8 @@ enum DropBinder {
 
     static func word(_ relation: Relation) -> String {
         switch relation.kind {
+        case .table where relation.alert != nil: "alert"
+        case .materializedView where relation.expectation != nil: "expectation"
         case .table: "table"
         case .view: "view"
         case .materializedView: "materialized view"
@@ -76,18 +78,14 @@ enum DropBinder {
         }
     }
 
+    /// A kind of relation with its article.
+    static func one(_ word: String) -> String { ["alert", "expectation"].contains(word) ? "an \(word)" : "a \(word)" }
+
     private static func checkKind(_ relation: Relation, _ kind: DropSyntax.Kind) throws(Failure) {
-        let isRight: Bool =
-            switch (relation.kind, kind) {
-            case (.table, .table), (.table, .source), (.view, .view), (.materializedView, .materializedView),
-                (.sink, .sink):
-                true
-            default: false
-            }
-        guard !isRight else { return }
         let actual = word(relation)
+        guard actual != (kind == .source ? "table" : kind.rawValue) else { return }
         throw Failure(
-            .wrongObjectType, "\"\(relation.name)\" is not a \(kind.rawValue)", at: nil,
-            hint: "Use DROP \(actual.uppercased()) to remove a \(actual).")
+            .wrongObjectType, "\"\(relation.name)\" is not \(one(kind.rawValue))", at: nil,
+            hint: "Use DROP \(actual.uppercased()) to remove \(one(actual)).")
     }
 }

@@ -76,7 +76,7 @@ extension StatementBinder {
         let bindings: [String: RelationID] =
             view.bindings ?? Dictionary(uniqueKeysWithValues: view.dependencies.map { ($0.rawValue, $0) })
         (copy.bindings, copy.schemaName) = (bindings.mapValues { heirs[$0] ?? $0 }, view.schemaName)
-        (copy.zone, copy.readsDayFirst) = (view.zone, view.readsDayFirst)
+        (copy.zone, copy.readsDayFirst, copy.exclusions) = (view.zone, view.readsDayFirst, view.exclusions)
         return Deployment(relation: copy, graph: Graph())
     }
 

@@ -70,7 +70,7 @@ package struct StatementBinder {
                 hint: Suggestion.hint(for: name.text, among: catalog.shown.filter(fits).map(\.name)))
         }
         guard fits(relation) else {
-            throw Failure(.wrongObjectType, "\"\(name.text)\" is not a \(kind)", at: name.location)
+            throw Failure(.wrongObjectType, "\"\(name.text)\" is not \(DropBinder.one(kind))", at: name.location)
         }
         return relation
     }
@@ -138,7 +138,7 @@ package struct StatementBinder {
         }
         deployment.relation.schemaName = name.qualifier ?? Namespace.standard
         if !isExplained { try catalog.checkApart(deployment.relation, at: name.location) }
-        if deployment.relation.schema == nil { deployment.relation.style = TextStyle.current ?? .standard }
+        if deployment.relation.schema == nil || deployment.relation.alert != nil { deployment.relation.style = TextStyle.current ?? .standard }
         if deployment.graph.nodes.contains(where: { $0.kind.expressions.contains(where: \.isVolatile) }) {
             throw .volatile("a volatile function", at: nil)
         }

@@ -12,7 +12,7 @@ enum ViewBinder {
         let name = create.name.text
         let id: RelationID = catalog.newID(for: name)
         let binder = QueryBinder(catalog: catalog, mode: .maintained)
-        binder.allowsSystem = !create.isMaterialized
+        (binder.allowsSystem, binder.seesAllRows) = (!create.isMaterialized, create.seesAllRows)
         var query = try binder.bind(create.query, isTop: true)
         guard create.columns.count <= query.columns.count else {
             throw Failure(
@@ -41,6 +41,7 @@ enum ViewBinder {
                 id: id, name: name, kind: .view, columns: columns, node: nil, dependencies: dependencies,
                 statement: statement)
             if binder.bindings.contains(where: { $0.key != $0.value.rawValue }) { relation.bindings = binder.bindings }
+            relation.exclusions = binder.exclusions.isEmpty ? nil : binder.exclusions.sorted()
             return (Deployment(relation: relation, graph: Graph()), lowering)
         }
         let key = result.bestKey ?? []
@@ -57,6 +58,7 @@ enum ViewBinder {
             eventTimes: result.eventTimes, dependencies: dependencies, statement: statement)
         if binder.bindings.contains(where: { $0.key != $0.value.label }) { relation.bindings = binder.bindings }
         (relation.memory, relation.freshness) = (options.memory, options.freshness)
+        relation.exclusions = binder.exclusions.isEmpty ? nil : binder.exclusions.sorted()
         var deployment: Deployment = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
         deployment.notice = deployment.watermarkNotice(catalog)
         if options.isBackground { deployment.isBackground = true }

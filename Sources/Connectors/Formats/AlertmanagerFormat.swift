@@ -1,0 +1,86 @@
+internal import Dataflow
+internal import Reading
+
+/// The rows of an alert as Alertmanager's `POST /api/v2/alerts` takes them: one array in each request.
+struct AlertmanagerFormat: RecordFormat {
+    let description: FormatDescription = FormatDescription(
+        name: "alertmanager", help: "Only for sinks: [alerts](quality.md#alertmanager) as Alertmanager takes them.",
+        output: .init(mediaType: "application/json", ending: ".json", check: Self.checkSink, checkColumns: Self.check),
+        check: Self.refuse)
+
+    private static let columns: [(name: String, type: DataType)] = [
+        ("labels", .jsonb), ("annotations", .jsonb), ("starts_at", .timestamptz), ("ends_at", .timestamptz),
+        ("expires_at", .timestamptz),
+    ]
+
+    @Sendable private static func refuse(_ table: TableSchema, _ given: [String]) throws(OptionProblem) {
+        throw OptionProblem("format \"alertmanager\" is only for sinks", option: "format")
+    }
+
+    @Sendable private static func checkSink(_ connector: String, _ options: [String: String]) throws(OptionProblem) {
+        guard connector != "http" else { return }
+        throw OptionProblem("format \"alertmanager\" is only for connector \"http\"", option: "format")
+    }
+
+    @Sendable private static func check(_ given: [ColumnSchema]) throws(OptionProblem) {
+        for (name, type) in columns where !given.contains(where: { $0.name == name && $0.type == type }) {
+            throw OptionProblem(
+                "format \"alertmanager\" needs a column \"\(name)\" of type \(type.name)",
+                hint: "Its sink reads an alert, or a view with the columns of alerts.", option: "format")
+        }
+    }
+
+    func reader(_ input: FormatInput) -> any RecordReader { Reader() }
+
+    func writer(_ output: FormatOutput) -> (any RowWriter)? {
+        Writer(places: Self.columns.compactMap { own in output.columns.firstIndex { $0.name == own.name } })
+    }
+
+    private final class Reader: RecordReader {
+        func read(
+            _ record: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer?, into builder: inout RecordBuilder
+        ) -> RecordBuilder.Outcome { builder.addRefusal(record, because: "format \"alertmanager\" is only for sinks") }
+    }
+
+    private final class Writer: RowWriter {
+        private let places: [Int]
+
+        init(places: [Int]) { self.places = places }
+
+        var rowEnd: [UInt8] { [] }
+
+        func packer() -> (any RowPacker)? { Packer() }
+
+        /// Each row begins with a comma. A row is removed long after it was resolved, which is no news.
+        func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
+            guard !isRemoved, places.count == AlertmanagerFormat.columns.count else { return }
+            let own: [Column] = places.map { columns[$0] }
+            for (name, column) in zip([#",{"labels":"#, #","annotations":"#], own) {
+                bytes += name.utf8
+                if column.isNull(row) { bytes += "{}".utf8 } else { JSONFormat.append(column, row: row, to: &bytes) }
+            }
+            bytes += #","startsAt":"#.utf8
+            JSONFormat.append(own[2], row: row, to: &bytes)
+            bytes += #","endsAt":"#.utf8
+            // Without an end, Alertmanager would resolve it after some minutes.
+            if let end: Column = own[3...].first(where: { !$0.isNull(row) }) {
+                JSONFormat.append(end, row: row, to: &bytes)
+            } else {
+                bytes += #""2200-01-01T00:00:00Z""#.utf8
+            }
+            bytes.append(UInt8(ascii: "}"))
+        }
+    }
+
+    private final class Packer: RowPacker {
+        private var hasBegun: Bool = false
+
+        func pack(_ rows: [UInt8], count: Int) -> [UInt8] {
+            guard !hasBegun, !rows.isEmpty else { return rows }
+            hasBegun = true
+            return [UInt8(ascii: "[")] + rows.dropFirst()
+        }
+
+        func finish() -> [UInt8] { Array((hasBegun ? "]" : "[]").utf8) }
+    }
+}

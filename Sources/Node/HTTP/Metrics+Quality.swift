@@ -1,0 +1,32 @@
+internal import Dataflow
+internal import Session
+
+extension Metrics {
+    /// The figures of `dataprism.expectations` and `dataprism.alerts`. They are left out while these cannot be read.
+    static func appendQuality(_ sessions: Sessions, to metrics: inout MetricsText) async {
+        var settings: SessionSettings = SessionSettings()
+        (settings.statementLimit, settings.waitLimit) = (.seconds(2), .seconds(2))
+        let name: String = "CASE schema WHEN 'public' THEN name ELSE schema || '.' || name END"
+        func rows(_ query: String) async -> [[Datum]] {
+            do throws(SessionError) { return try await sessions.open(settings).rows(of: query) } catch { return [] }
+        }
+        func samples(_ rows: [[Datum]], _ label: String, _ column: Int) -> [(String, String)] {
+            rows.filter { !$0[column].isNull }.map {
+                (MetricsText.label(label, TextFormat.string($0[0])), TextFormat.string($0[column]))
+            }
+        }
+        let expectations: [[Datum]] = await rows(
+            "SELECT \(name), violations, (held_epoch IS NOT NULL)::int FROM dataprism.expectations")
+        metrics.family(
+            "expectation_violations", "gauge", "Rows that violate an expectation.",
+            samples(expectations, "expectation", 1))
+        metrics.family(
+            "expectation_holding", "gauge", "1 while an expectation holds the views behind it.",
+            samples(expectations, "expectation", 2))
+        let alerts: [[Datum]] = await rows(
+            "SELECT \(name), count(*) FILTER (WHERE state = 'firing'), max((state = 'failed')::int) "
+                + "FROM dataprism.alerts GROUP BY 1 ORDER BY 1")
+        metrics.family("alert_firing", "gauge", "For how many things an alert fires.", samples(alerts, "alert", 1))
+        metrics.family("alert_failed", "gauge", "1 while the query of an alert fails.", samples(alerts, "alert", 2))
+    }
+}

@@ -1,0 +1,81 @@
+internal import Dataflow
+
+/// Rows that the readers of a relation do not get. A query that names the relation itself sees all.
+extension QueryBinder {
+    /// `view` is the inlined view that names the relation, if one does.
+    func excluding(
+        from plan: Plan, _ columns: [Scope.Column], of relation: Relation, in view: Relation?
+    ) throws(Failure) -> Plan {
+        var rules: [Relation] = (view?.exclusions ?? []).compactMap { catalog[$0] }.filter {
+            $0.expectation?.targets == [relation.id]
+        }
+        if view == nil, mode == .maintained, !seesAllRows {
+            rules = catalog.exclusions(on: relation.id)
+            exclusions.formUnion(rules.map(\.id))
+        }
+        var conditions: [Expression] = []
+        for rule in rules {
+            guard let check: String = rule.expectation?.check else { continue }
+            conditions.append(
+                try rule.style.apply { () throws(Failure) in try condition("(\(check)) IS NOT FALSE", over: columns) })
+        }
+        // Nobody is told of an alert before it fires.
+        if relation.alert != nil, mode == .maintained {
+            conditions.append(try condition("status <> 'pending'", over: columns))
+        }
+        return .filtered(plan, conditions)
+    }
+
+    private func condition(_ text: String, over columns: [Scope.Column]) throws(Failure) -> Expression {
+        guard case .query(let query) = try StatementParser.stored("SELECT WHERE \(text)"),
+            case .select(let select) = query.body, let syntax: ExpressionSyntax = select.condition
+        else { throw Failure(.internalError, "the stored condition \(text) is not one") }
+        let scope: Scope = try Self.scope(columns, nil, default: nil, at: nil)
+        return try ExpressionBinder(scope: scope, clause: "CHECK", queries: self).condition(syntax, "CHECK")
+    }
+}
+
+extension Relation {
+    /// Whether expectations can keep rows from it.
+    var takesExclusions: Bool { expectation?.check == nil }
+}
+
+extension Catalog {
+    /// Whether a new exclusion on these relations would change any other one.
+    func hasReaders(_ ids: [RelationID]) -> Bool {
+        ordered.contains { $0.standby == nil && $0.takesExclusions && $0.dependencies.contains(where: ids.contains) }
+    }
+
+    /// One of these relations that keeps rows from a reader which is not among them.
+    func usedExclusion(among ids: [RelationID]) -> RelationID? {
+        ordered.filter { $0.exclusions != nil && $0.standby == nil && !ids.contains($0.id) }
+            .flatMap { $0.exclusions ?? [] }.first(where: ids.contains)
+    }
+
+    /// A relation that serves, but was compiled with other exclusions than those that serve.
+    var readerWithOtherExclusions: Relation? {
+        let rules: [Relation] = ordered.filter { $0.standby == nil && $0.expectation?.action == .exclude }
+        return ordered.first { reader in
+            guard reader.standby == nil, reader.takesExclusions else { return false }
+            if case .sink(let sink)? = reader.kind == .sink ? nodes.last(where: { $0.id == reader.node })?.kind : nil,
+                sink.deadLetters != nil
+            {
+                return false
+            }
+            let due: [Relation] = rules.filter { $0.dependencies.contains(where: reader.dependencies.contains) }
+            return Set(due.map(\.id)) != Set(reader.exclusions?.filter { self[$0] != nil } ?? [])
+        }
+    }
+}
+
+extension ReleaseDraft.Statement {
+    /// For an expectation with `EXCLUDE`, the relation that it is on. nil while the catalog lacks that.
+    func excluded(in catalog: Catalog) -> Relation? {
+        guard let written: CreateText = CreateText(text), written.kind == "EXPECTATION", written.body.last == "exclude",
+            case .success(.own(let own as CreateExpectation)) = Result(catching: {
+                try StatementParser.stored(written.plain)
+            }), own.action == .exclude, let name: NameSyntax = own.targets.first
+        else { return nil }
+        return catalog.relation(name.name, in: name.qualifier, path: searchPath ?? [Namespace.standard])
+    }
+}

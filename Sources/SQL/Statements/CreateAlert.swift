@@ -1,0 +1,120 @@
+package import Dataflow
+
+/// An alert is a table with a key, which has a row for each thing that the alert is or was about. So every sink can tell them.
+struct CreateAlert: OwnStatement {
+    static let form: String = "CREATE ALERT name [WITH (for = '…', …)] AS query"
+    private static let table: String = """
+        CREATE TABLE t (id text PRIMARY KEY, status text NOT NULL, labels jsonb NOT NULL, annotations jsonb NOT NULL,
+        starts_at timestamptz NOT NULL, ends_at timestamptz, expires_at timestamptz) WITH (partitions = 1)
+        """
+    /// Columns with these names are never labels by themselves.
+    private static let texts: Set<String> = ["summary", "description", "error", "message"]
+    private static let columnsMax: Int = 40
+
+    private let ifNotExists: Bool
+    private let name: NameSyntax
+    private var options: [OptionSyntax] = []
+    private let query: QuerySyntax
+    private let queryText: String
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        ifNotExists = parser.take("IF NOT EXISTS")
+        name = try parser.name()
+        if parser.take("WITH") { options = try parser.options() }
+        try parser.expect("AS")
+        queryText = SQLText.text(of: parser.rest, in: parser.text)
+        query = try parser.query()
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        guard case .createTable(var table) = try StatementParser.stored(Self.table) else {
+            preconditionFailure("a table is a table")
+        }
+        table.name = try binder.catalog.placed(name)
+        return try binder.create(table.name, ifNotExists: ifNotExists) { () throws(Failure) in
+            let alert: Alert = try alert(binder.catalog)
+            var catalog: Catalog = binder.catalog
+            catalog.emptiesNewTables = true
+            var made: (Deployment, Lowering) = try TableBinder.bind(
+                table, binder.text, catalog: catalog, binder.connectors)
+            (made.0.relation.alert, made.0.relation.constraints) = (alert, nil)
+            return made
+        }
+    }
+
+    private func alert(_ catalog: Catalog) throws(Failure) -> Alert {
+        let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
+        let bound: BoundQuery = try binder.bind(query, isTop: true)
+        _ = try ViewBinder.plan(bound, of: binder)
+        let names: [String] = bound.columns.map(\.name)
+        guard binder.locks.isEmpty else { throw .unsupported("FOR UPDATE in an alert", at: nil) }
+        guard names.count <= Self.columnsMax, Set(names).count == names.count else {
+            throw Failure(
+                .invalidTableDefinition, "an alert has at most \(Self.columnsMax) columns, with different names",
+                at: name.location, hint: "Select those that tell what is wrong, and name them with AS.")
+        }
+        var alert: Alert = Alert(query: queryText)
+        alert.inputs = binder.bindings
+        alert.labels = bound.columns.filter { [.text, .uuid].contains($0.type) && !Self.texts.contains($0.name) }
+            .map(\.name)
+        for option in options { try apply(option, to: &alert, columns: names) }
+        alert.annotations = names.filter { !alert.labels.contains($0) && $0 != "?column?" }
+        return alert
+    }
+
+    private func apply(_ option: OptionSyntax, to alert: inout Alert, columns: [String]) throws(Failure) {
+        switch option.name {
+        case "for": alert.pending = try option.length()
+        case "every": alert.interval = max(try option.length(), 100_000)
+        case "repeat": alert.repeats = option.value == "never" ? nil : max(try option.length(), 1_000_000)
+        case "severity": alert.severity = option.value
+        case "summary": alert.summary = option.value
+        case "labels":
+            alert.labels = option.value.split(separator: ",").map { $0.split(separator: " ").joined(separator: " ") }
+            guard let unknown: String = alert.labels.first(where: { !columns.contains($0) }) else { return }
+            throw Failure(
+                .undefinedColumn, "the query has no column \"\(unknown)\" for option \"labels\"", at: option.location,
+                hint: Suggestion.hint(for: unknown, among: columns))
+        default:
+            throw Failure(
+                .invalidParameterValue, "unknown option \"\(option.name)\" of an alert", at: option.location,
+                hint: "Its options are for, every, repeat, labels, severity and summary.")
+        }
+    }
+}
+
+struct ReplaceAlert: OwnStatement {
+    static let form: String = "CREATE OR REPLACE ALERT name …"
+    private let replace: ReplaceView
+
+    init(_ parser: inout StatementParser) throws(Failure) { replace = try ReplaceView(&parser) }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try replace.bind(binder, as: "alert") }
+}
+
+struct DropAlert: OwnStatement {
+    static let form: String = "DROP ALERT [IF EXISTS] name, … [CASCADE]"
+    private let drop: DropSyntax
+
+    init(_ parser: inout StatementParser) throws(Failure) { drop = try DropSyntax(.alert, &parser) }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try binder.drop(drop) }
+}
+
+extension SQLText {
+    /// The query of an alert, with the present names of its inputs. One that a release has replaced is found by its name.
+    package static func query(of alert: Alert, in catalog: Catalog) -> String {
+        var inputs: [String: RelationID] = [:]
+        for (name, id) in alert.inputs {
+            let first: Relation? = catalog[id].flatMap { $0.standby == nil ? $0 : $0.standby?.serving.flatMap { catalog[$0] } }
+            inputs[name] = (first ?? catalog[named: name] ?? catalog.ordered.last { $0.id.label == id.label && $0.standby == nil })?.id
+        }
+        guard inputs.contains(where: { catalog[$0.value]?.name != $0.key }) else { return alert.query }
+        var view: Relation = Relation(
+            name: "", kind: .view, columns: [], node: nil, dependencies: Array(inputs.values),
+            statement: "CREATE VIEW v AS \(alert.query)")
+        view.bindings = inputs
+        let text: String = query(of: view, in: catalog)
+        return text == view.statement ? alert.query : text
+    }
+}

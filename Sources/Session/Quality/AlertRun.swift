@@ -1,0 +1,196 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// One run of an alert. All that it knows is in the alert's table, and it changes that in the table's turn. So a firing is
+/// written once, whichever node runs it and whenever one ends.
+struct AlertRun {
+    let table: Relation
+    let alert: Alert
+    let catalog: Catalog
+    let sessions: Sessions
+
+    /// The id of the row that says that the query fails. The ids of pending rows end with `pendingMark`.
+    static let (failedID, pendingMark): (String, String) = ("failed", " pending")
+    private static let firingsMax: Int = 1_000
+    /// Microseconds for which a resolved row stays.
+    private static let keptTime: Int64 = 86_400_000_000
+
+    /// What the query has found. Labels and annotations are expressions of SQL.
+    private struct Finding {
+        let labels: String
+        let annotations: String
+        let pending: Int64
+    }
+
+    private struct State {
+        let status: String
+        let start: Int64
+        let expiry: Int64?
+    }
+
+    func run() async throws(SessionError) {
+        let session: SQLSession = sessions.open()
+        // The states come first. So findings that another driver has overtaken are noticed.
+        let states: [[Datum]] = try await session.rows(of: statesQuery)
+        let mayLack: Bool = await buildsExpectations()
+        let found: [String: Finding] = try await findings()
+        let statements: [String] = changes(of: states, for: found, isBlind: mayLack || found[Self.failedID] != nil)
+        guard !statements.isEmpty else { return }
+        do throws(SessionError) {
+            try await session.execute("BEGIN; LOCK TABLE \(SQLText.typed(table))")
+            if try await session.rows(of: statesQuery) == states {
+                for statement in statements { try await session.execute(statement) }
+            }
+            try await session.execute("COMMIT")
+        } catch {
+            // A task of its own, because this one may have been cancelled.
+            _ = await Task { try await session.execute("ROLLBACK") }.result
+            throw error
+        }
+    }
+
+    // MARK: The query
+
+    private func findings() async throws(SessionError) -> [String: Finding] {
+        var settings: SessionSettings = SessionSettings()
+        (settings.style, settings.searchPath) = (table.style, [Namespace.standard])
+        let client: Client = table.owner.map { Client(.owner($0), address: "") } ?? .node
+        let severity: [(String, String)] = alert.severity.map { [("severity", SQLText.literal($0))] } ?? []
+        let own: [(String, String)] = [("alertname", SQLText.literal(table.name))] + severity
+        func values(_ names: [String]) -> [(String, String)] {
+            names.map { ($0, "left(q.\(SQLText.identifier($0))::text, 1000)") }
+        }
+        let summary: [(String, String)] = alert.summary.map { [("summary", SQLText.literal($0))] } ?? []
+        let query: String = """
+            SELECT md5(l), l, min(a), count(*) FROM (SELECT \(Self.object(own + values(alert.labels)))::text AS l,
+            \(Self.object(summary + values(alert.annotations)))::text AS a
+            FROM (\(SQLText.query(of: alert, in: catalog.with(SystemTable.objects)))
+            ) AS q) AS f GROUP BY l LIMIT \(Self.firingsMax + 1)
+            """
+        do throws(SessionError) {
+            let rows: [[Datum]] = try await sessions.open(settings, for: client).rows(of: query)
+            guard rows.count <= Self.firingsMax else {
+                throw SessionError(
+                    .execution, .programLimitExceeded,
+                    "it would fire more than \(Self.firingsMax) times at once; give it fewer labels")
+            }
+            var found: [String: Finding] = [:]
+            for row in rows {
+                let texts: [String] = row.map { TextFormat.string($0) }
+                let more: String = texts[3] == "1" ? "" : " || \(Self.object([("rows", SQLText.literal(texts[3]))]))"
+                found[texts[0]] = Finding(
+                    labels: "\(SQLText.literal(texts[1]))::jsonb",
+                    annotations: "\(SQLText.literal(texts[2]))::jsonb\(more)", pending: alert.pending)
+            }
+            return found
+        } catch {
+            guard !Task.isCancelled else { throw .cancelled }
+            // A cluster that recovers is no news at once, and a rename may have come between.
+            let isPassing: Bool = error.origin != .statement && error.origin != .execution
+            let finding: Finding = Finding(
+                labels: Self.object(own + [("problem", "'its query fails'")]),
+                annotations: Self.object([("error", SQLText.literal(String(error.message.prefix(1_000))))]),
+                pending: isPassing ? 60_000_000 : 2_000_000)
+            return [Self.failedID: finding]
+        }
+    }
+
+    /// Whether it may read counts of violations that are not known now, as after a restart.
+    private func buildsExpectations() async -> Bool {
+        guard alert.query.lowercased().contains("expectations") else { return false }
+        for own in catalog.ordered where own.expectation != nil && own.standby == nil {
+            do throws(CoordinationError) {
+                if try await sessions.coordinator.isBeingBuilt(own.id) { return true }
+            } catch { continue }
+        }
+        return false
+    }
+
+    private static func object(_ fields: [(String, String)]) -> String {
+        guard !fields.isEmpty else { return "'{}'::jsonb" }
+        let list: String = fields.map { "\(SQLText.literal($0.0)), \($0.1)" }.joined(separator: ", ")
+        return "jsonb_strip_nulls(jsonb_build_object(\(list)))"
+    }
+
+    // MARK: The states
+
+    private static func time(_ value: Int64?) -> String {
+        (value.map { SQLText.literal(TextFormat.string(.timestamptz($0))) } ?? "NULL") + "::timestamptz"
+    }
+
+    /// The rows that are open, and those whose time was over at the last full hour.
+    private var statesQuery: String {
+        let old: Int64 = (WallClock.microseconds - Self.keptTime) / 3_600_000_000 * 3_600_000_000
+        return "SELECT id, status, starts_at, expires_at FROM \(SQLText.typed(table)) "
+            + "WHERE status <> 'resolved' OR ends_at < \(Self.time(old)) ORDER BY id"
+    }
+
+    /// The statements that bring the table up to date. If it `isBlind`, a row may be missing although its trouble goes on.
+    private func changes(of stored: [[Datum]], for found: [String: Finding], isBlind: Bool) -> [String] {
+        let (name, now): (String, Int64) = (SQLText.typed(table), WallClock.microseconds)
+        var states: [String: State] = [:]
+        for row in stored {
+            guard case .text(let id) = row[0], case .text(let status) = row[1], case .timestamptz(let start) = row[2]
+            else { continue }
+            let expiry: Int64? = if case .timestamptz(let time) = row[3] { time } else { nil }
+            states[id] = State(status: status, start: start, expiry: expiry)
+        }
+        let expiry: String = Self.time(alert.repeats.map { now + 4 * $0 })
+        func isDue(_ state: State) -> Bool {
+            guard let length: Int64 = alert.repeats, let end: Int64 = state.expiry else {
+                return (alert.repeats == nil) != (state.expiry == nil)
+            }
+            return end <= now + 3 * length || end > now + 5 * length
+        }
+        var (rows, gone, resolved, kept): ([String], [String], [String], [String]) = ([], [], [], [])
+        for (id, finding) in found {
+            func put(_ id: String, _ status: String, since start: Int64) {
+                rows.append(
+                    "(\(SQLText.literal(id)), '\(status)', \(finding.labels), \(finding.annotations), "
+                        + "\(Self.time(start)), \(Self.time(nil)), \(expiry))")
+            }
+            let (state, pending): (State?, State?) = (states.removeValue(forKey: id), states[id + Self.pendingMark])
+            if let state, state.status == "firing" {
+                if isDue(state) { put(id, "firing", since: state.start) }
+            } else if finding.pending == 0 || now - (pending?.start ?? now) >= finding.pending {
+                put(id, "firing", since: now)
+            } else if states.removeValue(forKey: id + Self.pendingMark) == nil {
+                put(id + Self.pendingMark, "pending", since: now)
+            }
+        }
+        for (id, state) in states {
+            if isBlind, state.status != "resolved", !id.hasPrefix(Self.failedID) {
+                if state.status == "firing", isDue(state) { kept.append(id) }
+            } else if state.status == "firing" {
+                resolved.append(id)
+            } else {
+                gone.append(id)
+            }
+        }
+        func each(_ ids: [String], _ head: String) -> [String] {
+            Self.parts(ids.map { SQLText.literal($0) }).map { "\(head) WHERE id IN (\($0))" }
+        }
+        let update: String = table.columns.dropFirst().map { "\($0.name) = excluded.\($0.name)" }.joined(separator: ", ")
+        let end: String = "greatest(starts_at, \(Self.time(now)))"
+        var statements: [String] = Self.parts(rows).map {
+            "INSERT INTO \(name) VALUES \($0) ON CONFLICT (id) DO UPDATE SET \(update)"
+        }
+        statements += each(resolved, "UPDATE \(name) SET status = 'resolved', ends_at = \(end), expires_at = NULL")
+        return statements + each(kept, "UPDATE \(name) SET expires_at = \(expiry)") + each(gone, "DELETE FROM \(name)")
+    }
+
+    /// Lists that are short enough for one statement.
+    private static func parts(_ items: [String]) -> [String] {
+        var lists: [String] = []
+        for (place, item) in items.enumerated() {
+            if place % 100 == 0 || lists[lists.count - 1].utf8.count > 100_000 {
+                lists.append(item)
+            } else {
+                lists[lists.count - 1] += ", " + item
+            }
+        }
+        return lists
+    }
+}
