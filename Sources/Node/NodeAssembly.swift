@@ -118,7 +118,8 @@ struct NodeAssembly {
         services.append(
             BodyService { [logger] in
                 await assembly.sessions.watchAlerts {
-                    logger.warning("an alert's state cannot be written", metadata: ["alert": "\($0)", "reason": "\($1)"])
+                    logger.warning(
+                        "an alert's state cannot be written", metadata: ["alert": "\($0)", "reason": "\($1)"])
                 }
             })
         if isHeld { services.append(BodyService { await assembly.followHolds() }) }

@@ -71,7 +71,9 @@ extension SQLSession {
         result.epoch = read.epoch == .min ? nil : read.epoch
         result.frontier = read.frontier
         result.stoppedTables = read.stoppedTables
-        if read.hold != nil { result.notice = "an expectation holds these rows at epoch \(read.epoch); see dataprism.expectations" }
+        if read.hold != nil {
+            result.notice = "an expectation holds these rows at epoch \(read.epoch); see dataprism.expectations"
+        }
         result.limit(to: rights, reading: relations)
         return (result, answer.statistics)
     }

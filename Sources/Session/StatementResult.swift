@@ -48,7 +48,9 @@ package struct StatementResult: Sendable {
 
 extension Relation {
     /// The same as that of its kind, but for expectations and alerts.
-    package var statementName: String { expectation != nil ? "EXPECTATION" : alert != nil ? "ALERT" : kind.statementName }
+    package var statementName: String {
+        expectation != nil ? "EXPECTATION" : alert != nil ? "ALERT" : kind.statementName
+    }
 
     /// What its CREATE statement answers.
     var creation: StatementResult.Effect {

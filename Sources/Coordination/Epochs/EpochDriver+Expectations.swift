@@ -84,7 +84,8 @@ extension EpochDriver {
     private static let (heldEpochsMax, heldRecordsMax): (Int64, Int64) = (2_000, 1_000_000)
 
     /// An epoch is committed. `isLive` says whether the shards have the one `before`.
-    mutating func reviewHolds(_ stepReports: [StepReport], after before: Committed, isLive: Bool, _ fold: ControlState) {
+    mutating func reviewHolds(_ stepReports: [StepReport], after before: Committed, isLive: Bool, _ fold: ControlState)
+    {
         holding.read(fold)
         guard holding.watched != nil || !holding.holds.isEmpty else { return }
         let violated: Set<RelationID> = Set(stepReports.flatMap { $0.violated ?? [] })

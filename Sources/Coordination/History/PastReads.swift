@@ -108,7 +108,9 @@ extension Coordinator {
     func pin(after: Frontier, needsClock: Bool, timeout: Duration) async throws(CoordinationError) -> PinnedEpoch {
         _ = try await reads.read([], for: nil, after: after, needsClock: needsClock, timeout: timeout)
         guard let moment: Moment = served.serving?.moment else { throw served.catchingUp }
-        let pinned: PinnedEpoch = PinnedEpoch(moment, time: (needsClock ? moment.clock : nil) ?? WallClock.microseconds, holds: served.serving?.holds ?? [])
+        let pinned: PinnedEpoch = PinnedEpoch(
+            moment, time: (needsClock ? moment.clock : nil) ?? WallClock.microseconds,
+            holds: served.serving?.holds ?? [])
         served.pin(moment.epoch)
         if pins.isEmpty { bell.ring() }
         pins.append(Pin(lease: pinned.lease, epoch: moment.epoch, records: Self.records(below: moment.frontier)))

@@ -124,7 +124,8 @@ extension Reads {
         if let relation: Relation = catalog[id], let output: OperatorID = relation.node, served.phase != .stopped,
             !served.isOutlived, seat.holdsLease(at: context.now + LookUpTickets.life),
             let serving: Serving = served.serving,
-            serving.isActive(id), serving.stale[id] == nil, serving.holds.oldest(over: [id]) == nil, connectors.staleTables(under: id).isEmpty
+            serving.isActive(id), serving.stale[id] == nil, serving.holds.oldest(over: [id]) == nil,
+            connectors.staleTables(under: id).isEmpty
         {
             if !places.knows(output) { places = ViewPlaces(control.state.nodes) }
             if places.knows(output), let route: [Int] = places.route(of: output, key: relation.key) {

@@ -91,7 +91,8 @@ package struct ViewRead: Sendable {
             guard let serving = served.serving, !served.isOutlived else { throw served.catchingUp }
             if let hold: ViewHold = serving.holds.oldest(over: relations) {
                 // The caller reads its epoch.
-                return ViewRead(epoch: serving.epoch, frontier: serving.frontier, rows: [:], stoppedTables: [], hold: hold)
+                return ViewRead(
+                    epoch: serving.epoch, frontier: serving.frontier, rows: [:], stoppedTables: [], hold: hold)
             }
             do throws(CoordinationError) {
                 return try await read(relations, tables, query, at: serving)

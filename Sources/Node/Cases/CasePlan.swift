@@ -47,6 +47,12 @@ struct CasePlan: Sendable {
                 {
                 case .create(let deployment, _): catalog.apply(deployment)
                 case .change(let operations, _): for operation in operations { catalog.apply(operation) }
+                // An expectation that excludes rows may come after the views that it changes.
+                case .action(let draft as ReleaseDraft):
+                    let plan: ReleasePlan = try ReleasePlan(
+                        draft, catalog, ConnectorRegistry.shared.descriptions, by: Release.Act(user: "", time: 0))
+                    for operation in try plan.atOnce() { catalog.apply(operation) }
+                    catalog.remove(Set(catalog.ordered.filter { $0.standby != nil }.map(\.id)))
                 default: break
                 }
             }

@@ -169,7 +169,9 @@ struct ReleaseChanges {
         var renewed: Set<RelationID> = []
         let refiltered: Set<RelationID> = refiltered(named, dropped.union(draft.rebuilt))
         for old in inputsFirst where old.standby == nil {
-            let input: RelationID? = old.dependencies.first { renewed.contains($0) || refiltered.contains($0) && old.takesExclusions }
+            let input: RelationID? = old.dependencies.first {
+                renewed.contains($0) || refiltered.contains($0) && old.takesExclusions
+            }
             var change: Release.Member.Change? = draft.rebuilt.contains(old.id) ? .rebuilt : input.map { _ in .follows }
             if let place: Int = places[old.id] {
                 let (text, isRenamed): (CreateText, Bool) = (written[place].text, old.name != written[place].name.text)

@@ -55,7 +55,8 @@ extension ReleaseDraft {
 
 /// A rule that a release must keep. It stands in the pipeline file.
 struct GateRule: OwnStatement {
-    static let form: String = "GATE {view | ALL} {UNCHANGED | CHANGES AT MOST n {ROWS | PERCENT}} [WHERE condition] or GATE {expectation | ALL} {MET | VIOLATED BY AT MOST n ROWS}"
+    static let form: String =
+        "GATE {view | ALL} {UNCHANGED | CHANGES AT MOST n {ROWS | PERCENT}} [WHERE condition] or GATE {expectation | ALL} {MET | VIOLATED BY AT MOST n ROWS}"
     private var isExpectation: Bool = false
     private var relation: String?
     private var condition: String?
@@ -91,7 +92,8 @@ struct GateRule: OwnStatement {
     }
 
     fileprivate func rule(_ text: String) -> Release.Rule {
-        var rule: Release.Rule = Release.Rule(relation: relation, condition: condition, limit: limit, isPercent: isPercent, text: text)
+        var rule: Release.Rule = Release.Rule(
+            relation: relation, condition: condition, limit: limit, isPercent: isPercent, text: text)
         rule.isExpectation = isExpectation ? true : nil
         return rule
     }

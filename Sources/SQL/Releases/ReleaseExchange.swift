@@ -81,7 +81,8 @@ package struct ReleaseExchange {
         if let reader: Relation = catalog.readerWithOtherExclusions {
             throw SQLError(
                 code: .objectNotInPrerequisiteState,
-                message: "\"\(reader.name)\" would not obey the expectations that exclude rows, because it or one of them came after release \(release.number)",
+                message:
+                    "\"\(reader.name)\" would not obey the expectations that exclude rows, because it or one of them came after release \(release.number)",
                 hint: "Release the file that you want to serve again.")
         }
         add(catalog.closingSchemas)

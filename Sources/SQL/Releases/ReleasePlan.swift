@@ -56,7 +56,9 @@ package struct ReleasePlan: Sendable {
             // What the draft has comes in its order. What follows comes as soon as it can.
             let open: Set<RelationID> = Set(waiting.compactMap(\.old?.id))
             // An expectation that keeps rows out comes before the readers of its relation.
-            let exclusion: Int? = waiting.firstIndex { exclusions.contains($0.name.text) && $0.statement?.excluded(in: after) != nil }
+            let exclusion: Int? = waiting.firstIndex {
+                exclusions.contains($0.name.text) && $0.statement?.excluded(in: after) != nil
+            }
             let next: Int =
                 exclusion ?? waiting.firstIndex { item in
                     item.statement?.position == nil && item.old?.kind != .sink

@@ -81,7 +81,8 @@ struct CommentOn: OwnStatement {
 extension StatementParser {
     /// Reads `TABLE`, `SOURCE`, `VIEW`, `MATERIALIZED VIEW` or `SINK`, and returns it as messages name it.
     package mutating func relationKind() -> String? {
-        take("SOURCE") ? "table" : ["table", "view", "materialized view", "sink", "expectation", "alert"].first { take($0) }
+        take("SOURCE")
+            ? "table" : ["table", "view", "materialized view", "sink", "expectation", "alert"].first { take($0) }
     }
 }
 

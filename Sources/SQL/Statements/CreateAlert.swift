@@ -106,8 +106,12 @@ extension SQLText {
     package static func query(of alert: Alert, in catalog: Catalog) -> String {
         var inputs: [String: RelationID] = [:]
         for (name, id) in alert.inputs {
-            let first: Relation? = catalog[id].flatMap { $0.standby == nil ? $0 : $0.standby?.serving.flatMap { catalog[$0] } }
-            inputs[name] = (first ?? catalog[named: name] ?? catalog.ordered.last { $0.id.label == id.label && $0.standby == nil })?.id
+            let first: Relation? = catalog[id].flatMap {
+                $0.standby == nil ? $0 : $0.standby?.serving.flatMap { catalog[$0] }
+            }
+            inputs[name] =
+                (first ?? catalog[named: name] ?? catalog.ordered.last { $0.id.label == id.label && $0.standby == nil })?
+                .id
         }
         guard inputs.contains(where: { catalog[$0.value]?.name != $0.key }) else { return alert.query }
         var view: Relation = Relation(

@@ -112,7 +112,9 @@ struct CreateExpectation: OwnStatement {
         let length: Int64 = try grace.length()
         let columns: [BoundQuery.Column] = try QueryBinder(catalog: catalog, mode: .maintained)
             .bind(query, isTop: true).columns.filter { ClockTypes.all.contains($0.type) }
-        guard let time = columns.first(where: { $0.name == "since" }) ?? columns.first(where: { $0.name == "_append_time" })
+        guard
+            let time = columns.first(where: { $0.name == "since" })
+                ?? columns.first(where: { $0.name == "_append_time" })
         else {
             throw Failure(
                 .undefinedColumn, "a grace time needs a timestamp \"since\" in each row", at: grace.location,
@@ -173,10 +175,13 @@ extension Relation {
         of own: Expectation, in catalog: Catalog, query: () throws(Failure) -> String
     ) throws(Failure) -> String {
         let head: String = "CREATE EXPECTATION \(SQLText.typed(self))"
-        let on: String = " ON " + own.targets.compactMap { catalog[$0] }.map { SQLText.typed($0) }.joined(separator: ", ")
+        let on: String =
+            " ON " + own.targets.compactMap { catalog[$0] }.map { SQLText.typed($0) }.joined(separator: ", ")
         let action: String = own.action == .count ? "" : " ON VIOLATION \(own.action.rawValue.uppercased())"
         if let check: String = own.check { return "\(head)\(on) CHECK (\(check))\(action)" }
-        guard case .own(let written as CreateExpectation) = try StatementParser.stored(statement) else { return statement }
+        guard case .own(let written as CreateExpectation) = try StatementParser.stored(statement) else {
+            return statement
+        }
         let options: String = Definition.with(written.options.map { ($0.name, $0.value) })
         return "\(head)\(written.targets.isEmpty ? "" : on)\(action)\(options) AS \(try query())"
     }

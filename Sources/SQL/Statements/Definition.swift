@@ -15,7 +15,9 @@ struct Definition {
     /// The CREATE statement.
     func create() throws(Failure) -> String {
         let name: String = SQLText.typed(relation)
-        if let own: Expectation = relation.expectation { return try relation.statement(of: own, in: catalog, query: query) }
+        if let own: Expectation = relation.expectation {
+            return try relation.statement(of: own, in: catalog, query: query)
+        }
         if let alert: Alert = relation.alert {
             guard relation.statement.hasSuffix(alert.query) else { return relation.statement }
             return relation.statement.dropLast(alert.query.count) + SQLText.query(of: alert, in: catalog)
@@ -156,7 +158,9 @@ struct Definition {
 
     /// A view's query. It names its inputs by their present names, and their former ones become aliases.
     func query() throws(Failure) -> String {
-        if let check: String = relation.expectation?.check, let on: Relation = relation.dependencies.first.flatMap({ catalog[$0] }) {
+        if let check: String = relation.expectation?.check,
+            let on: Relation = relation.dependencies.first.flatMap({ catalog[$0] })
+        {
             return "SELECT * FROM \(SQLText.typed(on)) WHERE (\(check)) IS FALSE"
         }
         let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .maintained)

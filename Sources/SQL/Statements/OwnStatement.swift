@@ -25,6 +25,7 @@ extension SQLCompiler {
         RenameIndex.self,
         CreateConnection.self, ReplaceConnection.self, AlterConnection.self, DropConnection.self,
         CreateSchema.self, DropSchema.self, AlterSchema.self, CommentOn.self, GateRule.self, ReplaceView.self,
-        CreateExpectation.self, ReplaceExpectation.self, DropExpectation.self, CreateAlert.self, ReplaceAlert.self, DropAlert.self,
+        CreateExpectation.self, ReplaceExpectation.self, DropExpectation.self, CreateAlert.self, ReplaceAlert.self,
+        DropAlert.self,
     ]
 }

@@ -24,7 +24,8 @@ struct ReadingView {
         others = Set(view.dependencies.filter { $0 != table.id }.flatMap { catalog[$0]?.columns.map(\.name) ?? [] })
         if let expectation: Expectation = view.expectation {
             // A condition stands in brackets, which only words follow.
-            let rest: Int = expectation.check == nil ? 0 : whole.utf8.reversed().prefix { $0 != UInt8(ascii: ")") }.count + 1
+            let rest: Int =
+                expectation.check == nil ? 0 : whole.utf8.reversed().prefix { $0 != UInt8(ascii: ")") }.count + 1
             head = String(decoding: whole.utf8.dropLast(own.count + rest), as: UTF8.self)
             tail = String(decoding: whole.utf8.suffix(rest), as: UTF8.self)
             return

@@ -76,7 +76,8 @@ struct DropSchema: OwnStatement {
         let ids: [RelationID] = DropBinder.withDependents(members, catalog)
         if let id: RelationID = catalog.usedExclusion(among: ids) {
             throw Failure(
-                .dependentObjectsStillExist, "expectation \"\(catalog.name(of: id))\" keeps rows from views of other schemas",
+                .dependentObjectsStillExist,
+                "expectation \"\(catalog.name(of: id))\" keeps rows from views of other schemas",
                 hint: "Drop it first, with DROP EXPECTATION.")
         }
         let drops: [CatalogOperation] = ids.isEmpty ? [] : [.drop(ids)]

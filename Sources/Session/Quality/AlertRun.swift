@@ -172,7 +172,8 @@ struct AlertRun {
         func each(_ ids: [String], _ head: String) -> [String] {
             Self.parts(ids.map { SQLText.literal($0) }).map { "\(head) WHERE id IN (\($0))" }
         }
-        let update: String = table.columns.dropFirst().map { "\($0.name) = excluded.\($0.name)" }.joined(separator: ", ")
+        let update: String = table.columns.dropFirst().map { "\($0.name) = excluded.\($0.name)" }.joined(
+            separator: ", ")
         let end: String = "greatest(starts_at, \(Self.time(now)))"
         var statements: [String] = Self.parts(rows).map {
             "INSERT INTO \(name) VALUES \($0) ON CONFLICT (id) DO UPDATE SET \(update)"

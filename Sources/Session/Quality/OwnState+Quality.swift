@@ -80,7 +80,9 @@ extension SystemContext {
         catalog.shown.filter { ($0.expectation != nil || $0.alert != nil) && $0.standby == nil && $0.sequence > 0 }
     }
 
-    fileprivate func showsState(of relation: Relation) -> Bool { allows(.read(relation.id)) || allows(.right(.monitor)) }
+    fileprivate func showsState(of relation: Relation) -> Bool {
+        allows(.read(relation.id)) || allows(.right(.monitor))
+    }
 
     fileprivate func inner(_ text: String?, of relation: Relation) -> Datum {
         allows(.steer(relation.id)) ? text.map(Datum.text) ?? .null : .null

@@ -12,15 +12,18 @@ extension Release.Rule {
             member.new?.id.flatMap { catalog[$0] }.map { (member.name, $0) }
         }
         // Without a name, it is about those of the release and of its file.
-        all = own + all.filter { name, other in
-            !replaced.contains(other.id) && !own.contains { $0.1.id == other.id }
-                && (relation != nil || release.file?.relations.contains(name) == true)
-        }
+        all =
+            own
+            + all.filter { name, other in
+                !replaced.contains(other.id) && !own.contains { $0.1.id == other.id }
+                    && (relation != nil || release.file?.relations.contains(name) == true)
+            }
         var findings: [(text: String, holds: Bool)] = []
         for (name, view) in all where view.expectation != nil && (relation ?? name) == name {
             let rows: [[Datum]] = try await session.rows(of: "SELECT count(*) FROM \(SQLText.typed(view))")
             guard case .bigint(let count)? = rows.first?.first else { preconditionFailure("a count is a bigint") }
-            findings.append(("\"\(name)\" has \(count) \(count == 1 ? "violation" : "violations")", Double(count) <= limit))
+            findings.append(
+                ("\"\(name)\" has \(count) \(count == 1 ? "violation" : "violations")", Double(count) <= limit))
         }
         if let relation, findings.isEmpty { return [("there is no expectation \"\(relation)\"", false)] }
         return findings

@@ -138,7 +138,9 @@ package struct StatementBinder {
         }
         deployment.relation.schemaName = name.qualifier ?? Namespace.standard
         if !isExplained { try catalog.checkApart(deployment.relation, at: name.location) }
-        if deployment.relation.schema == nil || deployment.relation.alert != nil { deployment.relation.style = TextStyle.current ?? .standard }
+        if deployment.relation.schema == nil || deployment.relation.alert != nil {
+            deployment.relation.style = TextStyle.current ?? .standard
+        }
         if deployment.graph.nodes.contains(where: { $0.kind.expressions.contains(where: \.isVolatile) }) {
             throw .volatile("a volatile function", at: nil)
         }
