@@ -1,5 +1,3 @@
-internal import Glibc
-
 /// States that hide mistakes when they never occur: each must come up in a run.
 package enum RareState: Int, Sendable, CaseIterable {
     case staleFrameRefused, staleCommandRefused, commandAhead, messageToEarlierLife, zombieWoke
@@ -65,20 +63,12 @@ package struct Coverage: Sendable {
         if reassignments.count < 100_000 { reassignments += other.reassignments }
     }
 
-    /// Releases are simulated only with `SIMULATION_RELEASES=1`, because seed 1061 then fails.
-    static let hasReleases = getenv("SIMULATION_RELEASES") != nil
-
     /// What has not occurred although it must.
     package var missing: [String] {
         var missing: [String] = []
         for kind in Fault.Kind.allCases where faults[kind.rawValue] == 0 { missing.append("fault \(kind)") }
         for kind in Remnant.allCases where remnants[kind.rawValue] == 0 { missing.append("remnant \(kind)") }
-        let ofReleases: [RareState] = [
-            .sinkHandedOver, .releaseSwitched, .releaseRolledBack, .secondReleaseRefused, .killedInRelease,
-        ]
-        for state in RareState.allCases where rare[state.rawValue] == 0 {
-            if Self.hasReleases || !ofReleases.contains(state) { missing.append("state \(state)") }
-        }
+        for state in RareState.allCases where rare[state.rawValue] == 0 { missing.append("state \(state)") }
         for kind in RecordKind.allCases where kind != .unknown && accepted[kind.rawValue] == 0 {
             missing.append("decision \(kind)")
         }

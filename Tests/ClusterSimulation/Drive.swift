@@ -30,6 +30,8 @@ final class Drive {
     /// By sink: the logs that no task has taken yet, and the tasks.
     var logs: [Int64: (writer: Int64, last: SinkRecord?)] = [:]
     var sinks: [Int64: SinkRun] = [:]
+    /// By sink: what its last task has seen arrive.
+    var arrived: [Int64: Epoch] = [:]
     /// The version of the released views that its last notice has shown.
     var shown: (epoch: Epoch, view: RelationID)?
 

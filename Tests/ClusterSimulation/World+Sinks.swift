@@ -56,7 +56,7 @@ struct SinkWorld {
         releases = .stream(seed, 72)
         isOn = random.chance(500)
         let releasesAny = releases.chance(500)
-        hasReleases = isOn && releasesAny && Coverage.hasReleases
+        hasReleases = isOn && releasesAny
     }
 
     /// Fences earlier writers.
@@ -94,10 +94,11 @@ extension World {
             last?.note = SinkRecord.arrived
         default: break
         }
-        let settings = SinkProgress.Settings(
+        var settings = SinkProgress.Settings(
             writer: log.writer, knowsArrival: sink.connector == "file", interval: .seconds(2),
             netsBefore: nets ? since : .min,
             backoff: Backoff(first: .milliseconds(300), most: .seconds(3)))
+        settings.arrivedUpTo = drive.arrived[sink.id] ?? .min
         drive.sinks[sink.id] = SinkRun(
             sink: sink, since: since, writer: log.writer,
             progress: SinkProgress(sink, last: last, settings: settings, now: now * 1_000))
@@ -114,7 +115,10 @@ extension World {
     /// Carries out one step of a sink. Its process may end between any two.
     mutating func sinkStep(_ index: Int, _ drive: Drive, _ id: Int64) {
         guard var run = drive.sinks.removeValue(forKey: id) else { return }
-        if run.isStopping { return self.drive(index, .sinkEnded(id, .stopped)) }
+        if run.isStopping {
+            drive.arrived[id] = run.progress.arrivedUpTo
+            return self.drive(index, .sinkEnded(id, .stopped))
+        }
         let appends =
             switch run.progress.step {
             case .record, .pass: true
@@ -142,6 +146,7 @@ extension World {
         switch run.progress.step {
         case .open(let last):
             guard let last else { return .opened(hasArrived: true) }
+            // A batch whose only row was passed leaves no mark. So this target sometimes denies what has arrived.
             let hasArrived = sinks.targets[.init(sink)]?.batches[last.to.epoch] != nil
             return fails ? failure : .opened(hasArrived: hasArrived && sink.connector == "file")
         case .look: return .looked(newest: committed.epoch)

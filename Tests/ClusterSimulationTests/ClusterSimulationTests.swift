@@ -10,11 +10,17 @@ import Testing
         let count: UInt64 = getenv("SIMULATION_SEEDS").flatMap { UInt64(String(cString: $0)) } ?? 2_000
         let (coverage, failures) = SimulationRun.all(1_000..<(1_000 + count))
         print(coverage.text)
-        if getenv("SIMULATION_RELEASES") == nil { print("without releases: see Coverage.hasReleases") }
         if !failures.isEmpty { print("these seeds fail: \(failures.prefix(50))") }
         for seed in failures.prefix(4) { print(Simulation.report(seed: seed)) }
         #expect(failures.isEmpty)
         if count >= 2_000 { #expect(coverage.missing.isEmpty, "never occurred: \(coverage.missing)") }
+    }
+
+    /// In 1052, a view is given up while a change drops it and moves its sink. In 1061, a sink is handed over, and its target
+    /// denies the last batch.
+    @Test(arguments: [1_052, 1_061] as [UInt64])
+    func handoverHolds(seed: UInt64) {
+        #expect(Simulation.run(seed: seed).violation == nil)
     }
 
     /// The target notices each of them.

@@ -14,10 +14,6 @@ extension EpochDriver {
         var bytes: [RelationID: Int] = [:]
         for report in stepReports { bytes.merge(report.overgrown ?? [:], uniquingKeysWith: max) }
         guard !bytes.isEmpty else { return false }
-        // No record suspends what a change has replaced. The workers have given it up all the same.
-        if lane == .main, bytes.keys.contains(where: { turn.fold.catalog[$0] == nil }) {
-            roster.spoiled.formUnion(switching.values.flatMap { $0.replaced ?? [] })
-        }
         let idle = turn.fold.idle
         var views: [RelationID: Int64] = [:]
         for id in bytes.keys where !idle.contains(id) { views[id] = turn.fold.catalog[id]?.sequence }

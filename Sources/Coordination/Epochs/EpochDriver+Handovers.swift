@@ -10,13 +10,10 @@ internal import Log
 extension EpochDriver {
     /// How a sink that is not installed yet would get the changes of the one that it follows. nil if it needs a course.
     private func handover(to id: RelationID, _ fold: ControlState) -> SinkHandover? {
-        // Only for releases. Without this line, seed 1052 of the simulation fails at an exchange right after CREATE SINK.
-        guard switching.values.contains(where: { $0.versions != nil && $0.ids.contains(id) }) else { return nil }
         guard fold.cluster.speaks(WireVersions.releases, in: generation), let sink: Relation = fold.catalog[id],
             let history: SinkHistory = sink.history, let input: SinkInput = history.inputs.last,
             let last: GraphNode = input.nodes.last, last.owner != id, activeSince[last.owner] != nil,
-            !roster.unreadable.contains(last.owner), !roster.spoiled.contains(last.owner),
-            fold.suspension(of: id) == nil
+            !roster.unreadable.contains(last.owner), fold.suspension(of: id) == nil
         else { return nil }
         if case .failed(_, nil) = roster.states[history.id] { return nil }
         func find(_ id: OperatorID) -> GraphNode? { fold.nodes.last { $0.id == id } }
@@ -49,6 +46,25 @@ extension EpochDriver {
         phase = .changing(.deploying(activation, Inputs()))
         install(setup, isNew: false, &turn)
         return .begun
+    }
+
+    /// The workers may have given up a view within a step, while a change dropped it. No record can suspend it then. The
+    /// changes of the sinks behind it lack some, so they are neither written nor handed over.
+    mutating func giveUpDroppedSinks(_ stepReports: [StepReport], _ fold: ControlState) {
+        var lost: Set<RelationID> = []
+        for report in stepReports where report.slow != nil || report.overgrown != nil {
+            lost.formUnion(report.slow ?? [])
+            lost.formUnion((report.overgrown ?? [:]).keys)
+        }
+        guard lost.contains(where: { fold.catalog[$0] == nil }) else { return }
+        var behind: Set<OperatorID> = []
+        for node in (Array(switching.values) + changes).flatMap(\.removed).sorted(by: { $0.id < $1.id })
+        where lost.contains(node.owner) || !behind.isDisjoint(with: node.inputs) {
+            behind.insert(node.id)
+            guard case .sink = node.kind else { continue }
+            activeSince[node.owner] = nil
+            start?.relations.removeAll { $0 == node.owner }
+        }
     }
 
     /// The switches whose names go to the new versions with this epoch. Sinks that need a course follow later.

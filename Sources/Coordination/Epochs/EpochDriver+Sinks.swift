@@ -36,8 +36,6 @@ package struct SinkRoster: Sendable {
     package fileprivate(set) var awaitingSnapshot: Set<Int64> = []
     /// Sinks whose last batch could not be read. No snapshot has them, because it would not know what they have written.
     fileprivate(set) var unreadable: Set<RelationID> = []
-    /// Replaced sinks whose changes may lack some.
-    var spoiled: Set<RelationID> = []
     /// Sinks whose changes have stayed in the main lane while their log is opened again.
     var keptUp: Set<Int64> = []
     /// The versions of the catalog, the control state and the active relations at the last review, or nil if the next

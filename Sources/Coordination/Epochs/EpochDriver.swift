@@ -418,6 +418,7 @@ package struct EpochDriver: Sendable {
     }
 
     mutating func done(_ reports: [StepReport], _ turn: inout Turn) {
+        giveUpDroppedSinks(reports, turn.fold)
         switch phase {
         case .installing:
             guard let origin else { return measure(&turn) }

@@ -18,6 +18,8 @@ internal import Logging
     private var due: [Int64: Int64] = [:]
     /// The number of each sink's writer, and the last batch when that was opened.
     private var opened: [Int64: (writer: Int64, last: SinkRecord?)] = [:]
+    /// What the last task of each sink has seen arrive.
+    private var arrived: [Int64: Epoch] = [:]
     var holds: Holds { didSet { committed() } }
 
     private struct Run {
@@ -68,7 +70,7 @@ internal import Logging
     /// Takes over all sinks, so that no earlier driver can continue. Returns the last batch of each, and why it cannot be
     /// read for some.
     func open() async throws(CoordinationError) -> (last: [RelationID: SinkRecord], unreadable: [Int64: String]) {
-        (logs, runs, due, opened) = ([:], [:], [:], [:])
+        (logs, runs, due, opened, arrived) = ([:], [:], [:], [:], [:])
         var records: [RelationID: SinkRecord] = [:]
         var unreadable: [Int64: String] = [:]
         for sink in state.sinks {
@@ -93,7 +95,7 @@ internal import Logging
     func open(_ sink: SinkDefinition, _ part: Part) async -> EpochDriver.Event {
         let ids = Set(generation.progress.sinks.sinks.map(\.id))
         (logs, due) = (logs.filter { ids.contains($0.key) }, due.filter { ids.contains($0.key) })
-        opened = opened.filter { ids.contains($0.key) }
+        (opened, arrived) = (opened.filter { ids.contains($0.key) }, arrived.filter { ids.contains($0.key) })
         // Opening it would fence the sink of a later driver.
         if context.cluster != nil {
             await control.readNews()
@@ -143,7 +145,7 @@ internal import Logging
             group: part.group, bell: run.committed)
         let task = SinkTask(
             sink, target: target, log: log, feed: feed, interval: context.connectors.interval(of: sink),
-            netsBefore: nets ? since : .min)
+            netsBefore: nets ? since : .min, arrivedUpTo: arrived[sink.id] ?? .min)
         runs[sink.id]?.task = task
         due[sink.id] = nil
         while await !task.hasEnded, goesOn(sink) {
@@ -157,6 +159,7 @@ internal import Logging
         }
         await (target as? SinkWriters)?.close()
         if await task.isFenced { return .fenced }
+        arrived[sink.id] = await task.arrivedUpTo
         let status = await task.status
         due[sink.id] = MonotonicClock.nanoseconds - (status.lag ?? 0) * 1_000
         guard status.state == .stopped else { return .stopped }

@@ -72,6 +72,8 @@ package struct SinkProgress: Sendable {
         /// A batch that begins before this epoch may span two inputs, whose equal rows lie on different workers.
         package var netsBefore: Epoch
         package var backoff: Backoff
+        /// See ``SinkProgress/arrivedUpTo``: what the task before this one has seen.
+        package var arrivedUpTo: Epoch = .min
 
         package init(writer: Int64, knowsArrival: Bool, interval: Duration, netsBefore: Epoch, backoff: Backoff) {
             (self.writer, self.knowsArrival, self.interval) = (writer, knowsArrival, interval)
@@ -123,6 +125,10 @@ package struct SinkProgress: Sendable {
     }
 
     private var isBehind: Bool { if case .wait = step { false } else { true } }
+
+    /// The end of the last batch that was seen to arrive. The workers no longer have its rows. So a task that goes on with
+    /// their changes must not make it again, even if the target has lost its mark.
+    package var arrivedUpTo: Epoch { settings.arrivedUpTo }
 
     /// Whether the changes that were taken last are still needed.
     package var hasBatch: Bool { pendingCount != nil }
@@ -203,7 +209,7 @@ package struct SinkProgress: Sendable {
 
     /// - Parameter missing: the recorded batch, unless it is known to have arrived.
     private mutating func opened(_ missing: SinkRecord?) -> Step {
-        guard let missing else { return arrived() }
+        guard let missing, missing.to.epoch > arrivedUpTo else { return arrived() }
         if hasBatch { return prepare(missing) }
         return .take(after: missing.from?.epoch ?? 0, upTo: missing.to, nets: missing.isNetted)
     }
@@ -241,6 +247,7 @@ package struct SinkProgress: Sendable {
 
     private mutating func arrived() -> Step {
         complete = max(complete, taken ?? .min)
+        settings.arrivedUpTo = recorded?.to.epoch ?? .min
         report.records += pendingCount ?? 0
         pendingCount = nil
         return .look

@@ -65,15 +65,17 @@ package actor SinkTask {
     /// See ``SinkProgress/Settings``.
     package init(
         _ sink: SinkDefinition, target: any SinkTarget, log: SinkLog, feed: any SinkFeed, interval: Duration,
-        netsBefore: Epoch = .min, backoff: Backoff = Backoff(first: .milliseconds(100), most: .seconds(15))
+        netsBefore: Epoch = .min, arrivedUpTo: Epoch = .min,
+        backoff: Backoff = Backoff(first: .milliseconds(100), most: .seconds(15))
     ) {
         (self.sink, shaped) = (sink, sink)
         self.target = target
         self.log = log
         self.feed = feed
-        let settings = SinkProgress.Settings(
+        var settings = SinkProgress.Settings(
             writer: log.number, knowsArrival: target.knowsArrival, interval: interval, netsBefore: netsBefore,
             backoff: backoff)
+        settings.arrivedUpTo = arrivedUpTo
         progress = SinkProgress(sink, last: log.last, settings: settings, now: MonotonicClock.nanoseconds)
     }
 
@@ -92,6 +94,9 @@ package actor SinkTask {
 
     /// Whether all changes up to an epoch are written.
     package func isComplete(upTo epoch: Epoch) -> Bool { progress.isComplete(upTo: epoch) }
+
+    /// See ``SinkProgress/arrivedUpTo``.
+    package var arrivedUpTo: Epoch { progress.arrivedUpTo }
 
     /// Whether it has failed for good, as when another process writes for the sink.
     package var hasEnded: Bool { progress.step == .end }
