@@ -96,6 +96,7 @@ final class RecordCursor {
     }
 
     var isAtEnd: Bool { position >= part.offsets.upperBound }
+    var highestEventTime: Int64? { decoder?.highestEventTime }
     var byteCount: Int { held.reduce(0) { $0 + $1.records.bytes.count } }
 
     /// The rows of the next records. nil if these give none.

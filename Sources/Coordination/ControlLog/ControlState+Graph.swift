@@ -62,6 +62,10 @@ extension ControlState {
         let reason = suspended[source]?.reason ?? ""
         let (own, other): (String, String) = (catalog.name(of: id), catalog.name(of: source))
         let subject = source == id ? "\"\(own)\" is suspended" : "\"\(own)\" reads \"\(other)\", which is suspended"
+        // Such a version does not stay to be resumed.
+        if catalog.isInOpenRelease(source) {
+            return "\(subject): \(reason). That ends its release: mend the cause, and release it again"
+        }
         let kind: String = catalog[source]?.kind == .sink ? "SINK" : "MATERIALIZED VIEW"
         return "\(subject): \(reason). ALTER \(kind) \(other) RESUME lets it go on"
     }
@@ -109,5 +113,12 @@ extension Deployment {
     /// Whether it may read the source of an upsert table, and not only its rows.
     var readsSources: Bool {
         takesDeadLetters || graph.nodes.contains { if case .records = $0.kind { true } else { false } }
+    }
+}
+
+extension Catalog {
+    /// Whether it is a new version that has never served.
+    func isInOpenRelease(_ id: RelationID) -> Bool {
+        releases.open?.members.contains { $0.new?.id == id } == true && self[id]?.standby != nil
     }
 }

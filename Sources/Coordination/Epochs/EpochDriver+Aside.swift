@@ -21,7 +21,10 @@ extension EpochDriver {
         let (id, most) = views.keys.sorted().map { ($0, bytes[$0] ?? 0) }.max { $0.1 < $1.1 } ?? ("", 0)
         var reason = "it outgrew the share of --memory that views have on a node, with \(most >> 20) MB"
         if let limit = turn.fold.catalog[id]?.memory, most > limit {
-            let raise = "ALTER MATERIALIZED VIEW \(turn.fold.catalog.name(of: id)) SET (memory = '…') raises it"
+            let raise =
+                turn.fold.catalog.isInOpenRelease(id)
+                ? "WITH (memory = '…') in its statement raises it"
+                : "ALTER MATERIALIZED VIEW \(turn.fold.catalog.name(of: id)) SET (memory = '…') raises it"
             reason = "it needed \(most) bytes on a node, and its own limit is \(limit); \(raise)"
         }
         held[lane] = stepReports

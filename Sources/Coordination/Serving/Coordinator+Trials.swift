@@ -35,4 +35,37 @@ extension Coordinator {
         if let failure { throw CoordinationError(.sourceFailed, failure.message) }
         return (trials, records)
     }
+
+    /// Runs copies of operators over the first records of their tables. They need not be in the catalog.
+    ///
+    /// - Parameter tables: for source nodes, their table, and one of the catalog that reads the same topic.
+    package func tryBuilding(
+        _ graph: [GraphNode], tables: [OperatorID: (schema: TableSchema, like: RelationID)]
+    ) async throws(CoordinationError) -> BuildTrial {
+        try served.check()
+        let (frontier, lane): (Frontier, LaneID) = (served.serving?.frontier ?? Frontier(), reads.tableReads.newLane())
+        var (inputs, releases): ([BuildTrial.Input], [@Sendable () async -> Void]) = ([], [])
+        for (source, own) in tables.sorted(by: { $0.key < $1.key }) {
+            do throws(CoordinationError) {
+                let (topic, table, release) = try await reads.tableReads.holdRecords(of: own.like)
+                releases.append(release)
+                let starts: [Int: Int64] = topic.start(of: table)
+                var log: TableLog = TableLog(
+                    own.schema, node: table.node, topic: topic.frontierName, topic.plan.origin, log: context.log,
+                    lane: lane)
+                log.parts = topic.partitions.map {
+                    let offsets: Range<Int64> = min(starts[$0.partition] ?? 0, frontier[$0])..<frontier[$0]
+                    return TableLog.Part(partition: $0.partition, offsets: offsets, origins: Origins())
+                }
+                inputs.append(BuildTrial.Input(source: source, log: log))
+            } catch {
+                // The table was dropped meanwhile. Nothing is known of its readers then.
+                continue
+            }
+        }
+        let trial: BuildTrial = await BuildTrial.run(graph, inputs)
+        await context.connectors.close(lane: lane)
+        for release in releases { await release() }
+        return trial
+    }
 }

@@ -23,6 +23,7 @@ struct ReleaseChanges {
         self.catalog = catalog
         try read(draft)
         writeOutLikes(connectors)
+        findSwaps()
         var dropped: Set<RelationID> = draft.dropped
         if let name: String = draft.file {
             file = Release.File(name: name, relations: written.map(\.name.text))
@@ -126,13 +127,59 @@ struct ReleaseChanges {
         return found
     }
 
+    /// Tables that take each other's names are renamed, if each says the same as another did or names its topic.
+    private mutating func findSwaps() {
+        var open: [Int: (old: Relation, body: [String])] = [:]
+        for (place, new) in written.enumerated() where new.text.kind == "TABLE" && new.statement.replaces == nil {
+            guard let old: Relation = new.old, old.schema != nil, let was: CreateText = CreateText(old.statement),
+                was.body != new.text.body
+            else { continue }
+            open[place] = (old, was.body)
+        }
+        // For each place, the one whose table it stands for.
+        var sources: [Int: Int] = [:]
+        for (place, own) in open {
+            let (text, topic): (CreateText, String?) = (written[place].text, written[place].text.option("topic"))
+            let fitting: [Int] = open.filter { _, other in
+                guard let schema: TableSchema = other.old.schema, schema.topic != own.old.schema?.topic else {
+                    return false
+                }
+                return topic.map { $0 == schema.topic } ?? (other.body == text.body && schema.connector != "kafka")
+            }.map(\.key)
+            if fitting.count == 1 { sources[place] = fitting[0] }
+        }
+        for first in sources.keys.sorted() {
+            var ring: [Int] = [first]
+            while let next: Int = sources[ring[ring.count - 1]], next > first, !ring.contains(next) {
+                ring.append(next)
+            }
+            guard sources[ring[ring.count - 1]] == first else { continue }
+            // One may have got the columns that the other has lost.
+            let isDoubtful: Bool = ring.contains { place in
+                written[place].text.option("topic") == nil
+                    && open[place].map { Self.hasMostColumns(written[place].text, of: $0.old) } == true
+            }
+            guard isDoubtful else {
+                for place in ring { written[place].old = sources[place].flatMap { open[$0]?.old } }
+                continue
+            }
+            let names: String = ring.map { "\"\(written[$0].name.text)\"" }.joined(separator: " and ")
+            notes.append(
+                "\(names) keep their records, and get each other's columns. If they swap their names, give each WITH (topic = '…')"
+            )
+        }
+    }
+
+    private static func hasMostColumns(_ text: CreateText, of old: Relation) -> Bool {
+        old.columns.count { text.body.contains(SQLText.typed($0.name)) } * 2 > old.columns.count
+    }
+
     /// A table that is renamed and changed at once looks like two.
     private mutating func noteLookAlikes() {
         for gone in items where gone.change == .dropped {
             guard let old: Relation = gone.old, let topic: String = old.schema?.topic else { continue }
             for new in written where new.old == nil && new.text.kind == "TABLE" {
-                let shared: Int = old.columns.count { new.text.body.contains(SQLText.typed($0.name)) }
-                guard shared * 2 > old.columns.count else { continue }
+                guard Self.hasMostColumns(new.text, of: old) else { continue }
                 notes.append(
                     "\"\(old.name)\" is dropped, and \"\(new.name.text)\" does not get its records. If that is a rename, add WITH (topic = '\(topic)')"
                 )
@@ -158,6 +205,9 @@ struct ReleaseChanges {
         // The relations with the names that they will have.
         var named: Catalog = catalog
         var places: [RelationID: Int] = [:]
+        for new in written {
+            if let old: Relation = new.old, old.name != new.name.text { named.apply(old.freeingName) }
+        }
         for (place, new) in written.enumerated() {
             guard let old: Relation = new.old else { continue }
             places[old.id] = place
@@ -262,6 +312,11 @@ extension ReleaseDraft.Statement {
             throw failure
         }
     }
+}
+
+extension Relation {
+    /// Gives it a name for the moment, so that another relation can take its own.
+    var freeingName: CatalogOperation { .bind(id, name: "renamed.\(id.rawValue)", statement: statement) }
 }
 
 extension Standby {

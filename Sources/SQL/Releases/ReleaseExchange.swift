@@ -39,8 +39,11 @@ package struct ReleaseExchange {
         let role: Standby.Role = toNew ? .previous : .staged
         let schema: String = catalog.schema(for: role)
         var leaving: [(Relation, RelationID?)] = []
-        for (from, to, isRename) in pairs {
-            guard let from, let old: Relation = catalog[named: from.name] else { continue }
+        let serving: [Relation?] = pairs.map { $0.from.flatMap { catalog[named: $0.name] } }
+        let taken: Set<String> = Set(pairs.filter(\.isRename).compactMap(\.to?.name))
+        for case let old? in serving where taken.contains(old.name) { add([old.freeingName]) }
+        for ((from, to, isRename), old) in zip(pairs, serving) {
+            guard let from, let old else { continue }
             if let to, isRename || old.kind == .sink && to.name != from.name {
                 add([.move(old.id, schema: to.schema, name: to.localName, statement: to.statement)])
             } else if old.kind != .sink {

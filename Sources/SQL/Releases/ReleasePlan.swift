@@ -48,6 +48,9 @@ package struct ReleasePlan: Sendable {
         isDirect = draft.addsAtOnce && draft.operations.isEmpty && changes.items.allSatisfy { $0.change == .added }
         // The schema uses up a number.
         for operation in isDirect ? [] : after.openingSchema(for: .staged) { after.apply(operation) }
+        for item in changes.items {
+            if let old: Relation = item.old, old.name != item.name.text { after.apply(old.freeingName) }
+        }
         for item in changes.items { setAside(item) }
         var waiting: [ReleaseChanges.Item] = changes.items.filter { $0.change != .dropped && $0.change != .renamed }
         let exclusions: Set<String> = Set(

@@ -8,6 +8,9 @@ extension Deployment {
         "routing_key", "subject", "stream", "prefix", "key", "bucket", "format", "delivery",
     ]
 
+    /// From the narrowest to the widest.
+    private static let integers: [DataType] = [.smallint, .integer, .bigint]
+
     /// Lets this sink go on where `old` stops, which the same change drops. It then writes only the difference of their
     /// inputs. ``notice`` says what else its target will see.
     ///
@@ -25,6 +28,7 @@ extension Deployment {
         }
         try keepKey(of: old)
         relation.isAppendOnly = relation.isAppendOnly && old.isAppendOnly
+        keepWidths(of: old)
         follow(old, beginsAnew: false, before)
         guard !ColumnMap(from: old.columns, to: relation.columns).isSame else { return }
         let effect: String =
@@ -36,11 +40,10 @@ extension Deployment {
 
     /// The target finds its rows by the names and values of the key.
     private mutating func keepKey(of old: Relation) throws(Failure) {
-        let integers: [DataType] = [.smallint, .integer, .bigint]
         let key: [Int] = old.key.map { old.columns[$0] }.compactMap { wanted in
             relation.columns.firstIndex {
                 $0.name == wanted.name
-                    && ($0.type == wanted.type || [$0.type, wanted.type].allSatisfy(integers.contains))
+                    && ($0.type == wanted.type || [$0.type, wanted.type].allSatisfy(Self.integers.contains))
             }
         }
         let isUnique: Bool = !relation.key.isEmpty && Set(relation.key).isSubset(of: key)
@@ -55,6 +58,28 @@ extension Deployment {
                 hint: "Keep the key. Or drop the sink, and create one with another name or target.")
         }
         relation.key = key
+    }
+
+    /// Integers that identify rows never get narrower. Otherwise the rows that do not fit could not be removed.
+    private mutating func keepWidths(of old: Relation) {
+        guard !relation.isAppendOnly, var node: GraphNode = graph.nodes.last else { return }
+        var values: [Expression] = node.types.enumerated().map { .column($0, type: $1) }
+        for place in old.key.isEmpty ? Array(relation.columns.indices) : relation.key {
+            let column: ColumnSchema = relation.columns[place]
+            guard let wide: DataType = old.columns.first(where: { $0.name == column.name })?.type,
+                Self.integers.drop(while: { $0 != column.type }).dropFirst().contains(wide),
+                let cast: Cast = FunctionRegistry.cast(from: column.type, to: wide)
+            else { continue }
+            values[place] = .call(cast.functionKey, [values[place]], type: wide)
+            relation.columns[place].type = wide
+        }
+        let types: [DataType] = values.map(\.type)
+        guard types != node.types else { return }
+        graph.nodes[graph.nodes.count - 1] = GraphNode(
+            id: node.id, kind: .project(values), inputs: node.inputs, types: types, owner: node.owner)
+        (node.inputs, node.id, node.types) = ([node.id], OperatorID(node.id.rawValue + 1), types)
+        relation.node = node.id
+        graph.nodes.append(node)
     }
 
     /// This new sink goes on where `old` stops, and has its key. If it `beginsAnew`, it writes all its rows.

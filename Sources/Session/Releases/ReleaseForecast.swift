@@ -1,4 +1,3 @@
-internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
@@ -103,6 +102,7 @@ extension Releaser {
                     )
                 }
                 try await meter?.fill(&line, version, Self.trialRecords)
+                forecast.notes += Self.delay(of: version, plan.after).map { [$0] } ?? []
             }
             forecast.relations.append(line)
         }
@@ -118,81 +118,17 @@ extension Releaser {
         }
         return forecast
     }
-}
 
-/// Estimates builds from what the running versions have measured, and from reading some records.
-private struct BuildMeter {
-    private let plan: ReleasePlan
-    private let catalog: Catalog
-    private let coordinator: Coordinator
-    let status: PipelineStatus
-    let facts: OperatorFacts
-    /// For each topic: its records, and the seconds in which one thread reads them.
-    private var topics: [String: (records: Int64, seconds: Double)] = [:]
-    /// What all operators take together, for one thread.
-    private var work: Double = 0
-
-    init(_ plan: ReleasePlan, _ catalog: Catalog, _ coordinator: Coordinator) async {
-        (self.plan, self.catalog, self.coordinator) = (plan, catalog, coordinator)
-        status = await coordinator.status()
-        facts = await coordinator.operators(of: plan.versions.compactMap(\.old?.id))
-    }
-
-    private var workers: Double { Double(max(status.workers.count, 1) * max(facts.nodes, 1)) }
-    var seconds: Double { (work + topics.values.reduce(0) { $0 + $1.seconds }) / workers }
-
-    mutating func fill(
-        _ line: inout ReleaseForecast.Line, _ version: ReleasePlan.Version, _ most: (new: Int64, other: Int64)
-    ) async throws(SessionError) {
-        let new: Relation = version.new.relation
-        guard new.kind != .view, new.kind != .sink else { return (line.seconds, line.bytes) = (0, 0) }
-        let kept: Set<OperatorID> = Set(version.outlook.kept.map(\.id).filter { $0.rawValue < catalog.nextOperator })
-        (line.operatorsKept, line.operatorsBuilt) = (kept.count, version.outlook.built.count)
-        if let schema: TableSchema = new.schema {
-            let old: TableSchema? = version.old?.schema.flatMap { $0.topic == schema.topic ? $0 : nil }
-            let trials: [TableTrial] = try await read([schema] + (old.map { [$0] } ?? []), most.new)
-            line.trial = trials.first.map {
-                ReleaseForecast.Trial(
-                    read: $0.read, refused: $0.refused, refusedBefore: trials.dropFirst().first?.refused,
-                    reasons: $0.reasons)
-            }
-        }
-        var reading: Double = 0
-        for schema in version.outlook.tablesRead.compactMap({ (plan.after[$0] ?? new).schema }) {
-            if topics[schema.topic] == nil { _ = try await read([schema], most.other) }
-            line.records += topics[schema.topic]?.records ?? 0
-            reading += topics[schema.topic]?.seconds ?? 0
-        }
-        guard let old: Relation = version.old, old.kind != .view else {
-            if !new.hasShards { (line.seconds, line.bytes) = (reading / workers, 0) }
-            return
-        }
-        // The new operators are taken to cost what those cost that they replace.
-        let all: [OperatorStatistics] = facts.views[old.id] ?? []
-        let shared: Set<OperatorID> = Set(plan.after.feeders(of: Set(version.new.graph.nodes.map(\.id))).map(\.id))
-        let replaced: [OperatorStatistics] = all.filter { !shared.contains($0.id) }
-        let size: (rows: Int, bytes: Int) =
-            status.views[old.name].map { ($0.rows, $0.bytes) } ?? status.tables?[old.name].map { ($0.rows, $0.bytes) }
-            ?? (0, 0)
-        line.bytesKept = all.filter { kept.contains($0.id) }.reduce(0) { $0 + $1.stateBytes }
-        line.bytes = size.bytes + replaced.reduce(0) { $0 + $1.stateBytes }
-        let rows: Int64 = line.records > 0 ? line.records : Int64(max(size.rows, all.map(\.stateEntries).max() ?? 0))
-        let measured: Int64 = replaced.map(\.rowsIn).max() ?? 0
-        guard measured > 0 || rows == 0 || new.schema != nil else { return }
-        let own: Double =
-            Double(replaced.reduce(0) { $0 + $1.nanoseconds }) / 1e9 / Double(max(measured, 1)) * Double(rows)
-        work += own
-        line.seconds = (own + reading) / workers
-    }
-
-    /// Empty if no table reads their topic yet.
-    private mutating func read(_ schemas: [TableSchema], _ most: Int64) async throws(SessionError) -> [TableTrial] {
-        let topic: String = schemas[0].topic
-        guard let table: Relation = catalog.ordered.first(where: { $0.schema?.topic == topic }) else { return [] }
-        do throws(CoordinationError) {
-            let (trials, records) = try await coordinator.tryReading(table.id, as: schemas, atMost: most)
-            topics[topic] = (records, trials[0].time / .seconds(1) / Double(max(trials[0].read, 1)) * Double(records))
-            return trials
-        } catch { throw SessionError(error) }
+    /// Why a sink will not go on at once after the switch. nil if it will, and for other relations.
+    private static func delay(of version: ReleasePlan.Version, _ catalog: Catalog) -> String? {
+        guard version.new.relation.history != nil,
+            let table: Relation = version.old?.dependencies.compactMap({ catalog[$0] }).first(where: {
+                $0.schema != nil && !$0.hasShards
+            })
+        else { return nil }
+        let subject: String = "sink \"\(version.new.relation.name)\" reads a table without a key"
+        return table.cut == nil
+            ? "\(subject). After the switch it reads all records twice to find what differs, and writes nothing meanwhile"
+            : "\(subject) whose first records were deleted, so it cannot follow. Give it another name or target"
     }
 }
