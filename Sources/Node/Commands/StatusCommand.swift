@@ -100,6 +100,7 @@ struct StatusCommand: AsyncParsableCommand {
     private static func state(_ view: [String: Any]) -> String {
         if let failure = view["failure"] as? String { return failure }
         if (view["isActive"] as? Bool) != true { return "building" }
+        if let held = view["held"] as? String { return "stale: \(held)" }
         let stopped = view["stoppedTables"] as? [String] ?? []
         return stopped.isEmpty ? "active" : "stale: \(stopped.joined(separator: ", ")) stopped"
     }
