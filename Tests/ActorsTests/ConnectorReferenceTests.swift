@@ -33,7 +33,7 @@ import Testing
         var text = "### Connectors of tables\n\nEvery table can set these:\n\n" + table(ConnectorOption.common)
         let formats = ConnectorRegistry.shared.formats.all.map(\.description)
         text += "\nTables with a format can also set these:\n\n"
-        text += table([.format(among: formats)] + ConnectorOption.reading)
+        text += table([.format(among: formats.filter { $0.output?.connector == nil })] + ConnectorOption.reading)
         for connector in descriptions {
             guard let source = connector.source else { continue }
             text += "\n" + wrapped("**`\(connector.name)`**: \(source.help) \(storage(source))") + "\n"

@@ -67,7 +67,7 @@ def test_an_alert_fires_resolves_and_tells_when_its_query_fails(node, folder):
         "CREATE ALERT a AS SELECT 1 AS x, 2 AS x": "different names", "DROP ALERT low": "depend", "DROP TABLE tables": "DROP ALERT",
         "ALTER TABLE low ADD COLUMN x int": "not a table", "CREATE OR REPLACE ALERT parts AS SELECT 1": "not an alert",
         "CREATE SINK s FROM parts WITH (connector = 'http', url = 'http://127.0.0.1:1', format = 'alertmanager')": "needs a column",
-        "CREATE TABLE t (a int) WITH (format = 'alertmanager')": "only for sinks",
+        "CREATE TABLE t (a int) WITH (format = 'alertmanager')": "must be one of",
     }.items():
         with pytest.raises(Refused) as refused:
             node.sql(text)

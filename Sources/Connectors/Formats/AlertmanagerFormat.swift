@@ -4,23 +4,14 @@ internal import Reading
 /// The rows of an alert as Alertmanager's `POST /api/v2/alerts` takes them: one array in each request.
 struct AlertmanagerFormat: RecordFormat {
     let description: FormatDescription = FormatDescription(
-        name: "alertmanager", help: "Only for sinks: [alerts](quality.md#alertmanager) as Alertmanager takes them.",
-        output: .init(mediaType: "application/json", ending: ".json", check: Self.checkSink, checkColumns: Self.check),
-        check: Self.refuse)
+        name: "alertmanager",
+        help: "[Alerts](quality.md#alertmanager) as Alertmanager takes them. Only for `http` sinks.",
+        output: .init(mediaType: "application/json", ending: ".json", checkColumns: Self.check, connector: "http"))
 
     private static let columns: [(name: String, type: DataType)] = [
         ("labels", .jsonb), ("annotations", .jsonb), ("starts_at", .timestamptz), ("ends_at", .timestamptz),
         ("expires_at", .timestamptz),
     ]
-
-    @Sendable private static func refuse(_ table: TableSchema, _ given: [String]) throws(OptionProblem) {
-        throw OptionProblem("format \"alertmanager\" is only for sinks", option: "format")
-    }
-
-    @Sendable private static func checkSink(_ connector: String, _ options: [String: String]) throws(OptionProblem) {
-        guard connector != "http" else { return }
-        throw OptionProblem("format \"alertmanager\" is only for connector \"http\"", option: "format")
-    }
 
     @Sendable private static func check(_ given: [ColumnSchema]) throws(OptionProblem) {
         for (name, type) in columns where !given.contains(where: { $0.name == name && $0.type == type }) {

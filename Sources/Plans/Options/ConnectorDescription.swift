@@ -28,8 +28,9 @@ package struct ConnectorDescription: Sendable {
             if source?.options.contains(where: isIt) == false { description.source?.options.append(option) }
             if sink?.options.contains(where: isIt) == false { description.sink?.options.append(option) }
         }
-        if source?.hasFormat == true { description.source?.formats = formats }
+        if source?.hasFormat == true { description.source?.formats = formats.filter { $0.output?.connector == nil } }
         if sink?.hasFormat == true {
+            let formats: [FormatDescription] = formats.filter { $0.output?.connector ?? name == name }
             description.sink?.options.append(.format(among: formats.filter { $0.output != nil }))
             description.sink?.options += formats.flatMap { $0.output?.options ?? [] }.eachOnce
             description.sink?.formats = formats

@@ -31,13 +31,15 @@ package struct FormatDescription: Sendable {
         /// Refuses a sink that cannot have this format.
         package var check: (@Sendable (_ connector: String, _ options: [String: String]) throws(OptionProblem) -> Void)?
         package var checkColumns: (@Sendable ([ColumnSchema]) throws(OptionProblem) -> Void)?
+        /// The one connector whose sinks may have it. Then no table may. nil for all.
+        package var connector: String?
 
         package init(
             mediaType: String, ending: String, options: [ConnectorOption] = [],
             check: (@Sendable (String, [String: String]) throws(OptionProblem) -> Void)? = nil,
-            checkColumns: (@Sendable ([ColumnSchema]) throws(OptionProblem) -> Void)? = nil
+            checkColumns: (@Sendable ([ColumnSchema]) throws(OptionProblem) -> Void)? = nil, connector: String? = nil
         ) {
-            (self.check, self.checkColumns) = (check, checkColumns)
+            (self.check, self.checkColumns, self.connector) = (check, checkColumns, connector)
             self.options = options
             self.mediaType = mediaType
             self.ending = ending
