@@ -1,5 +1,12 @@
 package import Actors
+internal import Dataflow
 internal import Reading
+
+/// An item of a plug-in that is a connector, or a part of one.
+package protocol ConnectorMaker: Sendable {
+    /// nil if another item makes it.
+    func connector(secrets: Secrets) -> (any ConnectorKind)?
+}
 
 extension ConnectorRegistry {
     /// All connectors and formats. A new one needs a line here.
@@ -11,6 +18,9 @@ extension ConnectorRegistry {
     ) -> ConnectorRegistry {
         let secrets = Secrets(folders: folders)
         let reach: Reach = Reach(secrets: secrets, targets: targets)
+        let added: [any ConnectorKind] = PluginRegistry.all.compactMap {
+            ($0.body as? any ConnectorMaker)?.connector(secrets: secrets)
+        }
         return ConnectorRegistry(
             [
                 HTTPConnector(poster: poster, secrets: secrets),
@@ -26,7 +36,7 @@ extension ConnectorRegistry {
                 DatabaseConnector(MySQLSession.self, reach: reach),
                 BucketConnector(reach: reach),
                 BlackholeConnector(),
-            ],
+            ] + added,
             formats: [
                 JSONRecordFormat(),
                 CSVRecordFormat(),
@@ -42,5 +52,6 @@ extension ConnectorRegistry {
     }
 
     /// For checking statements and reading control records. A node needs one of its own, for its open topics.
+    /// Plug-ins must be loaded before its first use.
     package static let shared = standard()
 }

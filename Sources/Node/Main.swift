@@ -23,7 +23,7 @@ struct Dataprism: AsyncParsableCommand {
             ClusterCommand.self, InitCommand.self, LoginCommand.self, LogoutCommand.self, TokenCommand.self,
             AdminCommand.self, ConnectorCommand.self, SinkCommand.self, ReplayCommand.self, BackfillCommand.self,
             LettersCommand.self, SnapshotCommand.self, BackupCommand.self,
-            LogCommand.self,
+            LogCommand.self, NewCommand.self,
         ])
 
     /// The text of `--version`.

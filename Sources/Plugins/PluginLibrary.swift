@@ -77,7 +77,9 @@ package enum PluginLibrary {
         for place in 0..<Int(plugin.item_count) {
             do throws(PluginFailure) {
                 let signature: PluginSignature = try signature(of: items[place], in: text(plugin.name) ?? file)
-                guard own.insert(signature.title).inserted else { throw PluginFailure("it is listed twice") }
+                guard own.insert(signature.kind.rawValue + signature.title).inserted else {
+                    throw PluginFailure("it is listed twice")
+                }
                 try add(PluginItem(pointer: items + place, signature: signature))
             } catch {
                 throw PluginFailure("\(file): \(text(items[place].name) ?? "item \(place + 1)"): \(error)")
@@ -118,7 +120,8 @@ package enum PluginLibrary {
         case .aggregate:
             guard !signature.arguments.isEmpty else { throw PluginFailure("an aggregate needs an argument") }
             return LoadedAggregate(item, try compute(givesOne: true))
-        case .processor, .source, .sink: throw PluginFailure("this release cannot run a \(signature.kind.rawValue)")
+        case .processor: return try PluginProcessor(item)
+        case .source, .sink: return try PluginTransport(item.pointer, signature)
         }
     }
 

@@ -2,7 +2,7 @@
 final class KeyStates {
     private struct Entry {
         /// A short state lies here.
-        var words: (UInt64, UInt64) = (0, 0)
+        var words: (UInt64, UInt64, UInt64) = (0, 0, 0)
         var length: UInt32 = 0
         /// The row of a long state in ``long``; −1 for none.
         var row: Int32 = -1
@@ -17,7 +17,7 @@ final class KeyStates {
     private var timers: TimeHeap = TimeHeap()
     private let encoded: EncodedKeys = EncodedKeys()
 
-    private static let shortBytesMax: Int = 16
+    private static let shortBytesMax: Int = 24
 
     init(keyTypes: [DataType]) { keys = KeyTable(encoder: KeyEncoder(types: keyTypes, equality: .sql)) }
 
@@ -71,7 +71,7 @@ final class KeyStates {
                 let entry: Entry = entries[Int(slots[place])]
                 let target: UnsafeMutableRawPointer = bytes.base + Int(starts[place])
                 if entry.row < 0 {
-                    target.storeBytes(of: entry.words, as: (UInt64, UInt64).self)
+                    target.storeBytes(of: entry.words, as: (UInt64, UInt64, UInt64).self)
                 } else {
                     target.copyMemory(from: next, byteCount: Int(entry.length))
                     next += Int(entry.length)

@@ -1,15 +1,9 @@
-import Synchronization
-
 /// A user's logic that takes the rows of each key in order, keeps a state for the key, and gives rows.
 ///
 /// It keeps nothing itself: each call gets the states of its keys as bytes, and returns the new ones. Its timers are
 /// part of the state. The operator knows only when the next one is due.
 package protocol KeyedProcessor: Sendable {
-    var name: String { get }
-    /// What plans know it by. It tells versions apart.
-    var key: String { get }
-    var arguments: [ColumnSchema] { get }
-    var columns: [ColumnSchema] { get }
+    var signature: PluginSignature { get }
 
     /// Any worker's thread may call it. If it throws, all rows of the call have failed.
     func run(_ call: ProcessorCall) throws(RowFailure) -> ProcessorAnswer
@@ -64,16 +58,12 @@ package struct ProcessorAnswer {
     }
 }
 
-/// The processors of this process. Plug-ins add theirs before the node starts.
-package enum ProcessorRegistry {
-    private static let known: Mutex<[any KeyedProcessor]> = Mutex([])
+extension PluginRegistry {
+    package static func processor(key: String) -> (any KeyedProcessor)? { entry(key: key)?.body as? any KeyedProcessor }
 
-    /// Of several with one name, new plans get the one that was added last.
-    package static func add(_ processor: any KeyedProcessor) { known.withLock { $0.append(processor) } }
-
-    package static var all: [any KeyedProcessor] { known.withLock { $0 } }
-
-    package static func processor(key: String) -> (any KeyedProcessor)? { all.first { $0.key == key } }
-
-    package static func processor(named name: String) -> (any KeyedProcessor)? { all.last { $0.name == name } }
+    /// The newest version, or for `name@2` that version.
+    package static func processor(named name: String) -> (any KeyedProcessor)? {
+        candidates(named: name, kind: .processor).max { $0.signature.version < $1.signature.version }?.body
+            as? any KeyedProcessor
+    }
 }

@@ -5,6 +5,8 @@ final class ProcessOperator: Operator {
     private let spec: OperatorKind.Process
     private let types: [DataType]
     private let processor: any KeyedProcessor
+    /// The columns that must not be NULL.
+    private let required: [(column: Int, name: String)]
     private let waiting: WaitingRows
     private let states: KeyStates
     /// All rows of a query, some of which may be taken back before its end.
@@ -19,12 +21,13 @@ final class ProcessOperator: Operator {
     private static let lastCallsMax: Int = 256
 
     init(_ spec: OperatorKind.Process, types: [DataType]) throws(GraphError) {
-        guard let processor: any KeyedProcessor = ProcessorRegistry.processor(key: spec.key) else {
-            throw GraphError("this node has no processor \(spec.key)")
+        guard let processor: any KeyedProcessor = PluginRegistry.processor(key: spec.key) else {
+            throw GraphError("this node has no plug-in with \(PluginSignature.titles([spec.key]))")
         }
-        guard processor.arguments.map(\.type) == spec.arguments.map({ types[$0] }),
-            processor.columns.map(\.type) == spec.types
-        else { throw GraphError("processor \(spec.key) has other columns than it had; give it a new version") }
+        required =
+            zip(processor.signature.arguments, spec.arguments).enumerated().compactMap { place, argument in
+                argument.0.takesNull ? nil : (argument.1, argument.0.name ?? "argument \(place + 1)")
+            } + [(spec.time, "time")]
         (self.spec, self.types, self.processor) = (spec, types, processor)
         waiting = WaitingRows(types: types, time: spec.time)
         states = KeyStates(keyTypes: spec.partitionBy.map { types[$0] })
@@ -38,17 +41,18 @@ final class ProcessOperator: Operator {
     }
 
     private func keep(_ delta: Delta) {
-        guard delta.weights != nil || delta.columns[spec.time].validity != nil else { return waiting.add(delta) }
-        var (copies, timeless): ([Int32], [RowError]) = ([], [])
+        let doubtful = required.filter { delta.columns[$0.column].validity != nil }
+        guard delta.weights != nil || !doubtful.isEmpty else { return waiting.add(delta) }
+        var (copies, refused): ([Int32], [RowError]) = ([], [])
         func pass() {
             let rows: Delta = Delta(columns: delta.columns, count: delta.count)
             waiting.add(copies.withUnsafeBufferPointer { rows.gather($0) })
             copies.removeAll(keepingCapacity: true)
         }
         for row in 0..<delta.count {
-            guard !delta.columns[spec.time].isNull(row) else {
-                let message: String = "processor \(processor.name) got a row whose time is NULL"
-                timeless.append(RowError(row: row, code: .nullValueNotAllowed, message: message))
+            if let (_, name) = doubtful.first(where: { delta.columns[$0.column].isNull(row) }) {
+                let message: String = "processor \(processor.signature.name) got a row whose \(name) is NULL"
+                refused.append(RowError(row: row, code: .nullValueNotAllowed, message: message))
                 continue
             }
             for _ in 0..<max(0, delta.weight(at: row)) {
@@ -60,7 +64,7 @@ final class ProcessOperator: Operator {
         }
         if !copies.isEmpty { pass() }
         let shown: [Column] = (spec.partitionBy + [spec.time] + spec.arguments).map { delta.columns[$0] }
-        report(timeless, of: Delta(columns: shown, weights: delta.weights, count: delta.count))
+        report(refused, of: Delta(columns: shown, weights: delta.weights, count: delta.count))
     }
 
     // MARK: barrier
@@ -138,7 +142,8 @@ final class ProcessOperator: Operator {
             guard !isEndless else {
                 throw RowFailure(
                     .programLimitExceeded,
-                    "the timers of processor \(processor.name) do not end, so it cannot run in a query; use a view")
+                    "the timers of processor \(processor.signature.name) do not end, so it cannot run in a query; use a view"
+                )
             }
             answer = try processor.run(call)
         } catch {

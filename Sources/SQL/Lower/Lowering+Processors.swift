@@ -8,17 +8,18 @@ extension Lowering {
         let (time, key): (String, String) = (
             input.names[process.time], process.partitionBy.map { input.names[$0] }.joined(separator: ", ")
         )
-        var title: String = "Processor \(process.key)\(key.isEmpty ? "" : " per (\(key))") by \(time)"
+        let name: String = PluginSignature.titles([process.key])
+        var title: String = "Processor \(name)\(key.isEmpty ? "" : " per (\(key))") by \(time)"
         var (inputs, times): ([OperatorID], [EventTimeColumn]) = ([input.id], [])
         if mode == .maintained {
             guard input.isAppendOnly else {
                 throw Failure(
-                    .invalidTableDefinition, "processor \(process.key) needs rows that never change", at: nil,
+                    .invalidTableDefinition, "processor \(name) needs rows that never change", at: nil,
                     hint: "Give it a table without a primary key, or windows with EMIT ON WINDOW CLOSE.")
             }
             guard let proof: EventTimeColumn = input.eventTime(process.time) else {
                 throw Failure(
-                    .invalidTableDefinition, "processor \(process.key) needs an event time, and \(time) is none",
+                    .invalidTableDefinition, "processor \(name) needs an event time, and \(time) is none",
                     at: nil, hint: "Create the table WITH (event_time = '…'), and pass that column as it is.")
             }
             (process.delay, times) = (proof.offset, [proof])
@@ -27,7 +28,8 @@ extension Lowering {
         }
         let types: [DataType] = Analytic.process(process).types(input.types)
         let names: [String] =
-            ProcessorRegistry.processor(key: process.key)?.columns.map(\.name) ?? process.types.map { _ in "value" }
+            PluginRegistry.entry(key: process.key)?.signature.results.map { $0.name ?? "value" }
+            ?? process.types.map { _ in "value" }
         let kept: [Int] = process.partitionBy + [process.time]
         return Lowered(
             id: node(.process(process), inputs, types, title), types: types, names: input.names + ["number"] + names,

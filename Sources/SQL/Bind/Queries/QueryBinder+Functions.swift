@@ -90,7 +90,8 @@ extension QueryBinder {
                     .undefinedFunction, "function \(call.name) in FROM does not exist", at: location,
                     hint: Suggestion.hint(
                         for: call.name,
-                        among: TableFunctionRegistry.names + Self.windowNames + ProcessorRegistry.all.map(\.name)))
+                        among: TableFunctionRegistry.names + Self.windowNames
+                            + PluginRegistry.all.filter { $0.signature.kind == .processor }.map(\.signature.name)))
             }
             let (function, arguments) = try binder.tableFunction(call, location)
             calls.append(

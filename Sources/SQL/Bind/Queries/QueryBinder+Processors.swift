@@ -3,13 +3,13 @@ internal import Dataflow
 /// Processors in FROM: `name(table PARTITION BY key, time, argument, …)`. They return the key, the time and their own
 /// columns.
 extension QueryBinder {
-    func process(_ processor: any KeyedProcessor, _ syntax: TableFunctionSyntax, _ alias: AliasSyntax?, _ location: Int)
+    func process(_ processor: PluginSignature, _ syntax: TableFunctionSyntax, _ alias: AliasSyntax?, _ location: Int)
         throws(Failure) -> Source
     {
         let call: CallSyntax = syntax.calls[0]
         let usage: String =
             "Write \(call.name)(table PARTITION BY key, time column"
-            + processor.arguments.map { ", \($0.name) \($0.type.name)" }.joined() + ")."
+            + processor.arguments.map { ", \($0.name ?? "value") \($0.type.name)" }.joined() + ")."
         if syntax.hasOrdinality { throw .unsupported("WITH ORDINALITY of a processor", at: location) }
         let keyCount: Int = call.arguments.count - 2 - processor.arguments.count
         guard keyCount >= 0 else {
@@ -38,18 +38,20 @@ extension QueryBinder {
             guard let value: Expression = try Coercion.coerce(bound, to: wanted.type) else {
                 throw Failure(
                     .datatypeMismatch,
-                    "argument \"\(wanted.name)\" of processor \(call.name) must be type \(wanted.type.name), not type \(bound.typeName)",
+                    "argument \"\(wanted.name ?? "value")\" of processor \(call.name) must be type \(wanted.type.name), not type \(bound.typeName)",
                     at: argument.location, hint: usage)
             }
             values.append(value)
         }
         let process: OperatorKind.Process = OperatorKind.Process(
             key: processor.key, partitionBy: Array(0..<keyCount), time: keyCount,
-            arguments: Array(keyCount + 1..<values.count), types: processor.columns.map(\.type))
-        shown += processor.columns.map { Scope.Column(name: $0.name, type: $0.type, isNullable: true) }
+            arguments: Array(keyCount + 1..<values.count), types: processor.results.map(\.type))
+        shown += processor.results.map {
+            Scope.Column(name: $0.name ?? processor.name, type: $0.type, isNullable: true)
+        }
         let plan: Plan = .selecting(
             .analytic(.project(input, values), .process(process)),
-            Array(0...keyCount) + processor.columns.indices.map { values.count + 1 + $0 })
+            Array(0...keyCount) + processor.results.indices.map { values.count + 1 + $0 })
         return (plan, try Self.scope(shown, alias, default: call.name, at: location))
     }
 }

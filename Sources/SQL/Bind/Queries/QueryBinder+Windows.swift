@@ -7,7 +7,7 @@ extension QueryBinder {
     static func isWindow(_ function: TableFunctionSyntax) -> Bool {
         function.calls.count == 1
             && (windowNames.contains(function.calls[0].name) || function.calls[0].name == "cumulate"
-                || ProcessorRegistry.processor(named: function.calls[0].name) != nil)
+                || PluginRegistry.processor(named: function.calls[0].name) != nil)
     }
 
     /// An example of each call.
@@ -21,8 +21,8 @@ extension QueryBinder {
         plan: Plan, scope: Scope
     ) {
         let call = syntax.calls[0]
-        if let processor: any KeyedProcessor = ProcessorRegistry.processor(named: call.name) {
-            return try process(processor, syntax, alias, location)
+        if let processor: any KeyedProcessor = PluginRegistry.processor(named: call.name) {
+            return try process(processor.signature, syntax, alias, location)
         }
         if syntax.hasOrdinality { throw .unsupported("WITH ORDINALITY of a window", at: location) }
         let counts: ClosedRange<Int> =

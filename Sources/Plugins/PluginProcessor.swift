@@ -1,0 +1,177 @@
+internal import CPlugin
+internal import Dataflow
+
+/// A processor of a plug-in. It checks each answer, so that a faulty plug-in cannot mislead the operator.
+// SAFETY: the interface says that many threads may call it at once.
+struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
+    private typealias Call = UnsafeMutablePointer<DataprismProcessorCall>
+
+    private let item: PluginItem
+    private let methods: DataprismProcessor
+
+    /// The most that one key may keep. So the states of a call fit into a column.
+    private static let stateBytesMax: Int = 2 << 20
+    private static let messageBytesMax: Int = 2_000
+
+    /// What the plug-in tells during a call.
+    private final class Told {
+        let states: ColumnBuilder
+        var wakes: [Int64] = []
+        var taken: [Int32] = []
+        var failures: [(key: Int, row: Int, time: Int64, message: String)] = []
+        /// The keys whose states are too large.
+        var overgrown: [Int] = []
+
+        init(keys: Int) {
+            states = ColumnBuilder(type: .bytea, capacity: keys)
+            wakes.reserveCapacity(keys)
+            taken.reserveCapacity(keys)
+        }
+
+        static func of(_ call: Call?) -> Told {
+            Unmanaged.fromOpaque(call.unsafelyUnwrapped.pointee.node).takeUnretainedValue()
+        }
+    }
+
+    init(_ item: PluginItem) throws(PluginFailure) {
+        guard let methods: DataprismProcessor = item.pointer.pointee.methods?.load(as: DataprismProcessor.self),
+            methods.run != nil
+        else { throw PluginFailure("it lacks the methods of a processor") }
+        (self.item, self.methods) = (item, methods)
+    }
+
+    var signature: PluginSignature { item.signature }
+
+    func run(_ call: ProcessorCall) throws(RowFailure) -> ProcessorAnswer {
+        let answer: ProcessorAnswer = try answer(call)
+        guard PluginPurity.isChecked else { return answer }
+        // States may differ in bytes that mean nothing.
+        let again: ProcessorAnswer? = try? self.answer(call)
+        if again?.keys != answer.keys || again?.times != answer.times || again?.wakes != answer.wakes
+            || again?.failures.map(\.row) != answer.failures.map(\.row)
+            || !zip(answer.columns, again?.columns ?? []).allSatisfy({ PluginRoutine.areSame($0, $1) })
+        {
+            PluginPurity.note(signature.key, finding: "it gave two results for the same rows and the same state")
+        }
+        return answer
+    }
+
+    private func failure(_ message: String, _ code: SQLState = .externalRoutineException) -> RowFailure {
+        RowFailure(
+            code, "\(signature.name): \(String(decoding: message.utf8.prefix(Self.messageBytesMax), as: UTF8.self))")
+    }
+
+    private func answer(_ call: ProcessorCall) throws(RowFailure) -> ProcessorAnswer {
+        let told: Told = Told(keys: call.ends.count)
+        let output: ArrowArray = invoke(call, told)
+        let made: ArrowImport = ArrowImport(output)
+        if let whole = told.failures.first(where: { !call.ends.indices.contains($0.key) || $0.row >= call.times.count })
+        {
+            throw failure(whole.message)
+        }
+        var answer: ProcessorAnswer = ProcessorAnswer(
+            states: told.states.finish(), wakes: told.wakes, taken: told.taken, keys: [], times: [], columns: [],
+            failures: told.failures.map {
+                .init(key: $0.key, time: $0.time, row: $0.row < 0 ? nil : $0.row, reason: failure($0.message))
+            })
+        try checkProgress(answer, of: call)
+        for key in told.overgrown {
+            let reason: RowFailure = failure(
+                "the key's state has grown beyond \(Self.stateBytesMax >> 20) MiB, and was dropped",
+                .programLimitExceeded)
+            answer.failures.append(.init(key: key, time: Self.latest(of: key, in: call), row: nil, reason: reason))
+        }
+        if output.release != nil { try take(made, of: call, into: &answer) }
+        return answer
+    }
+
+    private func invoke(_ call: ProcessorCall, _ told: Told) -> ArrowArray {
+        let arrays: UnsafeMutablePointer<ArrowArray> = .allocate(capacity: 2)
+        defer { arrays.deallocate() }
+        arrays[0] = ArrowExport.batch(call.arguments.map { ArrowInput($0) }, count: call.times.count)
+        arrays[1] = ArrowArray()
+        var own: DataprismProcessorCall = DataprismProcessorCall()
+        (own.key_count, own.until) = (Int32(call.ends.count), call.until)
+        (own.input, own.output) = (UnsafePointer(arrays), arrays + 1)
+        own.node = Unmanaged.passUnretained(told).toOpaque()
+        own.keep = { call, state, size, wake, taken in
+            let told: Told = Told.of(call)
+            if size > PluginProcessor.stateBytesMax { told.overgrown.append(told.wakes.count) }
+            let count: Int = state == nil || size < 0 || size > PluginProcessor.stateBytesMax ? 0 : Int(size)
+            told.states.append(
+                utf8: UnsafeBufferPointer(start: state?.assumingMemoryBound(to: UInt8.self), count: count))
+            told.wakes.append(wake)
+            told.taken.append(taken)
+        }
+        own.fail = { call, key, row, time, message in
+            Told.of(call).failures.append(
+                (Int(key), Int(row), time, message.map { String(cString: $0) } ?? "it has failed"))
+        }
+        call.states.withText { starts, states in
+            call.ends.withUnsafeBufferPointer { ends in
+                call.times.withValues(as: Int64.self) { times in
+                    (own.state_starts, own.states) = (starts.baseAddress, states)
+                    (own.row_ends, own.times) = (ends.baseAddress, times.baseAddress)
+                    methods.run(item.pointer, &own)
+                }
+            }
+        }
+        arrays[0].release?(arrays)
+        return arrays[1]
+    }
+
+    private func checkProgress(_ answer: ProcessorAnswer, of call: ProcessorCall) throws(RowFailure) {
+        guard answer.taken.count == call.ends.count else {
+            throw failure("it has kept \(answer.taken.count) states for \(call.ends.count) keys")
+        }
+        var start: Int32 = 0
+        for (taken, end) in zip(answer.taken, call.ends) {
+            guard taken >= 0, taken <= end - start else { throw failure("it has taken rows that it did not get") }
+            start = end
+        }
+        let isDone: Bool = start == 0 && answer.wakes.allSatisfy { $0 > call.until }
+        guard isDone || answer.taken.contains(where: { $0 > 0 }) || !PluginRoutine.areSame(call.states, answer.states)
+        else { throw failure("it has taken no row and fired no timer") }
+    }
+
+    /// The time that a key may reach in a call.
+    private static func latest(of key: Int, in call: ProcessorCall) -> Int64 {
+        guard call.ends[key] > (key == 0 ? 0 : call.ends[key - 1]) else { return call.until }
+        return call.times.withValues(as: Int64.self) { $0[Int(call.ends[key]) - 1] }
+    }
+
+    /// A row with a value that its type does not have becomes a dead letter.
+    private func take(_ made: ArrowImport, of call: ProcessorCall, into answer: inout ProcessorAnswer)
+        throws(RowFailure)
+    {
+        var invalid: [RowError] = []
+        var columns: [Column]
+        do throws(RowFailure) {
+            columns = try made.columns([.integer, .bigint] + signature.results.map(\.type), &invalid)
+        } catch {
+            throw failure(error.message)
+        }
+        let keys: [Int32] = columns[0].withValues(as: Int32.self) { Array($0) }
+        let times: [Int64] = columns[1].withValues(as: Int64.self) { Array($0) }
+        var last: [Int64] = Array(repeating: .min, count: call.ends.count)
+        for (key, time) in zip(keys, times) {
+            guard last.indices.contains(Int(key)), time >= last[Int(key)],
+                time <= call.until || time <= Self.latest(of: Int(key), in: call)
+            else { throw failure("it gives a row with a key or a time that it has not reached") }
+            last[Int(key)] = time
+        }
+        var failed: Set<Int> = []
+        for error in invalid where failed.insert(error.row).inserted {
+            answer.failures.append(
+                .init(
+                    key: Int(keys[error.row]), time: times[error.row], row: nil,
+                    reason: failure(error.message, error.code)))
+        }
+        if !failed.isEmpty {
+            columns = Delta(columns: columns, count: keys.count).kept { !failed.contains($0) }.columns
+        }
+        answer.keys = columns[0].withValues(as: Int32.self) { Array($0) }
+        answer.times = columns[1].withValues(as: Int64.self) { Array($0) }
+        answer.columns = Array(columns.dropFirst(2))
+    }
+}
