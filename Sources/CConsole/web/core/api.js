@@ -1,0 +1,91 @@
+// All requests of the console. They go to the node that has served the page, with the user's token.
+
+import {cells} from './rows.js';
+
+/** Why the node has not done something. The status is 0 if it has not answered. */
+export class Refusal extends Error {
+  /** @param {number} status @param {Row} body */
+  constructor(status, body) {
+    super(body.message);
+    this.status = status;
+    this.body = body;
+  }
+}
+
+/** Says `reached` or `lost` for each request, and `expired` if the log-in no longer counts. */
+export const link = new EventTarget();
+
+/** @typedef {{body?: BodyInit, signal?: AbortSignal, headers?: Record<string, string>}} Options */
+
+/** @param {string} method @param {string} path @param {Options} options */
+async function request(method, path, {body, signal, headers = {}}) {
+  const token = sessionStorage.getItem('token');
+  /** @type {Response} */
+  let response;
+  try {
+    response = await fetch(path, {method, body, signal, headers: {...(token ? {Authorization: `Bearer ${token}`} : {}), ...headers}});
+  } catch (error) {
+    if (signal && signal.aborted) throw error;
+    link.dispatchEvent(new Event('lost'));
+    throw new Refusal(0, {message: 'The node does not answer.'});
+  }
+  link.dispatchEvent(new Event('reached'));
+  if (response.ok) return response;
+  if (response.status === 401 && !headers.Authorization) link.dispatchEvent(new Event('expired'));
+  throw new Refusal(response.status, await response.json().catch(() => ({message: `The answer has the status ${response.status}.`})));
+}
+
+/** @param {string} path @param {AbortSignal} [signal] @returns {Promise<Row>} */
+export async function get(path, signal) {
+  return (await request('GET', path, {signal})).json();
+}
+
+/** @param {string} path @param {Options} options */
+export const postForText = async (path, options) => (await request('POST', path, options)).text();
+
+/** @param {string} path @param {Options} options @returns {Promise<Row>} */
+export const post = async (path, options = {}) => JSON.parse(await postForText(path, options));
+
+/**
+ * Runs the console's own SQL.
+ * @param {string} text @param {Options} options @returns {Promise<Row[]>}
+ */
+export async function sql(text, options = {}) {
+  const lines = await postForText('sql', {...options, body: text});
+  return lines.split('\n').filter(Boolean).map(line => JSON.parse(line));
+}
+
+/** The most rows that are fetched of a user's query. */
+export const rowsMax = 1000;
+
+/**
+ * Runs a user's SQL.
+ * @param {string} text @param {AbortSignal} signal @returns {Promise<Answer>}
+ */
+export async function query(text, signal) {
+  const began = performance.now();
+  const response = await request('POST', 'sql', {body: text, signal});
+  const reader = /** @type {ReadableStream<Uint8Array>} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
+  /** @type {string[]} */
+  let lines = [];
+  let rest = '';
+  while (lines.length <= rowsMax) {
+    const {value} = await reader.read().catch(error => {
+      throw signal.aborted ? error : new Refusal(0, {message: 'The answer broke off, so rows are missing.'});
+    });
+    if (value === undefined) break;
+    const parts = value.split('\n');
+    parts[0] = rest + parts[0];
+    rest = parts.pop() || '';
+    lines = lines.concat(parts);
+  }
+  const isCut = lines.length > rowsMax;
+  if (isCut) await reader.cancel();
+  const list = (/** @type {string} */ name) => (response.headers.get(name) || '').split(',').filter(Boolean).map(decodeURIComponent);
+  const rows = lines.slice(0, rowsMax).map(cells);
+  const columns = rows.length ? rows[0].names : list('Dataprism-Columns');
+  return {
+    columns, rows: rows.map(row => row.values), isCut, stale: list('Dataprism-Stale'), milliseconds: performance.now() - began,
+    hasRows: response.headers.has('Dataprism-Columns') || columns.join() !== 'result',
+  };
+}

@@ -1,0 +1,90 @@
+// The cluster: its nodes and workers, who owns which vnode, and what has moved.
+
+import {post} from '../core/api.js';
+import {session} from '../core/catalog.js';
+import {h, put} from '../core/dom.js';
+import {bytes, capital, count, interval, percent, time} from '../core/format.js';
+import {literal} from '../core/names.js';
+import {whatIfButton} from '../ui/answers.js';
+import {button, done} from '../ui/buttons.js';
+import {confirm} from '../ui/dialog.js';
+import {panel, tiles} from '../ui/panel.js';
+import {badge, empty, heading, meter, muted, needsRole, table} from '../ui/parts.js';
+
+/** @param {string} label @param {string} path below `/admin/v1` @param {string} question @param {string} effect */
+const order = (label, path, question, effect, style = 'small') => button(label, async () => {
+  if (await confirm(question, effect, label, label === 'Remove')) done(`${label}: ${(await post(`admin/v1/${path}`)).result}.`);
+}, {style});
+
+/** @param {Row} node */
+function actions({name, draining, state, coordinator}) {
+  if (name == null) return whatIfButton('What if it stops?', 'this node', 'LOG', {style: 'small'});
+  const path = `nodes/${encodeURIComponent(name)}`;
+  return [
+    whatIfButton('What if it stops?', `node ${name}`, `NODE ${literal(name)}`, {style: 'small'}),
+    state !== 'alive' ? order('Remove', `${path}/remove`, `Remove ${name}?`, 'The others take over its work.') : [
+      !coordinator && order('Lead', `${path}/lead`, `Let ${name} lead?`, 'It becomes the coordinator.'),
+      draining ? order('Undrain', `${path}/undrain`, `Undrain ${name}?`, 'It gets a share of the work again.')
+        : order('Drain', `${path}/drain`, `Drain ${name}?`, 'It hands all its work to the other nodes.'),
+    ],
+  ];
+}
+
+/** @param {Row[]} rows */
+function vnodes(rows) {
+  if (!rows.length) return empty('node', 'This node is in no cluster', 'Its workers own all 256 vnodes.');
+  const names = [...new Set(rows.map(row => row.node))].sort();
+  const colour = (/** @type {string} */ node) => `background: var(--series-${names.indexOf(node) % 6})`;
+  return h('div', 'padded stack',
+    h('div', {class: 'vnodes', role: 'img', 'aria-label': 'The owner of each vnode'},
+      rows.map(row => h('i', {style: colour(row.node), title: `vnode ${row.vnode}: ${row.node}, worker ${row.worker}`}))),
+    h('div', 'legend', names.map(node => h('span', '', h('i', {style: colour(node)}), node))));
+}
+
+/** @type {Page} */
+export function page(root, signal) {
+  const title = ['Nodes', 'Who does the work, and what has moved.'];
+  if (!session.may_operate) return put(root, heading(title[0], title[1]), needsRole('operator'));
+  return put(root,
+    heading(title[0], title[1], order('Rebalance', 'rebalance', 'Rebalance?', 'All nodes get equal shares of the vnodes.', '')),
+    tiles(signal, 'SELECT * FROM dataprism.capacity', row => [
+      {label: 'Nodes', value: count(row.nodes), note: `${count(row.workers)} workers`},
+      {label: 'Busy', value: percent(row.busy), note: 'of the workers’ time'},
+      {label: 'Memory', value: percent(row.memory_share), note: 'of what views may use'},
+      {label: 'Nodes needed', value: count(row.nodes_needed), note: row.reason},
+    ]),
+    panel(signal, {title: 'Members', sql: 'SELECT * FROM dataprism.nodes ORDER BY name', render: rows => table(rows, [
+      {title: 'Node', cell: row => [h('b', '', row.name || 'this node'), row.name && row.is_this && muted(' (this one)')]},
+      {title: 'State', cell: row => [h('span', 'actions', badge(row.state === 'alive' && !row.ready ? 'starting' : row.state),
+        row.coordinator && badge('coordinator'), row.draining && badge('draining')), row.error && h('p', 'muted', row.error)]},
+      {title: 'Address', cell: row => row.http || location.host}, {title: 'Zone', cell: row => row.zone || '–'},
+      {title: 'Vnodes', cell: row => count(row.vnodes), style: 'number'}, {title: 'Epoch', cell: row => count(row.epoch), style: 'number'},
+      {title: 'Lag', cell: row => count(row.lag), style: 'number'}, {title: 'Actions', cell: actions, style: 'actions'},
+    ], row => row.name)}),
+    h('div', 'columns',
+      panel(signal, {title: 'Workers', sql: 'SELECT * FROM dataprism.workers ORDER BY node, worker', render: rows => table(rows, [
+        {title: 'Worker', cell: row => [row.node, row.worker].filter(part => part != null).join(' / ')},
+        {title: 'Busy', cell: row => row.error || meter(row.busy)}, {title: 'Vnodes', cell: row => count(row.vnodes), style: 'number'},
+        {title: 'Waiting', cell: row => bytes(row.pending_bytes), style: 'number'},
+      ])}),
+      panel(signal, {title: 'Vnodes', sql: 'SELECT * FROM dataprism.vnodes ORDER BY vnode', seconds: 5, render: vnodes})),
+    panel(signal, {
+      title: 'Moves and decisions', seconds: 15,
+      sql: `SELECT * FROM dataprism.decisions
+WHERE kind IN ('assign', 'join', 'leave', 'remove', 'lead', 'drain', 'undrain', 'rebalance') AND refusal IS NULL
+ORDER BY number DESC LIMIT 20`,
+      render: rows => (rows.length ? table(rows, [
+        {title: 'Time', cell: row => time(row.time)}, {title: 'Kind', cell: row => badge(row.kind)},
+        {title: 'What', cell: row => (['join', 'lead'].includes(row.kind) ? `${row.who}, ${row.what}` : row.what), style: 'prose'},
+        {title: 'Why', cell: row => muted(capital(row.why)), style: 'prose'},
+      ]) : empty('node', 'Nothing has moved', 'Vnodes move when a node joins, leaves or is drained.')),
+    }),
+    panel(signal, {
+      title: 'Long queries on this node', sql: "SELECT * FROM dataprism.queries WHERE duration > INTERVAL '1 second' ORDER BY id",
+      render: rows => (rows.length ? table(rows, [
+        {title: 'Statement', cell: row => h('code', '', row.statement), style: 'prose'},
+        {title: 'Time', cell: row => interval(row.duration), style: 'number'}, {title: 'Memory', cell: row => bytes(row.memory), style: 'number'},
+        {title: 'Actions', cell: row => order('End', `queries/${row.id}/cancel`, 'End this query?', row.statement), style: 'actions'},
+      ], row => row.id) : empty('check', 'None has run for more than a second')),
+    }));
+}

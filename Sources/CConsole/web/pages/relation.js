@@ -1,0 +1,164 @@
+// One relation: its figures, SQL, rows, plan and history.
+
+import {query, sql} from '../core/api.js';
+import {figuresSQL, loadRelations, session, stateOf} from '../core/catalog.js';
+import {h, patch, put} from '../core/dom.js';
+import {bytes, capital, compact, count, date, rate, seconds, time} from '../core/format.js';
+import {address, fullName, idOf, isNamed, literal, quoted, sqlName} from '../core/names.js';
+import {poll} from '../core/poll.js';
+import {cause, whatIfButton} from '../ui/answers.js';
+import {button, linkButton} from '../ui/buttons.js';
+import {makeChart} from '../ui/chart.js';
+import {code, openInEditor, sqlButton} from '../ui/code.js';
+import {panel, tiles} from '../ui/panel.js';
+import {badge, card, empty, facts, heading, loading, muted, notice, problem, relationLink, table, tabs} from '../ui/parts.js';
+import {chartDisplay, summary, tableDisplay} from '../ui/result.js';
+
+/** @typedef {(relation: Relation, signal: AbortSignal) => Child | Promise<Child>} Tab */
+
+/** @param {Relation} relation */
+const definitionSQL = relation => `SELECT definition FROM dataprism.relations WHERE ${isNamed(relation)}`;
+const unreadable = () => h('section', 'card', empty('lock', 'You may not read this relation', 'Its owner can grant you SELECT.'));
+
+/** @type {Tab} */
+function overview(relation, signal) {
+  const links = (/** @type {Relation[]} */ all) => (all.length ? h('span', 'links', all.slice(0, 12).map(one => relationLink(one, one.kind)),
+    all.length > 12 && muted(`and ${count(all.length - 12)} more`)) : muted('nothing'));
+  const trouble = h('div', 'stack');
+  return [
+    relation.kind !== 'view' && tiles(signal, `${figuresSQL}\nWHERE ${isNamed(relation)}`, row => {
+      patch(trouble, row.error && notice('bad', capital(row.error)));
+      return [
+        {label: 'State', value: badge(stateOf(row)), note: row.connector ? `connector ${row.connector}` : ''},
+        {label: 'Rows in', value: rate(row.rows_in), note: `${rate(row.rows_out)} out`},
+        row.freshness == null ? {label: 'Lag', value: compact(row.lag), note: 'records'} : {label: 'Freshness', value: seconds(row.freshness),
+          note: `lag ${compact(row.lag)}, ${row.promise == null ? 'no promise' : `promised ${seconds(row.promise)}`}`},
+        ...(row.memory == null ? [] : [{label: 'Memory', value: bytes(row.memory), note: `${count(row.rows)} rows`}]),
+      ];
+    }),
+    trouble,
+    ['materialized view', 'sink'].includes(relation.kind) && panel(signal, {
+      title: 'Why is it late or large?', sql: `EXPLAIN WHY ${sqlName(relation)}`,
+      render: rows => h('div', 'findings', rows.map(row => cause(row))),
+    }),
+    h('div', 'columns',
+      h('div', 'stack',
+        panel(signal, {title: 'Definition', sql: definitionSQL(relation), seconds: 15,
+          render: ([row]) => (row && row.definition ? code(row.definition) : empty('lock', 'Only its owner and operators see this'))}),
+        card('Lineage', sqlButton('Lineage', () => ['SELECT * FROM dataprism.dependencies']), h('div', 'padded',
+          facts([['Reads', links(relation.inputs)], ['Is read by', links(relation.readers)], ['Owner', relation.owner]])))),
+      relation.kind !== 'sink' && panel(signal, {
+        title: 'Columns', seconds: 15, sql: `SELECT * FROM dataprism.columns WHERE ${isNamed(relation)} ORDER BY position`,
+        render: rows => table(rows, [
+          {title: 'Name', cell: row => [h('b', '', row.column_name), row.comment && h('p', 'muted', row.comment)], style: 'prose'},
+          {title: 'Type', cell: row => h('code', '', row.type)},
+          {title: 'Rule', cell: row => (row.in_key ? badge('key') : !row.nullable && muted('not null'))},
+        ]),
+      })),
+  ];
+}
+
+/**
+ * A table without a key is the log itself, so only its end is read.
+ * @param {Relation} relation @param {AbortSignal} signal
+ */
+async function rowsSQL(relation, signal) {
+  const all = `SELECT * FROM ${sqlName(relation)}`;
+  if (relation.key.length) return `${all} ORDER BY ${relation.key.map(quoted).join(', ')} LIMIT 200`;
+  const [end] = relation.kind === 'table' ? await sql(`SELECT (last_record - INTERVAL '5 seconds')::timestamp AS start
+FROM dataprism.rates WHERE ${isNamed(relation)}`, {signal}) : [];
+  return end && end.start ? `${all} WHERE _append_time > ${literal(end.start)} ORDER BY _append_time DESC LIMIT 200` : `${all} LIMIT 200`;
+}
+
+/** @param {Relation} relation @param {AbortSignal} signal @param {string} title @param {import('../ui/result.js').Display} display */
+function liveRows(relation, signal, title, display) {
+  if (!relation.may_read) return unreadable();
+  const [state, trouble] = [h('span', 'muted'), h('div', '', loading())];
+  let text = '';
+  poll(signal, 1, async () => {
+    text = await rowsSQL(relation, signal);
+    let answer = await query(text, signal);
+    if (!answer.rows.length && text.includes('_append_time')) answer = await query(text = `SELECT * FROM ${sqlName(relation)} LIMIT 200`, signal);
+    display.show(answer);
+    patch(state, h('i', 'dot live'), answer.rows.length === 200 && (text.includes('_append_time') ? 'The newest ' : 'The first '), summary(answer));
+    patch(trouble);
+  }, error => patch(trouble, problem(error)));
+  return card(title, [state, sqlButton(title, () => [text])], trouble, display.element);
+}
+
+/** @type {Tab} */
+async function plan(relation, signal) {
+  if (!relation.may_read || !relation.owns) return h('section', 'card', empty('lock', 'Only its owner sees the plan'));
+  const [{definition}] = await sql(definitionSQL(relation), {signal});
+  const render = (/** @type {Row[]} */ rows) => h('pre', 'code plain', rows.map(row => row['QUERY PLAN']).join('\n'));
+  const isKept = relation.kind === 'materialized view';
+  return [
+    (!isKept || session.may_create) && panel(signal, {title: 'Plan', seconds: Infinity, render,
+      sql: `EXPLAIN ${isKept ? definition.replace(/^CREATE OR REPLACE/i, 'CREATE') : `SELECT * FROM ${sqlName(relation)}`}`}),
+    isKept && panel(signal, {title: 'Work and memory of each operator', seconds: 5, render,
+      sql: `EXPLAIN ANALYZE SELECT * FROM ${sqlName(relation)} LIMIT 0`}),
+  ];
+}
+
+/** @type {[string, string, (value: number) => string][]} */
+const measures = [['Rows in', 'rows_in', rate], ['Freshness', 'extract(epoch FROM freshness)', seconds], ['Lag', 'lag', count],
+  ['Memory', 'memory', bytes]];
+
+/** @type {Tab} */
+function history(relation, signal) {
+  const charts = measures.map(([title, value, write]) => {
+    const chart = makeChart(signal, write);
+    const made = panel(signal, {
+      title, seconds: 10, sql: `SELECT time, ${value} AS value FROM dataprism.history\nWHERE ${isNamed(relation)} ORDER BY time`,
+      render(rows) {
+        chart.element.hidden = rows.every(row => row.value == null);
+        if (chart.element.hidden) return empty('chart', 'No samples', 'One is taken every ten seconds, and kept for 15 minutes.');
+        chart.draw({kind: 'line', labels: rows.map(row => date(row.time).toLocaleTimeString('en-GB')),
+          series: [{name: title, values: rows.map(row => row.value)}]});
+        return null;
+      },
+    });
+    made.append(chart.element);
+    return made;
+  });
+  const name = literal(` ${fullName(relation)}`);
+  return [relation.kind !== 'view' && h('div', 'columns small-charts', charts), panel(signal, {
+    title: 'Releases and amendments', seconds: 15,
+    sql: `SELECT staged_at AS time, 'Release ' || number || ': ' || change AS what, state, staged_by AS who
+FROM dataprism.releases, unnest(changes) AS change WHERE right(change, length(${name})) = ${name}
+UNION ALL SELECT time, 'Amendment ' || number || ': ' || kind, NULL, user_name
+FROM dataprism.amendments WHERE ${isNamed(relation)}
+ORDER BY time DESC LIMIT 50`,
+    render: rows => (rows.length ? table(rows, [
+      {title: 'Time', cell: row => time(row.time)}, {title: 'What', cell: row => row.what, style: 'prose'},
+      {title: 'State', cell: row => row.state && badge(row.state)}, {title: 'By', cell: row => row.who},
+    ]) : empty('release', 'None has changed it')),
+  })];
+}
+
+/** @type {Record<string, Tab>} */
+const parts = {
+  overview, rows: (relation, signal) => liveRows(relation, signal, 'Live rows', tableDisplay()),
+  chart: (relation, signal) => liveRows(relation, signal, 'Live chart', chartDisplay(signal)), plan, history,
+};
+
+/** @type {Page} */
+export async function page(root, signal, [schema, name, wanted]) {
+  put(root, loading());
+  const relation = (await loadRelations(signal)).get(idOf({schema, name}));
+  if (!relation) {
+    put(root, h('section', 'card', empty('search', `There is no relation “${fullName({schema, name})}”`,
+      'It may have been dropped, or you have no right on it.', linkButton('All relations', '#/relations'))));
+    return;
+  }
+  const names = Object.keys(parts).filter(part => relation.kind !== 'sink' || ['overview', 'history'].includes(part));
+  const shown = names.includes(wanted) ? wanted : 'overview';
+  const bar = tabs(names.map(part => [capital(part), address('relations', schema, name, part)]), capital(shown));
+  put(root, heading(fullName(relation), relation.comment || capital(relation.kind),
+    linkButton('Show in the graph', address('pipeline', schema, name), {icon: 'pipeline'}),
+    whatIfButton('What if this stops?', fullName(relation), sqlName(relation)),
+    relation.kind !== 'sink' && button('Query', () => openInEditor(`SELECT * FROM ${sqlName(relation)} LIMIT 100`, relation.may_read),
+      {icon: 'sql', style: 'primary'})), bar);
+  if (wanted) bar.querySelectorAll('a')[names.indexOf(shown)].focus();
+  root.append(h('div', 'stack', await parts[shown](relation, signal)));
+}

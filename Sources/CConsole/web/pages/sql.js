@@ -1,0 +1,127 @@
+// The SQL editor, with answers as tables and charts.
+
+import {query} from '../core/api.js';
+import {h, patch, put} from '../core/dom.js';
+import {poll, refresh, turns} from '../core/poll.js';
+import {button} from '../ui/buttons.js';
+import {code, handover} from '../ui/code.js';
+import {openDialog} from '../ui/dialog.js';
+import {makeEditor} from '../ui/editor.js';
+import {card, empty, heading, loading, problem} from '../ui/parts.js';
+import {chartDisplay, summary, tableDisplay} from '../ui/result.js';
+import {modifier} from '../ui/shell.js';
+
+const historyMax = 20;
+/** Such a text is kept nowhere. */
+const secret = /password|dp_\w{8}/i;
+
+/** @returns {string[]} */
+const earlier = () => JSON.parse(sessionStorage.getItem('statements') || '[]');
+
+/** @param {string} name @param {string} text */
+function keep(name, text) {
+  if (!secret.test(text) && text.length < 1 << 20) sessionStorage.setItem(name, text);
+}
+
+/** @type {Page} */
+export async function page(root, signal) {
+  const given = {...handover};
+  handover.text = '';
+  const {element, editor, markError, unmark} = await makeEditor(signal, {
+    label: 'SQL', text: given.text || sessionStorage.getItem('draft') || '', onRun: run,
+    placeholder: 'SELECT name, state, rows FROM dataprism.views',
+  });
+  if (signal.aborted) return;
+  editor.on('change', () => keep('draft', editor.getValue()));
+  const displays = {Table: tableDisplay(), Chart: chartDisplay(signal)};
+  const [state, trouble, body, switches] = [h('span', {class: 'muted'}), h('div'), h('div'), h('span', 'actions')];
+  const [nextRun, nextRepeat] = [turns(signal), turns(signal)];
+  const stop = button('Cancel', cancel, {icon: 'close'});
+  let [shown, isLive] = [/** @type {keyof displays} */ ('Table'), false];
+  /** @type {{text: string, answer: Answer} | null} */
+  let last = null;
+
+  function show() {
+    const toggle = (/** @type {string} */ label, /** @type {boolean} */ isOn, /** @type {() => void} */ act) => {
+      const made = button(label, act, {style: 'small'});
+      made.setAttribute('aria-pressed', String(isOn));
+      return made;
+    };
+    patch(switches, h('span', 'joined', /** @type {const} */ (['Table', 'Chart']).map(name => toggle(name, shown === name, () => {
+      shown = name;
+      show();
+    }))), toggle('Live', isLive, () => {
+      isLive = !isLive;
+      repeat();
+      show();
+    }));
+    patch(state, last && [isLive && last.answer.hasRows && h('i', 'dot live'), last.answer.hasRows && summary(last.answer)]);
+    if (!last) return;
+    const display = last.answer.hasRows ? displays[shown] : displays.Table;
+    if (!display.element.isConnected) put(body, display.element);
+    display.show(last.answer);
+  }
+
+  function repeat() {
+    const [life, ran] = [nextRepeat(), last];
+    if (!isLive || !ran || !ran.answer.hasRows) return;
+    poll(life, 1, async () => {
+      // So a statement that writes is never done twice.
+      ran.answer = await query(`BEGIN READ ONLY;\n${ran.text}\n;COMMIT`, life);
+      patch(trouble);
+      show();
+    }, error => patch(trouble, problem(error)));
+  }
+
+  function cancel() {
+    nextRun();
+    stop.hidden = true;
+    put(body, empty('stop', 'Cancelled', 'A change that was complete by then stays.'));
+    editor.focus();
+  }
+
+  /** Runs the selection, or else all. */
+  async function run() {
+    const text = editor.getSelection() || editor.getValue();
+    if (!text.trim() || !stop.hidden) return;
+    const [life, start] = [nextRun(), editor.getSelection() ? editor.indexFromPos(editor.getCursor('from')) : 0];
+    [last, stop.hidden] = [null, false];
+    nextRepeat();
+    unmark();
+    put(trouble);
+    put(body, loading());
+    show();
+    if (!secret.test(text)) keep('statements', JSON.stringify([text, ...earlier().filter(other => other !== text)].slice(0, historyMax)));
+    try {
+      last = {text, answer: await query(text, life)};
+      if (!last.answer.hasRows) refresh();
+      show();
+      repeat();
+    } catch (error) {
+      if (life.aborted) return;
+      put(body);
+      put(trouble, problem(error));
+      markError(error, start);
+    }
+    stop.hidden = true;
+  }
+
+  function showEarlier() {
+    const {dialog} = openDialog('Earlier statements of this tab', '', earlier().map(text => h('button', {class: 'earlier', onclick() {
+      dialog.close();
+      editor.setValue(text);
+      editor.focus();
+    }}, code(text))), !earlier().length && empty('sql', 'None yet'));
+  }
+
+  stop.hidden = true;
+  put(body, empty('sql', 'The answer appears here', `${modifier}+Enter runs the selection, or else all. Ctrl+Space completes a name.`));
+  put(root, heading('SQL editor', 'Query any relation, or change the pipeline.'),
+    card('Statements', [button('Earlier', showEarlier), stop, button('Run', run, {icon: 'run', style: 'primary'})], element),
+    card('Answer', [state, switches], trouble, body));
+  show();
+  editor.refresh();
+  editor.focus();
+  editor.setCursor(editor.posFromIndex(editor.getValue().length));
+  if (given.text && given.runs) run();
+}
