@@ -64,7 +64,7 @@ extension OwnState {
         ]
     ) { context in
         context.coordinator.connectors.descriptions.flatMap { connector in
-            (connector.source?.options ?? []).map { (connector, $0) }
+            (connector.source?.allOptions ?? []).map { (connector, $0) }
         }
     }
 }

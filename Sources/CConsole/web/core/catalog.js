@@ -19,7 +19,8 @@ FROM dataprism.relations JOIN dataprism.privileges USING (schema, name)`, {signa
   ]);
   const order = new Intl.Collator('en', {numeric: true});
   rows.sort((one, other) => order.compare(one.name, other.name) || order.compare(one.schema, other.schema));
-  const all = new Map(rows.map(row => [idOf(row), /** @type {Relation} */ (Object.assign(row, {id: idOf(row), inputs: [], readers: []}))]));
+  /** @type {Map<string, Relation>} */
+  const all = new Map(rows.map(row => [idOf(row), {.../** @type {Relation} */ (row), id: idOf(row), inputs: [], readers: []}]));
   for (const edge of edges) {
     const [reader, input] = [all.get(idOf(edge)), all.get(idOf({schema: edge.input_schema, name: edge.input_name}))];
     if (reader && input && !reader.inputs.includes(input)) reader.inputs.push(input);

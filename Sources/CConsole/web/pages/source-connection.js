@@ -21,7 +21,7 @@ const optionField = ({option, example, default_value: standard, required}, help)
 /** @param {AbortSignal} signal @param {HTMLElement} steps */
 export async function connectionForm(signal, steps) {
   const [options, connections] = await Promise.all([
-    sql("SELECT * FROM dataprism.source_options WHERE connector <> 'http'", {signal}),
+    sql("SELECT * FROM dataprism.source_options WHERE connector <> 'http' AND option NOT IN ('connector', 'connection')", {signal}),
     sql('SELECT name, connector FROM dataprism.connections', {signal}),
   ]);
   /** @type {Map<string, Row>} */
