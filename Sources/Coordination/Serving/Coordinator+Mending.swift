@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 package import Dataflow
 internal import Log
 internal import Reading
@@ -19,6 +19,20 @@ extension Coordinator {
         async throws(CoordinationError)
     {
         try await change([.dismiss(table, amendment)], after: version)
+    }
+
+    /// The dead letters of a sink, also those that are closed.
+    package nonisolated func letters(of sink: SinkDefinition) async throws(CoordinationError) -> [SinkLetter] {
+        try await context.once { () async throws(LogError) in
+            try await SinkLog.letters(in: SinkLog.topics(of: sink, in: context.log).deadLetters, context.log).all
+        }
+    }
+
+    package func order(_ order: SinkLetter.Order, for letters: [SinkLetter], of sink: SinkDefinition) async throws(CoordinationError) {
+        guard !letters.isEmpty else { return }
+        let partition: TopicPartition = TopicPartition(SinkLog.topics(of: sink, in: context.log).deadLetters, 0)
+        let records: RecordSet = SinkLetter.records(order, Int64.random(in: 0 ..< .max), for: letters.map(\.key))
+        _ = try await appends.append([PartitionAppend(partition: partition, records: records)])
     }
 
     /// Whether snapshots are kept.

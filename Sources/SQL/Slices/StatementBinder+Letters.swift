@@ -17,4 +17,12 @@ extension StatementBinder {
             where: condition.map { ExpressionSyntax(.and([own, $0])) } ?? own)
         return try QueryBinder(catalog: catalog, mode: .adHoc).query(query).query
     }
+
+    /// The dead letters of a sink.
+    package func errors(of sink: Relation, where condition: ExpressionSyntax?) throws(Failure) -> WritePlan.Query {
+        let query: QuerySyntax = QuerySyntax(
+            items: TableSchema.rowErrorColumns.map { (ExpressionSyntax(.column(qualifier: nil, name: $0.name)), nil) },
+            from: [.relation(NameSyntax(name: sink.name + RelationID.deadSuffix, location: -1), nil)], where: condition)
+        return try QueryBinder(catalog: catalog, mode: .adHoc).query(query).query
+    }
 }

@@ -27,8 +27,8 @@ struct LetterOrder: Sendable {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        let table: Relation = try binder.relation(table, "table") { $0.schema != nil && $0.standby == nil }
-        guard let schema: TableSchema = table.schema else { preconditionFailure("\(table.name) is no table") }
+        let table: Relation = try binder.relation(table, "table") { $0.standby == nil && ($0.schema != nil || $0.kind != .view && kind != .backfill) }
+        guard let schema: TableSchema = table.schema else { return try bind(table, withoutRecords: binder) }
         guard kind != .retry || schema.primaryKey.isEmpty || table.cut == nil else {
             throw .unsupported(
                 "RETRY for a table with a key whose first records were deleted", at: self.table.location,
@@ -61,7 +61,7 @@ struct LetterOrder: Sendable {
     }
 
     /// What the session hands to the action.
-    fileprivate final class Found: Sendable {
+    final class Found: Sendable {
         let value: Mutex<([Delta], Bool)> = Mutex(([], false))
     }
 }

@@ -7,8 +7,8 @@ package import Log
 /// to the next one, in pieces, with the key `<place> <piece>`. The rows that the sink has skipped are in a second topic,
 /// whose name ends with `.dead`, with their place as the key. An append may be repeated, so equal keys count once.
 ///
-/// The second topic is also the memory for ``SkippedRows``. If the sink has no key, a hash follows each place. A batch
-/// that withholds changes adds their hashes, in pieces, with the key `withheld <epoch> <piece>`.
+/// The second topic is also the memory for ``SkippedRows``. A hash follows each place. A batch
+/// that undoes skipped changes adds their hashes, in pieces, with the key `withheld <epoch> <piece>`.
 package actor SinkLog {
     private let log: any EventLog
     private let writer: any LogWriter
@@ -35,10 +35,10 @@ package actor SinkLog {
     /// The most bytes of rows that one batch may leave to the next.
     static let leftBytesMax: Int = 64 << 20
     /// The dead letters within so many offsets of the newest count. Older ones go a little later, because of readers.
-    private static let (lettersMax, lettersSlack): (Int64, Int64) = (100_000, 10_000)
+    static let (lettersMax, lettersSlack): (Int64, Int64) = (100_000, 10_000)
     /// Any log takes a record of this size.
     private static let pieceBytes: Int = 256 << 10
-    private static let withheldPrefix: String = "withheld "
+    static let withheldPrefix: String = "withheld "
     private static let hashesPerPiece: Int = 10_000
 
     package static let topicPrefix: String = "_dataprism.sink."
@@ -73,7 +73,7 @@ package actor SinkLog {
     /// Passes on the records that have a key, as far as they are within `count` offsets of the end. Returns whether there
     /// were offsets before those.
     @discardableResult
-    private static func read(
+    static func read(
         _ partition: TopicPartition, _ log: any EventLog, last count: Int64 = .max,
         isolation: isolated (any Actor)? = #isolation,
         _ body: (_ key: String, _ value: [UInt8], _ offset: Int64) throws(LogError) -> Void
@@ -102,7 +102,7 @@ package actor SinkLog {
         left[epoch] = rows
     }
 
-    private static func decode(_ bytes: [UInt8]) throws(LogError) -> [Delta] {
+    static func decode(_ bytes: [UInt8]) throws(LogError) -> [Delta] {
         do throws(DeltaCodecError) {
             return try DeltaCodec.decodeAll(bytes)
         } catch {
@@ -129,11 +129,14 @@ package actor SinkLog {
 
     /// Also adds a row of ``TableSchema/rowErrorColumns`` to the dead letters.
     ///
-    /// - Parameter hash: that of the skipped change, if the sink has no key.
-    func append(_ record: SinkRecord, deadLetter: Delta, hash: UInt64?, at place: String) async throws(LogError) {
+    /// - Parameters:
+    ///   - row: the skipped change.
+    ///   - hash: see ``SkippedRows``.
+    func append(_ record: SinkRecord, deadLetter: Delta, row: Delta? = nil, hash: UInt64?, at place: String) async throws(LogError) {
         if lastLetter == nil { try await log.createTopic(deadLetters.topic, TopicConfiguration(partitions: 1)) }
         var (bytes, letter): ([UInt8], RecordSet) = ([], RecordSet())
         DeltaCodec.encode(deadLetter, to: &bytes)
+        if let row, row.byteCount <= SinkLetter.rowBytesMax { DeltaCodec.encode(row, to: &bytes) }
         letter.append(key: Array((place + (hash.map { " \($0)" } ?? "")).utf8), value: bytes)
         var needed: Int64 = max(0, (lastLetter ?? 0) - Self.lettersMax - Self.lettersSlack)
         if let withheld, withheld.epoch == record.to.epoch { needed = min(needed, withheld.firstOffset) }
@@ -142,9 +145,9 @@ package actor SinkLog {
         if let hash { skipped?.add(hash, at: lastLetter ?? 0, span: Self.lettersMax) }
     }
 
-    /// Also notes which skipped changes a new batch has undone by withholding others.
-    func append(_ record: SinkRecord, withholding hashes: [UInt64]) async throws(LogError) {
-        var pieces = RecordSet()
+    /// Also notes which skipped changes a new batch has undone by withholding others, and which letters it sends again.
+    func append(_ record: SinkRecord, withholding hashes: [UInt64], sending letters: [String] = []) async throws(LogError) {
+        var pieces: RecordSet = SinkLetter.records(.sent, record.to.epoch.rawValue, for: letters)
         for start in stride(from: 0, to: hashes.count, by: Self.hashesPerPiece) {
             let text: String = hashes[start...].prefix(Self.hashesPerPiece).map { "\($0)" }.joined(separator: " ")
             pieces.append(key: Array("\(Self.withheldPrefix)\(record.to.epoch) \(start)".utf8), value: Array(text.utf8))
@@ -152,7 +155,7 @@ package actor SinkLog {
         let other = PartitionAppend(partition: deadLetters, records: pieces, neededFrom: 0)
         let offsets: [Int64] = try await append(record, after: RecordSet(), with: [other])
         withheld = (record.to.epoch, offsets[1], hashes)
-        skipped?.remove(hashes)
+        skipped?.remove(hashes + letters.compactMap { SinkLetter.hash(in: $0) })
     }
 
     /// Returns the first offset in each partition.
@@ -199,7 +202,12 @@ package actor SinkLog {
         do throws(LogError) {
             try await Self.read(deadLetters, log) { key, value, offset in
                 let words: [Substring] = key.split(separator: " ")
-                guard words.count > 1, keys.insert(key).inserted, let number = UInt64(words[1]) else { return }
+                guard words.count > 1, keys.insert(key).inserted else { return }
+                if words[1] == SinkLetter.Order.sent.rawValue {
+                    let letters: [Substring] = String(decoding: value, as: UTF8.self).split(separator: "\n")
+                    rows.remove(letters.compactMap { SinkLetter.hash(in: $0) })
+                }
+                guard let number = UInt64(words[1]) else { return }
                 guard key.hasPrefix(Self.withheldPrefix) else {
                     return rows.add(number, at: offset, span: Self.lettersMax)
                 }
@@ -222,8 +230,8 @@ package actor SinkLog {
     package static func erasing(_ key: [UInt8]?, _ value: [UInt8]?, where isErased: (String) -> Bool) throws(LogError)
         -> [UInt8]?
     {
-        guard let key, let value, !key.starts(with: withheldPrefix.utf8), var letter: Delta = try decode(value).first,
-            isErased(letter.columns.dropFirst().map { TextFormat.string($0.datum(at: 0)) }.joined(separator: " "))
+        guard let key, let value, !key.starts(with: withheldPrefix.utf8), case let parts: [Delta] = try decode(value), var letter: Delta = parts.first,
+            isErased(parts.flatMap(\.columns).dropFirst().map { TextFormat.string($0.datum(at: 0)) }.joined(separator: " "))
         else { return value }
         for place in letter.columns.indices.dropFirst() {
             letter.columns[place] = Column.repeating(.text("(erased)"), type: .text, count: 1)
@@ -232,6 +240,8 @@ package actor SinkLog {
         DeltaCodec.encode(letter, to: &bytes)
         return bytes
     }
+
+    func letters() async throws(LogError) -> [SinkLetter] { try await Self.letters(in: deadLetters.topic, log).all }
 
     func byteCount(leftAt epoch: Epoch) -> Int { left[epoch]?.byteCount ?? 0 }
 
@@ -243,18 +253,9 @@ package actor SinkLog {
     ) async throws(LogError) -> [Delta] {
         let topic: String = topics(of: sink, in: log).deadLetters
         let columns: [ColumnBuilder] = TableSchema.rowErrorColumns.map { ColumnBuilder(type: $0.type) }
-        var (places, bytes, hasOlder): (Set<String>, Int, Bool) = ([], 0, false)
-        do throws(LogError) {
-            hasOlder = try await read(TopicPartition(topic, 0), log, last: lettersMax) {
-                (place, value, _) throws(LogError) in
-                if place.hasPrefix(withheldPrefix) { return }
-                guard let letter: Delta = try decode(value).first, places.insert(place).inserted else { return }
-                bytes += value.count
-                guard fits(bytes) else { throw LogError(.recordTooLarge, "the dead letters do not fit in memory") }
-                for (column, value) in zip(columns, letter.columns) { column.append(value.datum(at: 0)) }
-            }
-        } catch  where error.code == .topicUnknown {
-            return []
+        let (letters, hasOlder): ([SinkLetter], Bool) = try await letters(in: topic, log, fits: fits)
+        for letter in letters where letter.isOpen {
+            for (column, value) in zip(columns, letter.texts.columns) { column.append(value.datum(at: 0)) }
         }
         if hasOlder {
             let note: [String] = [
@@ -262,7 +263,7 @@ package actor SinkLog {
             ]
             for (column, text) in zip(columns, note) { column.append(text) }
         }
-        let all = Delta(columns: columns.map { $0.finish() }, count: places.count + (hasOlder ? 1 : 0))
+        let all = Delta(columns: columns.map { $0.finish() }, count: letters.count(where: \.isOpen) + (hasOlder ? 1 : 0))
         return stride(from: 0, to: all.count, by: Delta.rowsMax).map { first in
             (first..<all.count).prefix(Delta.rowsMax).map { Int32($0) }.withUnsafeBufferPointer { all.gather($0) }
         }

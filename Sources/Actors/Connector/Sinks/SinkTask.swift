@@ -55,6 +55,10 @@ package actor SinkTask {
     private var isEnding: Bool = false
     /// The skipped changes that it undoes (``SkippedRows``), until the log has them.
     private var undone: [UInt64] = []
+    /// The keys of the dead letters that it sends again, until the log has them.
+    private var resent: [String] = []
+    /// Whether dead letters may be wanted again.
+    private var retries: Bool = false
     /// nil until a row of that batch is refused.
     private var corrections: SinkCorrections?
     /// The newest epoch that `corrections` knows, and when they may be read again, in nanoseconds.
@@ -112,7 +116,8 @@ package actor SinkTask {
     /// Runs until it is cancelled or has ended. The next call goes on from there.
     ///
     /// - Parameter skipped: see ``SinkOrders/skipped``.
-    package func run(skipping skipped: String? = nil) async {
+    package func run(skipping skipped: String? = nil, retries: Bool = false) async {
+        self.retries = retries
         progress.skipped = skipped
         while !Task.isCancelled, !hasEnded, !isEnding || isWriting {
             let outcome: SinkProgress.Outcome
@@ -143,9 +148,9 @@ package actor SinkTask {
             }
             if record.part != nil, !isNetted { (changes, isNetted) = (netted(changes), true) }
             return .prepared(note: try await target.prepare(SinkBatch(record: record, changes: changes)))
-        case .record(let record) where !undone.isEmpty:
-            try await logging { () async throws(LogError) in try await log.append(record, withholding: undone) }
-            undone = []
+        case .record(let record) where !undone.isEmpty || !resent.isEmpty:
+            try await logging { () async throws(LogError) in try await log.append(record, withholding: undone, sending: resent) }
+            (undone, resent) = ([], [])
         case .record(let record): try await logging { () async throws(LogError) in try await log.append(record) }
         case .publish(let record): try await target.publish(SinkBatch(record: record, changes: changes))
         case .examine(let record): return .examined(hasChanged: try await hasRefusedRowChanged(since: record.to.epoch))
@@ -154,10 +159,9 @@ package actor SinkTask {
             try await logging { () async throws(LogError) in try await log.append(record, leaving: rows, at: place) }
         case .pass(let record, let place, .deadLetter):
             let letter: Delta = deadLetter
-            let hash: UInt64? =
-                sink.key.isEmpty ? SkippedRows.hashes(of: refusal.row, undone: false, shaped).first : nil
+            let hash: UInt64? = SkippedRows.hashes(of: refusal.row, undone: false, shaped).first
             try await logging { () async throws(LogError) in
-                try await log.append(record, deadLetter: letter, hash: hash, at: place)
+                try await log.append(record, deadLetter: letter, row: refusal.row, hash: hash, at: place)
             }
         case .end: break
         }
@@ -169,8 +173,10 @@ package actor SinkTask {
     {
         let left: [Delta] = try await logging { () async throws(LogError) in try await log.rows(leftAt: epoch) }
         let skipped: SkippedRows = try await skippedRows(undoneAt: end?.epoch)
+        let wanted: [SinkLetter] = try await letters(sentAt: end?.epoch)
+        resent = []
         let writers: SinkWriters? = target as? SinkWriters
-        if let writers, writers.hasNodes, end == nil, !nets, left.isEmpty, skipped.isEmpty {
+        if let writers, writers.hasNodes, end == nil, !nets, left.isEmpty, skipped.isEmpty, wanted.isEmpty {
             let (point, count) = try await feed.holdingNewest { (point) async throws(ConnectorError) in
                 try await writers.take(after: epoch, upTo: point)
             }
@@ -183,13 +189,28 @@ package actor SinkTask {
         parts[sink.shape(of: progress.input(at: epoch)), default: []].insert(contentsOf: left, at: 0)
         (shaped, isAfar) = (sink.with(input: point.input), false)
         let gross: [Delta] = sink.joined(parts, at: point.input)
-        let withholds: Bool = skipped.areUndone(by: gross, shaped)
+        let withholds: Bool = sink.key.isEmpty && skipped.areUndone(by: gross, shaped)
         let nets: Bool = nets || !left.isEmpty || withholds
         (changes, isNetted) = (nets ? netted(gross) : gross, nets)
         let hashes: [UInt64] = withholds ? skipped.withhold(from: &changes, shaped) : []
-        undone = end == nil ? hashes : []
-        let count: Int64 = SinkBatch.count(changes)
-        return .taken(upTo: point, count: count, gross: nets ? SinkBatch.count(parts.values.flatMap { $0 }) : count)
+        undone = end != nil ? [] : sink.key.isEmpty ? hashes : skipped.undone(by: changes, shaped)
+        let all: Int64 = SinkBatch.count(nets ? parts.values.flatMap { $0 } : changes)
+        let gone: Set<UInt64?> = Set(undone)
+        let again: [SinkLetter] = wanted.filter { !gone.contains(SinkLetter.hash(in: $0.key)) }
+        let rows: [Delta] = again.compactMap(\.row)
+        if !rows.isEmpty { (changes, isNetted) = (netted(changes + rows), true) }
+        resent = end == nil ? again.map(\.key) : []
+        return .taken(upTo: point, count: SinkBatch.count(changes), gross: all + SinkBatch.count(rows))
+    }
+
+    /// The dead letters that a new batch is to send again. For a recorded batch that ends with an epoch, those that it has.
+    private func letters(sentAt end: Epoch?) async throws(ConnectorError) -> [SinkLetter] {
+        guard retries || end != nil else { return [] }
+        let all: [SinkLetter] = try await logging { () async throws(LogError) in try await log.letters() }
+        guard end == nil else { return all.filter { $0.sentAt == end } }
+        let wanted: [SinkLetter] = all.filter { $0.isWanted && $0.isOpen && $0.canBeSent(by: sink) }
+        retries = !wanted.isEmpty
+        return wanted
     }
 
     private func logging<Value: Sendable>(_ work: () async throws(LogError) -> Value) async throws(ConnectorError)
@@ -216,7 +237,7 @@ package actor SinkTask {
     }
 
     private func skippedRows(undoneAt end: Epoch?) async throws(ConnectorError) -> SkippedRows {
-        guard sink.key.isEmpty, !sink.isAppendOnly else { return SkippedRows() }
+        guard !sink.isAppendOnly else { return SkippedRows() }
         return try await logging { () async throws(LogError) in try await log.skippedRows(undoneAt: end) }
     }
 

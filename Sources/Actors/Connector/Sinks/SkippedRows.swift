@@ -1,9 +1,9 @@
 internal import Dataflow
 
-/// The changes that a sink without a key has skipped, and that no later change has undone yet.
+/// The changes that a sink has skipped, and that no later change has undone yet.
 ///
 /// The target never had them. So the change that undoes one is withheld: it would hit an equal row that did arrive. Changes
-/// are known by a hash of the row and its sign.
+/// are known by a hash of the row and its sign. With a key, any later change of that key undoes one, and goes out.
 struct SkippedRows {
     /// By hash: how often, and the offset of the last dead letter.
     private var changes: [UInt64: (count: Int, offset: Int64)] = [:]
@@ -26,18 +26,25 @@ struct SkippedRows {
 
     /// The hash of each change, or of the change that it undoes. Those from before a `RESYNC` are other ones.
     static func hashes(of rows: Delta, undone: Bool, _ sink: SinkDefinition) -> [UInt64] {
-        let encoder = KeyEncoder(types: sink.columns.map(\.type), equality: .exact)
-        let keys: EncodedKeys = encoder.encode(rows.columns, count: rows.count)
+        let columns: [Column] = sink.key.isEmpty ? rows.columns : sink.key.map { rows.columns[$0] }
+        let types: [DataType] = sink.key.isEmpty ? sink.columns.map(\.type) : columns.map(\.type)
+        let encoder = KeyEncoder(types: types, equality: sink.key.isEmpty ? .exact : .sql)
+        let keys: EncodedKeys = encoder.encode(columns, count: rows.count)
         let salt: UInt64 = UInt64(truncatingIfNeeded: sink.forgetsUpTo ?? 0) &* 0x9E37_79B9_7F4A_7C15
         return (0..<rows.count).map { row in
             let hash: UInt64 = keys.hash(at: row) ^ salt
-            return (rows.weight(at: row) < 0) == undone ? hash : ~hash
+            return !sink.key.isEmpty || (rows.weight(at: row) < 0) == undone ? hash : ~hash
         }
     }
 
     /// Whether any of these changes undoes a skipped one.
     func areUndone(by batch: [Delta], _ sink: SinkDefinition) -> Bool {
         !isEmpty && batch.contains { Self.hashes(of: $0, undone: true, sink).contains { count(of: $0) > 0 } }
+    }
+
+    /// For a sink with a key: the hashes of the skipped changes that these undo.
+    func undone(by batch: [Delta], _ sink: SinkDefinition) -> [UInt64] {
+        isEmpty ? [] : Set(batch.flatMap { Self.hashes(of: $0, undone: true, sink) }.filter { count(of: $0) > 0 }).sorted()
     }
 
     /// Takes the changes that undo skipped ones out of a netted batch. Returns the hashes of those skipped ones.

@@ -1,0 +1,84 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Synchronization
+
+/// Orders for the dead letters of sinks and views.
+extension LetterOrder {
+    /// How long RETRY waits for the sink's next batch.
+    private static let waitLimit: Duration = .seconds(15)
+
+    func bind(_ relation: Relation, withoutRecords binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let tag: String = kind.rawValue.uppercased()
+        guard let sink: SinkDefinition = SinkDefinition(relation, binder.catalog) else {
+            throw Failure(
+                .wrongObjectType,
+                "the dead letters of \"\(relation.name)\" are errors of its query, so \(tag) cannot close them",
+                at: table.location,
+                hint: "Each goes with its cause. UPDATE or DELETE the row in its table, or mend the query with CREATE OR REPLACE.")
+        }
+        guard kind == .retry || kind == .dismiss else {
+            throw Failure(
+                .wrongObjectType, "\"\(relation.name)\" is a sink, so its dead letters can only be retried or dismissed",
+                at: table.location, hint: "To correct a row, UPDATE it in its table. The sink then writes it.")
+        }
+        let query: WritePlan.Query = try binder.errors(of: relation, where: condition)
+        let found: Found = Found()
+        var action: Action = Action(name: tag, needs: [.own(relation.id)], isReadOnly: false) { [kind] context in
+            let coordinator: Coordinator = context.coordinator
+            let chosen: Set<[String]> = Set(found.value.withLock { $0.0 }.flatMap(Self.texts))
+            let named: [SinkLetter] = try await coordinator.letters(of: sink).filter {
+                $0.isOpen && !chosen.isDisjoint(with: Self.texts($0.texts))
+            }
+            guard kind == .retry else {
+                try await coordinator.order(.dismissed, for: named, of: sink)
+                return StatementResult(.wrote(tag, named.count))
+            }
+            let fit: [SinkLetter] = named.filter { $0.canBeSent(by: sink) }
+            let new: [SinkLetter] = fit.filter { !$0.isWanted }
+            try await coordinator.order(.wanted, for: new, of: sink)
+            var notices: [String] = []
+            if try await !Self.areSent(Set(fit.map(\.key)), by: sink, coordinator) {
+                notices.append("They go out with the sink's next batch.")
+            }
+            if fit.count < named.count {
+                notices.append(
+                    "\(named.count - fit.count) stay open, because their rows have changed since, or were too large to keep. DISMISS these."
+                )
+            }
+            return StatementResult(.wrote(tag, new.count), notice: notices.isEmpty ? nil : notices.joined(separator: " "))
+        }
+        action.onSession = { session throws(SessionError) in
+            let rows: [Delta] = try await session.rows(of: query).all()
+            found.value.withLock { $0.0 = rows }
+        }
+        return .action(action)
+    }
+
+    private static func texts(_ letters: Delta) -> [[String]] {
+        (0..<letters.count).map { row in letters.columns.map { TextFormat.string($0.datum(at: row)) } }
+    }
+
+    /// Tells the sink, and waits for a while until a batch has these letters.
+    private static func areSent(_ keys: Set<String>, by sink: SinkDefinition, _ coordinator: Coordinator) async throws -> Bool {
+        let began: ContinuousClock.Instant = .now
+        var told: Int = 0
+        while try await coordinator.letters(of: sink).contains(where: { $0.isOpen && keys.contains($0.key) }) {
+            let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
+            var orders: SinkOrders = catalog[sink.relation]?.orders ?? SinkOrders()
+            guard catalog[sink.relation] != nil, .now < began + waitLimit, !orders.isPaused || told == 0 else { return false }
+            // The epoch that it brings may have come before the sink knew of it. So it is told once more.
+            if told == 0 || told == 1 && .now > began + waitLimit / 3 {
+                orders.retriedAt = version
+                do throws(CoordinationError) {
+                    try await coordinator.change([.order(sink.relation, orders)], after: version)
+                    told += 1
+                } catch  where error.code == .conflict {}
+            }
+            try await Task.sleep(for: .milliseconds(100))
+        }
+        return true
+    }
+}
