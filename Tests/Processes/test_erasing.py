@@ -31,10 +31,7 @@ def copies(folder: Path) -> list[str]:
 
 
 def check_gone(node: Bare, queries: dict[str, list[dict[str, object]]]) -> None:
-    # A node's output quotes its first refused record, as the manual says. It never has the condition.
-    output = Path(node.log_path).read_text()
-    assert WHERE not in output
-    assert [place for place in copies(Path(node.data).parent) if place != node.log_path or " refused" not in output] == []
+    assert copies(Path(node.data).parent) == []
     assert {query: node.sql(query) for query in queries} == queries
     node.kill()
     node.start()
@@ -49,6 +46,7 @@ def test_all_versions_of_a_key_and_its_dead_letters_go(bare: Bare) -> None:
     bare.append("people", [{"id": 1, "name": NAME + " I"}, {"id": 2, "name": "Bob"}, {"id": 3, "name": NAME, "age": "old"}])
     token = bare.append("people", [{"id": 1, "name": NAME}, {"id": "x", "name": NAME}, {"id": "y", "name": "Cy"}])["token"]
     assert len(bare.sql("TABLE people.dead", token)) == 3
+    until("the node to say so", lambda: "records refused" in Path(bare.log_path).read_text())
     bare.command("snapshot", "create")
     with pytest.raises(Refused):
         bare.command("erase", "people", "--where", WHERE)
@@ -83,6 +81,22 @@ def test_former_versions_and_other_spellings_go_and_the_rest_is_named(bare: Bare
     said = bare.command("erase", "t", "--where", "lower(name) IN ('jürgen', 'x')", "--yes")
     assert "perhaps in 1 refused" in said and "(gone)" in said
     check_gone(bare, {"TABLE t": [{"id": 2, "name": "Bob"}], "SELECT record FROM t.dead": [{"record": '{"name": "Cy",}'}]})
+
+
+def test_the_topic_before_the_key_former_keys_and_broken_records_go(bare: Bare) -> None:
+    bare.start().sql(f"CREATE TABLE t (id int, name text, city text); INSERT INTO t VALUES (1, '{NAME} I', 'Rome'), (2, 'Bob', 'Rome')")
+    for statement in ("ALTER TABLE t ADD PRIMARY KEY (id)", f"UPDATE t SET id = 5, name = '{NAME} II' WHERE id = 1",
+                      f"UPDATE t SET id = 7, name = '{NAME}' WHERE id = 5", "INSERT INTO t VALUES (1, 'Cy', 'Oslo')"):
+        bare.sql(statement)
+    topic = bare.sql("SELECT topic FROM dataprism.sources WHERE name = 't'")[0]["topic"]
+    going = [f'{{"id": 7, "nick": "The {NAME}",}}', f'{{"pad": "{"x" * 5000}", "name": "{NAME}"', f'{{"id": 9, "city": [], "nmae": "{NAME}", "name": {{}}, "id": "x"}}']
+    staying = ['{"id": 77, "city": "Rome",}', '{"id": 8, "other_id": 7,}']
+    token = json.loads(bare.request("POST", f"/topics/{topic}/records", "\n".join(['{"id": 3}', *going, *staying]).encode())[2])["token"]
+    assert len(bare.sql("TABLE t.dead", token)) == 5
+    said = bare.command("erase", "t", "--where", "id = 7", "--yes")
+    assert "perhaps in 2 refused" in said and "no table reads any more" not in said
+    check_gone(bare, {"SELECT id, name FROM t ORDER BY id": [{"id": 1, "name": "Cy"}, {"id": 2, "name": "Bob"}, {"id": 3, "name": None}],
+                      "SELECT record FROM t.dead ORDER BY record": [{"record": record} for record in staying]})
 
 
 def trim(node: Node, table: str, below: int) -> None:
@@ -121,26 +135,58 @@ def test_sinks_old_versions_and_earlier_epochs_lose_the_rows(bare: Bare) -> None
     bare.sql("ALTER TABLE people ADD COLUMN age int")
     epoch = bare.request("POST", "/sql", b"TABLE people")[1]["dataprism-epoch"]
     for table in "people", "visits":
-        assert "has not written" not in bare.command("erase", table, "--where", "id = 1", "--yes")
+        bare.command("erase", table, "--where", "id = 1", "--yes")
     assert any(json.loads(line).get("_deleted") for request in good.requests for line in request.body.splitlines())
     assert bare.request("POST", f"/sql?as_of={epoch}", b"SELECT name FROM people")[2] == b'{"name":"Bob"}\n'
     assert any("Bob" in letter["input"] for letter in bare.sql("TABLE picky.dead"))
     check_gone(bare, {"TABLE seen": [{"id": 2, "name": "Bob"}], "SELECT name FROM people": [{"name": "Bob"}]})
 
 
+def erasures(node: Node) -> list[object]:
+    return [row["state"] for row in node.sql("SELECT state FROM dataprism.releases WHERE source = 'ERASE t'")]
+
+
+def test_an_erasure_waits_for_a_sink_and_says_so(bare: Bare) -> None:
+    target = Server(lambda _: (200, ""))
+    bare.start().sql(f"""CREATE TABLE t (id int PRIMARY KEY, name text); INSERT INTO t VALUES (1, '{NAME}'), (2, 'Bob');
+                         CREATE SINK out FROM t WITH (connector = 'http', url = '{target.url}', interval = '50 milliseconds')""")
+    until("the rows", lambda: any(NAME.encode() in request.body for request in target.requests))
+    target.answer = lambda _: (503, "")
+    said = bare.sql(f"ERASE FROM t WHERE {WHERE} CONFIRM", timeout=120)
+    assert any(row["what"] == "unfinished" and '"out"' in row["place"] for row in said) and erasures(bare) == ["erasing"]
+    bare.kill()
+    target.answer = lambda _: (200, "")
+    bare.start()
+    until("its end", lambda: erasures(bare) == ["erased"])
+    check_gone(bare, {"TABLE t": [{"id": 2, "name": "Bob"}]})
+
+
+@pytest.mark.seconds(30)
+def test_in_kafka_the_rows_go_and_the_topic_is_named(cluster: Cluster, broker: object, folder: Path) -> None:
+    [node] = cluster.start(1, "--snapshots", str(folder / "state"))
+    until("the tables", lambda: node.sql("CREATE TABLE t (id int PRIMARY KEY, name text); CREATE TABLE u (name text)") is not None)
+    node.sql(f"""CREATE MATERIALIZED VIEW v AS SELECT name FROM t UNION ALL TABLE u;
+                 INSERT INTO t VALUES (1, '{NAME}'), (2, 'Bob'); INSERT INTO u VALUES ('{NAME}'), ('Cy'); TABLE v""")
+    for table in "tu":
+        said = node.sql(f"ERASE FROM {table} WHERE {WHERE} CONFIRM", timeout=120)
+        assert said[0]["count"] == 1 and said[-1]["what"] == "copies remain"
+        assert any(f'topic "{table}" of the log in Kafka' in row["place"] for row in said)
+    node.sql("REPLAY v")
+    assert node.sql("SELECT * FROM v ORDER BY name") == [{"name": "Bob"}, {"name": "Cy"}]
+
+
 @pytest.mark.parametrize("key", ["PRIMARY KEY", ""])
-def test_an_erasure_that_is_killed_is_run_again_on_another_node(key: str, cluster: Cluster) -> None:
+def test_an_erasure_that_is_killed_goes_on_by_itself(key: str, cluster: Cluster) -> None:
     first, second = cluster.start(2)
     first.sql(f"""CREATE TABLE t (id int {key}, name text); CREATE MATERIALIZED VIEW v AS SELECT name, count(*) AS n FROM t GROUP BY name;
                   INSERT INTO t SELECT i, CASE WHEN i % 50 = 0 THEN '{NAME}' ELSE 'other' END FROM generate_series(1, 2000) i; TABLE v""")
     second.command("snapshot", "create")
     with subprocess.Popen([binary(), "erase", "t", "--where", WHERE, "--yes", "--url", first.url]):
-        until("the rows to go", lambda: len(second.sql("TABLE v")) == 1)
+        until("its record", lambda: erasures(second))
         first.kill()
     first.start()
     cluster.settle()
-    # A node that has just begun from a snapshot still holds its files, and the answer then says so.
-    until("a run that leaves no snapshot", lambda: "files of snapshots" not in second.command("erase", "t", "--where", WHERE, "--yes"))
+    until("its end", lambda: erasures(second) == ["erased"])
     assert copies(cluster.folder) == []
     assert first.sql("TABLE v") == [{"name": "other", "n": 1960}] and first.sql("SELECT count(*) FROM t") == [{"count": 1960}]
     assert {row["result"] for row in second.sql("VERIFY")} == {"equal"}

@@ -1,6 +1,7 @@
 """Amendments of tables without a key, and orders for dead letters. PostgreSQL says what UPDATE and DELETE must do."""
 
 import collections
+import contextlib
 import datetime
 import json
 import re
@@ -11,6 +12,7 @@ import psycopg
 import pytest
 from node import Refused
 from postgres_client import connect
+from stand_ins import Server
 from support import until
 
 pytestmark = pytest.mark.seconds(30)
@@ -75,6 +77,7 @@ def test_amendments_do_what_postgres_does(bare, db, postgres):
         db.execute("BEGIN; DELETE FROM sales; ROLLBACK")
         assert rows(db, "SELECT number, kind, voided FROM dataprism.amendments") == [(1, "delete", 5), (2, "update", 5), (3, "update", 10)]
         both("TRUNCATE sales")
+        assert rows(db, "SELECT number FROM dataprism.amendments WHERE kind = 'truncate'") == [(5,)]
         insert(0, 99)
         both("DELETE FROM sales WHERE shop = 1")
         bare.kill()
@@ -271,3 +274,120 @@ def test_an_amendment_finds_what_another_client_has_just_sent(bare):
     for number in range(8):
         bare.append("t", [{"id": -1}] * 2000 + [{"id": number}])
         assert bare.sql(f"DELETE FROM t WHERE id = {number}")[0] == {"result": "DELETE 1"}
+
+
+def test_fields_without_a_column_outlast_updates_and_corrections(bare):
+    bare.start().sql("CREATE TABLE t (id int, amount int)")
+    bare.append("t", [{"id": 1, "AMOUNT": 1, "note": 'a "b"', "tags": {"x": [1, 2]}}, {"id": 2, "amount": "x", "note": "c"}, {"id": 3}])
+    for statement in ("UPDATE t SET amount = 5", "UPDATE t SET amount = NULL WHERE id = 1",
+                      """CORRECT DEAD LETTERS OF t SET record = replace(record, '"x"', '2')""", "ALTER TABLE t ADD note text, ADD tags jsonb"):
+        bare.sql(statement)
+    assert [tuple(row.values()) for row in bare.sql("SELECT id, amount, note, tags::text FROM t ORDER BY id")] == [
+        (1, None, 'a "b"', '{"x": [1, 2]}'), (2, 2, "c", None), (3, 5, None, None)]
+
+
+@pytest.mark.parametrize("count", [3000, pytest.param(1_000_000, marks=pytest.mark.long)])
+def test_an_amendment_holds_only_its_rows_twice(bare, db, count):
+    db.execute("CREATE TABLE t (k int, v int); CREATE MATERIALIZED VIEW v AS SELECT k, v, repeat(md5(v::text), 16) AS text FROM t")
+    db.execute(f"CREATE INDEX ON v (v); INSERT INTO t SELECT n % 100, n FROM generate_series(1, {count}) n")
+    queries = ["SELECT count(*), sum(v) FROM v", "SELECT k FROM v WHERE v = 107", "SELECT k FROM v WHERE v = 108"]
+    with connect(bare) as early:
+        early.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        before = [rows(early, query) for query in queries]
+        db.execute("DELETE FROM t WHERE k = 7")
+        # It is answered from the rows that both versions share, unless the old one is gone already.
+        with contextlib.suppress(psycopg.errors.SerializationFailure, psycopg.errors.UndefinedTable):
+            assert [rows(early, query) for query in queries] == before
+    twice, entries = (int(re.findall(rf"slice was joined.*\b{name}\W+(\d+)", Path(bare.log_path).read_text())[0]) for name in ("built", "entries"))
+    assert 0 < twice <= entries * 0.05
+    db.execute("INSERT INTO t VALUES (7, 107)")
+    expected = [rows(db, query.replace("FROM v", "FROM t")) for query in queries]
+    assert [rows(db, query) for query in queries] == expected
+    bare.command("snapshot", "create")
+    bare.kill()
+    with connect(bare.start()) as again:
+        assert [rows(again, query) for query in queries] == expected
+
+
+def test_staged_and_former_versions_follow_an_amendment(bare, folder):
+    def stage(least, table="t (id int)", more=""):
+        bare.sql(f"""STAGE RELEASE $$CREATE TABLE {table}; CREATE MATERIALIZED VIEW v AS SELECT id FROM t WHERE id >= {least};
+                     CREATE VIEW plain AS TABLE v; CREATE MATERIALIZED VIEW n AS SELECT count(*) FROM plain; {more}
+                     CREATE SINK out FROM v WITH (connector = 'file', path = '{folder}', interval = '50 milliseconds')$$ WITH (file = 'p.sql')""")
+
+    def ids(name):
+        return until(name, lambda: [row["id"] for row in bare.sql(f"SELECT id FROM {name} ORDER BY id")])
+
+    def written():
+        lines = [json.loads(line) for path in folder.glob("out-*.ndjson") for line in path.read_text().splitlines()]
+        return [id for id in range(7) if sum(-1 if line.get("_deleted") else 1 for line in lines if line["id"] == id)]
+
+    bare.start()
+    stage(1)
+    bare.sql("SWITCH RELEASE; INSERT INTO t SELECT generate_series(1, 6)")
+    stage(3, more="CREATE MATERIALIZED VIEW added AS TABLE v;")
+    bare.sql("DELETE FROM t WHERE id = 4")
+    assert (ids("v"), ids("staged.v"), ids("staged.added")) == ([1, 2, 3, 5, 6], [3, 5, 6], [3, 5, 6])
+    with pytest.raises(Refused, match="release 2 "):
+        bare.sql("REPLAY v WHERE id = 1")
+    bare.sql("SWITCH RELEASE")
+    bare.sql("DELETE FROM t WHERE id IN (1, 5)")
+    assert (ids("v"), ids("previous.v")) == ([3, 6], [2, 3, 6])
+    until("the rollback", lambda: bare.sql("ROLLBACK RELEASE"))
+    assert (ids("v"), bare.sql("TABLE n")) == ([2, 3, 6], [{"count": 3}])
+    until("the sink's rows", lambda: written() == [2, 3, 6])
+    # Another version of a table cannot follow. Nothing ends silently.
+    stage(1, "t (id int, note text)")
+    with pytest.raises(Refused, match="another version of table"):
+        bare.sql("DELETE FROM t WHERE id = 2")
+    bare.sql("SWITCH RELEASE")
+    assert "can no longer be rolled back" in json.dumps(bare.sql("DELETE FROM t WHERE id = 2"))
+    with pytest.raises(Refused, match="DELETE t, amendment 3 has dropped"):
+        bare.sql("ROLLBACK RELEASE")
+
+
+@pytest.mark.parametrize("key", ["PRIMARY KEY", ""])
+def test_a_sink_sends_refused_rows_again_once(bare, key):
+    taken, refuses = {}, [True]
+
+    def answer(request):
+        if refuses[0] and b"bad" in request.body:
+            return 422, "no"
+        taken[request.headers["Idempotency-Key"]] = [json.loads(line) for line in request.body.splitlines()]
+        return 200, ""
+
+    def names():
+        return sorted(row["name"] for batch in list(taken.values()) for row in batch)
+
+    def order(text):
+        return bare.sql(text)[0]["result"]
+
+    target = Server(answer)
+    bare.start().sql(f"""CREATE TABLE t (id int {key}, name text);
+        CREATE SINK out FROM t WITH (connector = 'http', url = '{target.url}', interval = '50 milliseconds', on_error = 'skip');
+        INSERT INTO t VALUES (1, 'bad a'), (2, 'bad b'), (3, 'bad c'), (4, 'good')""")
+    until("three dead letters", lambda: len(bare.sql("TABLE out.dead")) == 3 and names() == ["good"])
+    assert [order("DISMISS DEAD LETTERS OF out WHERE input LIKE '%bad b%'") for _ in range(2)] == ["DISMISS 1", "DISMISS 0"]
+    if key:
+        # The refused row of this key must not overwrite the later one.
+        bare.sql("UPDATE t SET name = 'mended' WHERE id = 3")
+        until("the later row", lambda: "mended" in names())
+    refuses[0] = False
+    assert [order("RETRY DEAD LETTERS OF out") for _ in range(2)] == ["RETRY 1" if key else "RETRY 2", "RETRY 0"]
+    expected = ["bad a", "good", "mended"] if key else ["bad a", "bad c", "good"]
+    until("the rows", lambda: names() == expected)
+    bare.kill()
+    bare.start().sql("INSERT INTO t VALUES (5, 'z')")
+    until("the next row", lambda: "z" in names())
+    assert (names(), len(bare.sql("TABLE out.dead"))) == ([*expected, "z"], 1 if key else 0)
+    with pytest.raises(Refused, match="only be retried or dismissed"):
+        bare.sql("CORRECT DEAD LETTERS OF out SET record = ''")
+
+
+def test_the_error_of_a_view_goes_with_its_cause(bare):
+    bare.start().sql("CREATE TABLE t (id int); CREATE MATERIALIZED VIEW v AS SELECT 6 / id AS part FROM t; INSERT INTO t VALUES (0), (2)")
+    until("the error", lambda: bare.sql("TABLE v.dead"))
+    with pytest.raises(Refused, match="UPDATE or DELETE the row"):
+        bare.sql("RETRY DEAD LETTERS OF v")
+    bare.sql("UPDATE t SET id = 1 WHERE id = 0")
+    assert (bare.sql("TABLE v.dead"), bare.sql("SELECT sum(part) FROM v")) == ([], [{"sum": 9}])

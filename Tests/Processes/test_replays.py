@@ -7,9 +7,11 @@ import json
 import os
 import re
 import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from node import Refused
+from support import until
 
 pytestmark = pytest.mark.seconds(30)
 START = datetime.datetime(2024, 1, 1)
@@ -88,6 +90,8 @@ def test_a_slice_is_built_alone(bare, count):
     status, _, body = bare.request("POST", "/admin/v1/views/best/replay?" + urllib.parse.urlencode({"where": "shop = 1"}))
     assert (status, json.loads(body)["replayed"]) == (200, "slice")
     assert "slice" in bare.command("replay", "totals", "--where", "shop = 2")
+    last = bare.sql("SHOW RELEASES")[-1]
+    assert (last["state"], last["source"]) == ("replayed", "REPLAY totals")
     for text in ["sales", "totals WHERE nothing = 1", "totals WHERE random() < 0.5", "hourly FROM '2024-02-01' TO '2024-01-01'"]:
         with pytest.raises(Refused):
             bare.sql(f"REPLAY {text}")
@@ -107,6 +111,18 @@ def test_slices_on_two_nodes_and_after_a_kill(cluster):
     cluster.settle()
     replay_slices(first)
     go_on(first, sales)
+
+
+def test_a_replay_that_is_killed_does_not_hold_up_releases(bare):
+    bare.start().sql("""CREATE TABLE t (k int); CREATE MATERIALIZED VIEW v AS SELECT k % 9 AS k, count(*) FROM t GROUP BY 1;
+                        INSERT INTO t SELECT generate_series(1, 90000); TABLE v""")
+    with ThreadPoolExecutor() as pool:
+        pool.submit(bare.sql, "REPLAY v WHERE k = 1")
+        until("its record", lambda: bare.sql("SHOW RELEASES"))
+        bare.kill()
+    bare.start()
+    until("its end", lambda: bare.sql("SHOW RELEASES")[-1]["state"] in ("discarded", "replayed"))
+    replay(bare, "v WHERE k = 2")
 
 
 def test_a_replay_that_cannot_be_narrowed_is_whole(bare):

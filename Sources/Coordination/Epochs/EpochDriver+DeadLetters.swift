@@ -39,7 +39,9 @@ extension EpochDriver {
         }
         // A sink sends dead letters again with its next batch, which needs an epoch.
         for sink in fold.catalog.ordered where sink.kind == .sink {
-            guard let last: Int64 = sink.orders?.retriedAt, deadLetters.lastDismissals[sink.id] != Int(last) else { continue }
+            guard let last: Int64 = sink.orders?.retriedAt, deadLetters.lastDismissals[sink.id] != Int(last) else {
+                continue
+            }
             (isForced, deadLetters.lastDismissals[sink.id]) = (true, Int(last))
         }
         deadLetters.lastDismissals = deadLetters.lastDismissals.filter { fold.catalog[$0.key] != nil }

@@ -151,7 +151,9 @@ internal import Logging
         while await !task.hasEnded, goesOn(sink) {
             let orders: SinkOrders? = orders(of: sink)
             await withTaskGroup(of: Void.self) { group in
-                if let orders, !orders.isPaused { group.addTask { await task.run(skipping: orders.skipped, retries: orders.retriedAt != nil) } }
+                if let orders, !orders.isPaused {
+                    group.addTask { await task.run(skipping: orders.skipped, retries: orders.retriedAt != nil) }
+                }
                 group.addTask { await self.wait(run, task, while: orders) }
                 await group.next()
                 group.cancelAll()

@@ -28,7 +28,9 @@ extension Coordinator {
         }
     }
 
-    package func order(_ order: SinkLetter.Order, for letters: [SinkLetter], of sink: SinkDefinition) async throws(CoordinationError) {
+    package func order(_ order: SinkLetter.Order, for letters: [SinkLetter], of sink: SinkDefinition)
+        async throws(CoordinationError)
+    {
         guard !letters.isEmpty else { return }
         let partition: TopicPartition = TopicPartition(SinkLog.topics(of: sink, in: context.log).deadLetters, 0)
         let records: RecordSet = SinkLetter.records(order, Int64.random(in: 0 ..< .max), for: letters.map(\.key))

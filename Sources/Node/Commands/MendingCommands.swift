@@ -68,7 +68,8 @@ struct LettersCommand: AsyncParsableCommand {
     enum Order: String, ExpressibleByArgument, CaseIterable { case list, retry, correct, dismiss }
 
     static let configuration: CommandConfiguration = CommandConfiguration(
-        commandName: "dead-letters", abstract: "Lists, retries, corrects or dismisses the open dead letters of a table or a sink.",
+        commandName: "dead-letters",
+        abstract: "Lists, retries, corrects or dismisses the open dead letters of a table or a sink.",
         discussion: """
             Examples:
               dataprism dead-letters list orders

@@ -17,11 +17,14 @@ extension LetterOrder {
                 .wrongObjectType,
                 "the dead letters of \"\(relation.name)\" are errors of its query, so \(tag) cannot close them",
                 at: table.location,
-                hint: "Each goes with its cause. UPDATE or DELETE the row in its table, or mend the query with CREATE OR REPLACE.")
+                hint:
+                    "Each goes with its cause. UPDATE or DELETE the row in its table, or mend the query with CREATE OR REPLACE."
+            )
         }
         guard kind == .retry || kind == .dismiss else {
             throw Failure(
-                .wrongObjectType, "\"\(relation.name)\" is a sink, so its dead letters can only be retried or dismissed",
+                .wrongObjectType,
+                "\"\(relation.name)\" is a sink, so its dead letters can only be retried or dismissed",
                 at: table.location, hint: "To correct a row, UPDATE it in its table. The sink then writes it.")
         }
         let query: WritePlan.Query = try binder.errors(of: relation, where: condition)
@@ -32,14 +35,17 @@ extension LetterOrder {
             let named: [SinkLetter] = try await coordinator.letters(of: sink).filter {
                 $0.isOpen && !chosen.isDisjoint(with: Self.texts($0.texts))
             }
+            var notices: [String] = []
+            if !chosen.isSubset(of: named.flatMap { Self.texts($0.texts) }) {
+                notices.append("Errors of the sink's query stay open. Each goes with its cause.")
+            }
             guard kind == .retry else {
                 try await coordinator.order(.dismissed, for: named, of: sink)
-                return StatementResult(.wrote(tag, named.count))
+                return StatementResult(.wrote(tag, named.count), notice: notices.first)
             }
             let fit: [SinkLetter] = named.filter { $0.canBeSent(by: sink) }
             let new: [SinkLetter] = fit.filter { !$0.isWanted }
             try await coordinator.order(.wanted, for: new, of: sink)
-            var notices: [String] = []
             if try await !Self.areSent(Set(fit.map(\.key)), by: sink, coordinator) {
                 notices.append("They go out with the sink's next batch.")
             }
@@ -48,7 +54,8 @@ extension LetterOrder {
                     "\(named.count - fit.count) stay open, because their rows have changed since, or were too large to keep. DISMISS these."
                 )
             }
-            return StatementResult(.wrote(tag, new.count), notice: notices.isEmpty ? nil : notices.joined(separator: " "))
+            return StatementResult(
+                .wrote(tag, new.count), notice: notices.isEmpty ? nil : notices.joined(separator: " "))
         }
         action.onSession = { session throws(SessionError) in
             let rows: [Delta] = try await session.rows(of: query).all()
@@ -62,20 +69,26 @@ extension LetterOrder {
     }
 
     /// Tells the sink, and waits for a while until a batch has these letters.
-    private static func areSent(_ keys: Set<String>, by sink: SinkDefinition, _ coordinator: Coordinator) async throws -> Bool {
+    private static func areSent(_ keys: Set<String>, by sink: SinkDefinition, _ coordinator: Coordinator) async throws
+        -> Bool
+    {
         let began: ContinuousClock.Instant = .now
         var told: Int = 0
         while try await coordinator.letters(of: sink).contains(where: { $0.isOpen && keys.contains($0.key) }) {
             let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
             var orders: SinkOrders = catalog[sink.relation]?.orders ?? SinkOrders()
-            guard catalog[sink.relation] != nil, .now < began + waitLimit, !orders.isPaused || told == 0 else { return false }
+            guard catalog[sink.relation] != nil, .now < began + waitLimit, !orders.isPaused || told == 0 else {
+                return false
+            }
             // The epoch that it brings may have come before the sink knew of it. So it is told once more.
             if told == 0 || told == 1 && .now > began + waitLimit / 3 {
                 orders.retriedAt = version
                 do throws(CoordinationError) {
                     try await coordinator.change([.order(sink.relation, orders)], after: version)
                     told += 1
-                } catch  where error.code == .conflict {}
+                } catch {
+                    guard error.code == .conflict else { throw error }
+                }
             }
             try await Task.sleep(for: .milliseconds(100))
         }

@@ -64,7 +64,9 @@ extension SinkLog {
                     if let hash: UInt64 = SinkLetter.hash(in: key) { byHash[hash, default: []].append(all.count) }
                     return all.append(SinkLetter(key: key, texts: texts, row: parts.dropFirst().first))
                 }
-                let (words, text): ([Substring], String) = (key.split(separator: " "), String(decoding: value, as: UTF8.self))
+                let (words, text): ([Substring], String) = (
+                    key.split(separator: " "), String(decoding: value, as: UTF8.self)
+                )
                 guard words.count > 2, let order: SinkLetter.Order = SinkLetter.Order(rawValue: String(words[1])) else {
                     for hash in text.split(separator: " ").compactMap({ UInt64($0) }) {
                         while let place: Int = byHash[hash]?.popFirst() {

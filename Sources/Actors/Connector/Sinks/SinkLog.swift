@@ -132,7 +132,9 @@ package actor SinkLog {
     /// - Parameters:
     ///   - row: the skipped change.
     ///   - hash: see ``SkippedRows``.
-    func append(_ record: SinkRecord, deadLetter: Delta, row: Delta? = nil, hash: UInt64?, at place: String) async throws(LogError) {
+    func append(_ record: SinkRecord, deadLetter: Delta, row: Delta? = nil, hash: UInt64?, at place: String)
+        async throws(LogError)
+    {
         if lastLetter == nil { try await log.createTopic(deadLetters.topic, TopicConfiguration(partitions: 1)) }
         var (bytes, letter): ([UInt8], RecordSet) = ([], RecordSet())
         DeltaCodec.encode(deadLetter, to: &bytes)
@@ -146,7 +148,9 @@ package actor SinkLog {
     }
 
     /// Also notes which skipped changes a new batch has undone by withholding others, and which letters it sends again.
-    func append(_ record: SinkRecord, withholding hashes: [UInt64], sending letters: [String] = []) async throws(LogError) {
+    func append(_ record: SinkRecord, withholding hashes: [UInt64], sending letters: [String] = [])
+        async throws(LogError)
+    {
         var pieces: RecordSet = SinkLetter.records(.sent, record.to.epoch.rawValue, for: letters)
         for start in stride(from: 0, to: hashes.count, by: Self.hashesPerPiece) {
             let text: String = hashes[start...].prefix(Self.hashesPerPiece).map { "\($0)" }.joined(separator: " ")
@@ -230,8 +234,10 @@ package actor SinkLog {
     package static func erasing(_ key: [UInt8]?, _ value: [UInt8]?, where isErased: (String) -> Bool) throws(LogError)
         -> [UInt8]?
     {
-        guard let key, let value, !key.starts(with: withheldPrefix.utf8), case let parts: [Delta] = try decode(value), var letter: Delta = parts.first,
-            isErased(parts.flatMap(\.columns).dropFirst().map { TextFormat.string($0.datum(at: 0)) }.joined(separator: " "))
+        guard let key, let value, !key.starts(with: withheldPrefix.utf8), case let parts:[Delta] = try decode(value),
+            var letter: Delta = parts.first,
+            isErased(
+                parts.flatMap(\.columns).dropFirst().map { TextFormat.string($0.datum(at: 0)) }.joined(separator: " "))
         else { return value }
         for place in letter.columns.indices.dropFirst() {
             letter.columns[place] = Column.repeating(.text("(erased)"), type: .text, count: 1)
@@ -263,7 +269,8 @@ package actor SinkLog {
             ]
             for (column, text) in zip(columns, note) { column.append(text) }
         }
-        let all = Delta(columns: columns.map { $0.finish() }, count: letters.count(where: \.isOpen) + (hasOlder ? 1 : 0))
+        let all = Delta(
+            columns: columns.map { $0.finish() }, count: letters.count(where: \.isOpen) + (hasOlder ? 1 : 0))
         return stride(from: 0, to: all.count, by: Delta.rowsMax).map { first in
             (first..<all.count).prefix(Delta.rowsMax).map { Int32($0) }.withUnsafeBufferPointer { all.gather($0) }
         }

@@ -149,7 +149,9 @@ package actor SinkTask {
             if record.part != nil, !isNetted { (changes, isNetted) = (netted(changes), true) }
             return .prepared(note: try await target.prepare(SinkBatch(record: record, changes: changes)))
         case .record(let record) where !undone.isEmpty || !resent.isEmpty:
-            try await logging { () async throws(LogError) in try await log.append(record, withholding: undone, sending: resent) }
+            try await logging { () async throws(LogError) in
+                try await log.append(record, withholding: undone, sending: resent)
+            }
             (undone, resent) = ([], [])
         case .record(let record): try await logging { () async throws(LogError) in try await log.append(record) }
         case .publish(let record): try await target.publish(SinkBatch(record: record, changes: changes))

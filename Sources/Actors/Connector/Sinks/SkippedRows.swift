@@ -44,7 +44,8 @@ struct SkippedRows {
 
     /// For a sink with a key: the hashes of the skipped changes that these undo.
     func undone(by batch: [Delta], _ sink: SinkDefinition) -> [UInt64] {
-        isEmpty ? [] : Set(batch.flatMap { Self.hashes(of: $0, undone: true, sink) }.filter { count(of: $0) > 0 }).sorted()
+        isEmpty
+            ? [] : Set(batch.flatMap { Self.hashes(of: $0, undone: true, sink) }.filter { count(of: $0) > 0 }).sorted()
     }
 
     /// Takes the changes that undo skipped ones out of a netted batch. Returns the hashes of those skipped ones.
