@@ -105,6 +105,7 @@ package import Logging
             group.addTask { await self.sourceTasks.run() }
             group.addTask { await self.ticks.run() }
             group.addTask { await self.pastReads.run() }
+            group.addTask { await self.reports.runGauges() }
             group.addTask { await self.verifications.run() }
             let floors: Floors = Floors(context, control: control, generation: generation, appends: appends)
             group.addTask { await floors.run() }

@@ -106,7 +106,9 @@ extension Generations {
     ) async throws(CoordinationError) -> [StepReport] {
         switch command {
         case .run(let plan):
-            return try await group.perform(RunStep(plan: plan)).flatMap { $0 }.sorted { $0.worker < $1.worker }
+            let reports: [StepReport] = try await group.perform(RunStep(plan: plan)).flatMap { $0 }
+            served.appendTimes.read(reports)
+            return reports.sorted { $0.worker < $1.worker }
         case .install(var setup, let isNew):
             if !state.traps.isEmpty { setup.suspects = state.traps.values.joined().compactMap(\.records) }
             let held = try await snapshots.hold(setup.rows, for: "a view that is being built")
@@ -243,6 +245,7 @@ extension Generations {
         context.configuration.logFields.set(epoch: committed.epoch)
         if isLive { served.throughput.emitted(state.orderedTopics, from: before, to: committed.frontier) }
         served.throughput.committed(committed.frontier, after: before, epochs: 1)
+        served.appendTimes.committed(isLive ? state.orderedTopics : [], from: before, to: committed.frontier)
         sinks.committed()
     }
 

@@ -174,6 +174,10 @@ package actor LocalMember: Member {
         facts.sinks = await pool.sinkTotals()
         facts.workers = pool.load
         for part in await pool.statistics() { facts.operators[part.id] = part }
+        if !aside.isEmpty { facts.aside = Dictionary(await pool.statistics(aside: true).map { ($0.id, $0) }) { $1 } }
+        facts.room = MemberFacts.Room(
+            views: Int(clamping: Int128(memory.views) + Int128(StateDisk.shared.diskMax ?? 0)),
+            backlogsInMemory: StateDisk.backlog.memoryMax, backlogsOnDisk: StateDisk.backlog.diskMax)
         return facts
     }
 

@@ -41,6 +41,10 @@ package struct MemberFacts: Sendable, Hashable, Codable {
     package var members = 0
     /// What each operator has done and keeps, by id.
     package var operators: [OperatorID: OperatorStatistics] = [:]
+    /// The same for the lanes in which relations are built. nil if there are none.
+    package var aside: [OperatorID: OperatorStatistics]?
+    /// Of a single member. nil from an earlier build.
+    package var room: Room?
 
     package init() {}
 
@@ -65,6 +69,13 @@ package struct MemberFacts: Sendable, Hashable, Codable {
         add(backlogs: other.backlogs ?? [:])
         workers += other.workers
         members += other.members
+        if let more: [OperatorID: OperatorStatistics] = other.aside {
+            aside = (aside ?? [:]).merging(more) { sum, part in
+                var sum: OperatorStatistics = sum
+                sum += part
+                return sum
+            }
+        }
         for (id, part) in other.operators {
             if operators[id] == nil { operators[id] = part } else { operators[id]? += part }
         }

@@ -56,6 +56,7 @@ package distributed actor MemberPort {
         await table.method("member.replay", of: Self.self) { _ = try await $0.replay(Splice(), after: 0) }
         await table.method("member.status", of: Self.self) { _ = try await $0.status() }
         await table.method("member.report", of: Self.self) { _ = try await $0.report() }
+        await table.method("member.measures", of: Self.self) { _ = try await $0.measures(Measures.Wanted()) }
         await table.method("member.understands", of: Self.self) { _ = try await $0.understands("") }
         await table.method("member.write", of: Self.self) { _ = try await $0.write(.isOpen(holder: 0)) }
         await table.method("member.sink", of: Self.self) { _ = try await $0.sink(0, .example) }
@@ -123,6 +124,8 @@ package distributed actor MemberPort {
     package distributed func status() async -> PipelineStatus { await reports.pipeline() }
 
     package distributed func report() async -> NodeReport { await reports.own() }
+
+    package distributed func measures(_ wanted: Measures.Wanted) async -> Measures { await reports.measures(wanted) }
 
     /// Whether this build understands a control record in full. `record` is its text.
     package distributed func understands(_ record: String) async throws -> Bool {

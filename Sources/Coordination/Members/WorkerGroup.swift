@@ -62,21 +62,26 @@ struct WorkerGroup: Sendable {
     /// The facts of the members that answer.
     func facts() async -> MemberFacts {
         var facts = MemberFacts()
-        await withTaskGroup(of: MemberFacts?.self) { group in
-            for member in members {
+        for case let found? in await factsOfEach() { facts.merge(found) }
+        facts.workers.sort { $0.worker < $1.worker }
+        return facts
+    }
+
+    /// In the order of the members. nil for one that does not answer.
+    func factsOfEach() async -> [MemberFacts?] {
+        await withTaskGroup(of: (Int, MemberFacts?).self) { group in
+            for (place, member) in members.enumerated() {
                 group.addTask {
                     do throws(CoordinationError) {
-                        return try await member.facts()
+                        return (place, try await member.facts())
                     } catch {
                         // Operators ask for the status mostly when a member is gone. So it reports what is known.
-                        return nil
+                        return (place, nil)
                     }
                 }
             }
-            for await found in group { if let found { facts.merge(found) } }
+            return await group.reduce(into: members.map { _ in nil }) { $0[$1.0] = $1.1 }
         }
-        facts.workers.sort { $0.worker < $1.worker }
-        return facts
     }
 
     private func each<Result: Sendable>(

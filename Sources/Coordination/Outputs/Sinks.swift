@@ -279,6 +279,18 @@ internal import Logging
         return found
     }
 
+    /// How far the sinks with a task have written.
+    func reaches() async -> [RelationID: SinkReach] {
+        var found: [RelationID: SinkReach] = [:]
+        for case let task? in runs.values.map(\.task) {
+            let (written, pace) = await task.reach
+            found[task.sink.relation] = SinkReach(
+                frontier: written.flatMap { Frontier(token: $0.frontier) }, rows: pace.rows,
+                seconds: Double(pace.nanoseconds) / 1e9, delay: pace.last.map { $0 / 1_000 })
+        }
+        return found
+    }
+
     /// Adds how many changes wait for each sink, as far as these facts of the workers show.
     func adding(_ facts: MemberFacts?, to connectors: [String: ConnectorStatus]) -> [String: ConnectorStatus] {
         guard let facts else { return connectors }

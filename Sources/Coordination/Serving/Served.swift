@@ -22,6 +22,7 @@ internal import Log
     private var pins: [Epoch: Int] = [:]
     private var stage = PipelineStatus.Phase.idle
     var throughput = Throughput()
+    var appendTimes: AppendTimes = AppendTimes()
     nonisolated let gate = CommitGate()
     nonisolated let tickets: LookUpTickets = LookUpTickets()
     /// Queries see other relations than before.

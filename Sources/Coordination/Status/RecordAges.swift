@@ -59,7 +59,7 @@ internal import Logging
     }
 
     /// When the first record was appended. nil if there is none, or if it has just been deleted.
-    private func first(of partition: TopicPartition, _ bounds: PartitionBounds, in log: any EventLog) async -> Int64? {
+    func first(of partition: TopicPartition, _ bounds: PartitionBounds, in log: any EventLog) async -> Int64? {
         var offset = bounds.earliest
         do throws(LogError) {
             // Offsets may have no records.

@@ -43,7 +43,7 @@ extension Reports {
         let delays = status.sources.sorted { $0.key < $1.key }.compactMap { name, source in
             source.retentionDelay.map { "\"\(name)\" has records that are older than its retention: \($0)" }
         }
-        let found = hindrances + delays + (await warnings) + (await connectors.warnings())
+        let found = hindrances + delays + anomalies().map(\.message) + (await warnings) + (await connectors.warnings())
         if !found.isEmpty { status.warnings = found }
         return status
     }

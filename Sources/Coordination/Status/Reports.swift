@@ -22,6 +22,8 @@ internal import Logging
     var busyMeter = BusyMeter(began: MonotonicClock.nanoseconds)
     let clocks: ClockWatch
     let ages: RecordAges
+    var gauges: Gauges = Gauges()
+    var ageMemory: AgeMemory = AgeMemory()
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,

@@ -96,8 +96,9 @@ package struct SinkProgress: Sendable {
     private var report: ConnectorStatus
     /// All changes up to here are at the target. nil before the first.
     package private(set) var written: SinkPoint?
-    /// The rows of the batches that have arrived at the first try, and how long these took.
-    package private(set) var pace: (rows: Int64, nanoseconds: Int64) = (0, 0)
+    /// The rows of the batches that have arrived at the first try, and how long these took. The `last` batch has
+    /// arrived so long after its oldest changes were committed.
+    package private(set) var pace: (rows: Int64, nanoseconds: Int64, last: Int64?) = (0, 0, nil)
     private var restartsBefore: Int64 = 0
     /// Whether the batch that ends at `position` has left rows to the next one.
     private var hasLeftRows: Bool
@@ -146,13 +147,14 @@ package struct SinkProgress: Sendable {
     package func isComplete(upTo epoch: Epoch) -> Bool { !isBehind && (position?.epoch ?? 0) >= epoch }
 
     package mutating func handle(_ outcome: Outcome, now: Int64) {
-        let pending: Int64? = pendingCount
+        let (pending, since): (Int64?, Int64) = (pendingCount, complete)
         advance(outcome, now: now)
         guard !hasBatch else { return }
         if step == .look { written = position }
         if let pending, let taken, report.restarts == restartsBefore {
-            pace = (pace.rows + pending, pace.nanoseconds + now - taken)
+            (pace.rows, pace.nanoseconds) = (pace.rows + pending, pace.nanoseconds + now - taken)
         }
+        if pending != nil { pace.last = now - since }
         restartsBefore = report.restarts
     }
 

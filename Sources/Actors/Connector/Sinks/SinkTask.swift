@@ -92,7 +92,7 @@ package actor SinkTask {
     private var notes: [String] = []
 
     /// See ``SinkProgress/written`` and ``SinkProgress/pace``.
-    package var reach: (written: SinkPoint?, pace: (rows: Int64, nanoseconds: Int64)) {
+    package var reach: (written: SinkPoint?, pace: (rows: Int64, nanoseconds: Int64, last: Int64?)) {
         (progress.written, progress.pace)
     }
 

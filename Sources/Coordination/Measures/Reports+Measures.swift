@@ -1,0 +1,289 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+internal import Logging
+internal import Synchronization
+
+/// What the node remembers between two looks at the ages of records.
+struct AgeMemory {
+    struct Place: Hashable {
+        let partition: TopicPartition
+        let offset: Int64
+    }
+
+    /// The append times that the last look had to read from the log.
+    var times: [Place: Int64] = [:]
+    /// For each table with a source: when that was last seen at work, and since when it has not been. Of the monotonic clock.
+    var sources: [RelationID: (worked: Int64, failed: Int64?)] = [:]
+    /// How many calls of the log are under way.
+    var calls: Int = 0
+    /// Since when a sample waits for the workers.
+    var asked: Int64?
+}
+
+/// Samples the pipeline, and tells how far behind its relations are.
+extension Reports {
+    /// Between two samples lies so many times what the last one took, within these bounds in microseconds.
+    private static let (sampleShare, samplePause): (Int64, ClosedRange<Int64>) = (50, 1_000_000...3_000_000)
+    /// An answer must not wait for a log that stands still, and calls must not pile up at it.
+    private static let (logPatience, callsMax): (Duration, Int) = (.milliseconds(500), 8)
+
+    private var now: Int64 { context.now.microseconds }
+
+    /// Runs until the task is cancelled.
+    func runGauges() async {
+        var pause: Int64 = Self.samplePause.lowerBound
+        while true {
+            do { try await Task.sleep(for: .microseconds(pause)) } catch { return }
+            guard generation.leads, let part: Part = generation.part else {
+                // Between two generations it keeps what it has. Once another node drives, that is out of date.
+                if generation.part != nil, gauges.time != nil { gauges = Gauges() }
+                continue
+            }
+            let work: Int64 = await sample(part)
+            pause = min(max(work * Self.sampleShare, Self.samplePause.lowerBound), Self.samplePause.upperBound)
+        }
+    }
+
+    /// Returns how many microseconds it has computed.
+    private func sample(_ part: Part) async -> Int64 {
+        let (connectors, paces) = (await connectorsByID(), await sinks.reaches())
+        noteSources(connectors)
+        ageMemory.asked = now
+        let facts: [MemberFacts?] = await part.group.factsOfEach()
+        ageMemory.asked = nil
+        let ends: [TopicPartition: Int64] = await presentEnds()
+        guard generation.part?.generation == part.generation else { return 0 }
+        let began: Int64 = now
+        let sample: Gauges.Sample = Gauges.Sample(
+            time: began, placement: part.placement, facts: facts, ends: ends, epochs: epochs, connectors: connectors,
+            paces: paces, isAlone: context.cluster == nil)
+        gauges.take(sample, bytesRead: served.appendTimes.bytesRead, state)
+        let work: Int64 = now - began
+        if gauges.isPointDue {
+            served.appendTimes.keep(only: Set(state.orderedTopics.map(\.frontierName)))
+            let flows: [RelationID: Measures.Flow] = await measures(Measures.Wanted()).flows
+            gauges.record(flows)
+        }
+        return work
+    }
+
+    /// From the node that drives the epochs. If that cannot be reached, only what this node can find out.
+    func driversMeasures(_ wanted: Measures.Wanted) async -> Measures {
+        guard let cluster = context.cluster, let driver = seat.gate?.driver, !generation.leads else {
+            return await measures(wanted)
+        }
+        do throws(CoordinationError) {
+            return try await cluster.actors.callPort(of: driver, within: .seconds(3)) { try await $0.measures(wanted) }
+        } catch {
+            return await measures(wanted)
+        }
+    }
+
+    /// The rates of the last sample, with the ages of this moment.
+    func measures(_ wanted: Measures.Wanted) async -> Measures {
+        let connectors: [RelationID: ConnectorStatus] = await connectorsByID()
+        noteSources(connectors)
+        let ends: [TopicPartition: Int64] = await presentEnds()
+        let reaches: [RelationID: SinkReach] = await sinks.reaches()
+        gauges.follow(state)
+        var found: Measures = generation.leads ? gauges.measures : Measures()
+        found.connectors = connectors
+        found.logTrouble = context.health.trouble
+        found.isRecovering = !generation.leads || !epochs.isCaughtUp
+        found.unanswered = ageMemory.asked.map { now - $0 }
+        found.anomalies = anomalies(connectors)
+        found.operators = wanted.operators ? found.operators.filter { $1.busy > 0 || $1.entries > 0 } : [:]
+        for id in wanted.history { found.history[id] = gauges.history[id] }
+        await addAges(to: &found, ends, reaches)
+        return found
+    }
+
+    /// What is unusual about tables, as of the last sample.
+    func anomalies(_ connectors: [RelationID: ConnectorStatus]? = nil) -> [Measures.Anomaly] {
+        guard generation.leads, let time: Int64 = gauges.time else { return [] }
+        let clock: Int64 = WallClock.microseconds - now
+        return state.orderedTopics.flatMap { topic in
+            state.servingTables(of: topic).flatMap { table -> [Measures.Anomaly] in
+                guard let relation: Relation = state.catalog[table.schema.id], let watch = gauges.watches[relation.id]
+                else { return [] }
+                let state: ConnectorStatus.State? = (connectors ?? gauges.measures.connectors)[relation.id]?.state
+                let ends: Bool = topic.plan.origin.computed != nil || topic.plan.origin.outside?.isBounded == true
+                return watch.anomalies(
+                    of: relation, mayBeSilent: !ends && state != .finished && state != .paused, at: time, clock: clock)
+            }
+        }
+    }
+
+    private func connectorsByID() async -> [RelationID: ConnectorStatus] {
+        let named: [String: ConnectorStatus] = await connectorStatus(await connectorsElsewhere())
+        return named.reduce(into: [:]) { found, entry in
+            if let id: RelationID = state.catalog[named: entry.key]?.id { found[id] = entry.value }
+        }
+    }
+
+    /// Notes which sources are not read. One that begins again is still down, until it works.
+    private func noteSources(_ statuses: [RelationID: ConnectorStatus]) {
+        var sources: [RelationID: (worked: Int64, failed: Int64?)] = [:]
+        for topic in state.orderedTopics {
+            for id in topic.tables.map(\.schema.id) {
+                let (status, before) = (statuses[id], ageMemory.sources[id])
+                let isDown: Bool =
+                    status?.isFailing == true || status?.state == .paused
+                    || epochs.stoppedSources[topic.frontierName] != nil
+                    || status?.state == .starting && before?.failed != nil
+                let worked: Int64 = max(before?.worked ?? now, now - Self.samplePause.upperBound)
+                sources[id] = isDown ? (worked, before?.failed ?? (worked + now) / 2) : (now, nil)
+            }
+        }
+        ageMemory.sources = sources
+    }
+
+    // MARK: Ages
+
+    private func addAges(
+        to found: inout Measures, _ ends: [TopicPartition: Int64], _ reaches: [RelationID: SinkReach]
+    ) async {
+        let (serving, state, wiring, clock) = (served.serving, state, gauges.wiring, WallClock.microseconds)
+        var topics: [RelationID: ControlState.Topic] = [:]
+        for topic in state.orderedTopics { for table in topic.tables { topics[table.schema.id] = topic } }
+        /// The first record of each partition under a relation that lies beyond a frontier.
+        func lacking(_ id: RelationID, _ frontier: Frontier) -> [(AgeMemory.Place, ControlState.Topic)] {
+            (wiring.tables[id] ?? []).compactMap { topics[$0] }.flatMap { topic in
+                topic.partitions.compactMap { partition in
+                    let offset: Int64 = max(frontier[partition], topic.trimmed[partition.partition] ?? 0)
+                    return ends[partition] ?? 0 > offset ? (AgeMemory.Place(partition: partition, offset: offset), topic) : nil
+                }
+            }
+        }
+        var places: [RelationID: [(AgeMemory.Place, ControlState.Topic)]] = [:]
+        if let serving { for id in topics.keys { places[id] = lacking(id, serving.frontier) } }
+        for (id, stale) in serving?.stale ?? [:] { places[id] = lacking(id, Frontier(token: stale.frontier) ?? Frontier()) }
+        for (id, reach) in reaches { places[id] = reach.frontier.map { lacking(id, $0) } }
+        let times: [AgeMemory.Place: Int64] = await appendTimes(of: places.values.flatMap { $0 })
+        func age(_ id: RelationID) -> Int64? {
+            places[id].map { $0.reduce(0) { max($0, clock - (times[$1.0] ?? clock)) } }
+        }
+        let outage: Int64 = found.logTrouble.map { clock - $0.since } ?? 0
+        var periods: [RelationID: Int64] = [:]
+        for (id, topic) in topics {
+            var flow: Measures.Flow = found.flows[id] ?? Measures.Flow()
+            flow.uncovered = age(id)
+            flow.outside = ageMemory.sources[id]?.failed.map { now - $0 }
+            if let behind: Int64 = found.connectors[id]?.behind?.microseconds { flow.outside = max(flow.outside ?? 0, behind) }
+            flow.failure = epochs.stoppedSources[topic.frontierName]?.message ?? connectors.idle[id]
+            flow.lastRecord = gauges.watches[id]?.lastRecord.map { $0 + clock - now }
+            flow.patience = gauges.watches[id]?.patience
+            let latency = served.appendTimes.latency(of: topic.frontierName, now: clock)
+            (flow.latency, flow.slowest, periods[id]) = (latency?.last, latency?.longest, latency?.period)
+            found.flows[id] = flow
+        }
+        let (idle, epochs) = (state.idle, epochs)
+        for relation in state.catalog.ordered where relation.isQueryable || relation.kind == .sink {
+            let id: RelationID = relation.id
+            var flow: Measures.Flow = found.flows[id] ?? Measures.Flow()
+            var (outside, newest): (Int64, Int64) = (outage, .min)
+            for table in wiring.tables[id] ?? [] {
+                guard let input: Measures.Flow = found.flows[table] else { continue }
+                flow.uncovered = max(flow.uncovered ?? 0, input.uncovered ?? 0)
+                flow.slowest = max(flow.slowest ?? 0, input.slowest ?? 0)
+                outside = max(outside, input.outside ?? 0)
+                guard let period: Int64 = periods[table], period >= newest else { continue }
+                (flow.latency, newest) = (max(period > newest ? 0 : flow.latency ?? 0, input.latency ?? 0), period)
+            }
+            let suspension: String? = idle.contains(id) ? state.suspension(of: id) : nil
+            flow.failure = suspension ?? epochs.lostReason(id, state) ?? seat.pause.map { _ in Self.paused }
+            let isKept: Bool = serving?.isActive(id) == true && serving?.stale[id] == nil && flow.failure == nil
+            if !isKept, flow.failure == nil, serving != nil { flow.isAside = true }
+            var own: Int64? = age(id) ?? (isKept ? 0 : nil)
+            if let status: ConnectorStatus = found.connectors[id] {
+                // Without a batch that has arrived, it is behind since its task began.
+                own = age(id) ?? (isKept || flow.failure != nil || status.isFailing ? status.lag : nil)
+                flow.latency = reaches[id]?.delay.map { $0 + (flow.latency ?? 0) }
+            }
+            flow.freshness = own.map { max($0, flow.uncovered ?? 0, outside) }
+            found.flows[id] = flow
+        }
+    }
+
+    /// When these records were appended. The last epochs know most of them. Those of the log are read, and for the others
+    /// it counts when a sample first saw them.
+    private func appendTimes(of places: [(AgeMemory.Place, ControlState.Topic)]) async -> [AgeMemory.Place: Int64] {
+        var (times, read): ([AgeMemory.Place: Int64], [AgeMemory.Place: Int64]) = ([:], [:])
+        var missing: Set<AgeMemory.Place> = []
+        for (place, topic) in places where times[place] == nil {
+            if let computed = topic.plan.origin.computed {
+                times[place] = topic.createdTime + computed.age(of: place.offset, in: place.partition.partition)
+            } else if topic.plan.origin.isStored,
+                let time: Int64 = served.appendTimes.time(of: place.offset, in: place.partition) ?? ageMemory.times[place]
+            {
+                (times[place], read[place]) = (time, time)
+            } else {
+                times[place] = gauges.firstSight(of: place.offset, in: place.partition)
+                if topic.plan.origin.isStored { missing.insert(place) }
+            }
+        }
+        ageMemory.times = read
+        guard !missing.isEmpty else { return times }
+        await askLog { [self, missing] log in
+            for place in missing {
+                let bounds: PartitionBounds = PartitionBounds(earliest: place.offset, end: .max)
+                if let time: Int64 = await ages.first(of: place.partition, bounds, in: log) { ageMemory.times[place] = time }
+            }
+        }
+        for place in missing { times[place] = ageMemory.times[place] ?? times[place] }
+        return times
+    }
+
+    /// Where the partitions end now. If the log does not say, where they ended at the last look.
+    private func presentEnds() async -> [TopicPartition: Int64] {
+        let stored: [TopicPartition] = state.orderedTopics.filter(\.plan.origin.isStored)
+            .filter { epochs.stoppedSources[$0.frontierName] == nil }.flatMap(\.partitions)
+        var bounds: [TopicPartition: PartitionBounds]?
+        if !stored.isEmpty {
+            bounds = await askLog { [logger = context.logger] log in
+                do throws(LogError) { return try await log.bounds(stored) } catch {
+                    logger.debug("the ends of topics cannot be read", metadata: ["error": "\(error)"])
+                    return [:]
+                }
+            }
+        }
+        var ends: [TopicPartition: Int64] = epochs.ends.merging((bounds ?? [:]).mapValues(\.end), uniquingKeysWith: max)
+        let clock: Int64 = WallClock.microseconds
+        for topic in state.orderedTopics {
+            guard let computed = topic.plan.origin.computed else { continue }
+            for partition in topic.partitions {
+                ends[partition] = computed.end(of: partition.partition, after: clock - topic.createdTime)
+            }
+        }
+        return ends
+    }
+
+    /// nil if the log takes too long. These calls say nothing about its health.
+    @discardableResult
+    private func askLog<Value: Sendable>(_ call: @escaping @NodeActor (any EventLog) async -> Value) async -> Value? {
+        guard ageMemory.calls < Self.callsMax else { return nil }
+        ageMemory.calls += 1
+        let (bell, answer): (Doorbell, Answer<Value>) = (Doorbell(), Answer())
+        Task {
+            let value: Value = await call(context.stored ?? context.log)
+            answer.value.withLock { $0 = value }
+            ageMemory.calls -= 1
+            bell.ring()
+        }
+        await bell.wait(atMost: Self.logPatience)
+        return answer.value.withLock { $0 }
+    }
+}
+
+private final class Answer<Value: Sendable>: Sendable {
+    let value: Mutex<Value?> = Mutex(nil)
+}
+
+extension Coordinator {
+    /// What is measured of the pipeline.
+    package func measures(_ wanted: Measures.Wanted = Measures.Wanted()) async -> Measures {
+        await reports.driversMeasures(wanted)
+    }
+}

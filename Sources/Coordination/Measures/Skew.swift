@@ -1,0 +1,90 @@
+package import Dataflow
+
+/// Why one worker has much more to do than the others, or would have if there were others.
+package struct Skew: Sendable, Hashable, Codable {
+    package enum Reason: Sendable, Hashable, Codable {
+        /// Most rows of this exchange have one key.
+        case key(OperatorID)
+        /// The worker reads this share of a table's records.
+        case partitions(RelationID, count: Int, share: Double)
+        case other
+    }
+
+    package var worker: Int
+    package var reason: Reason
+    /// How much of the worker's time goes to that.
+    package var share: Double
+}
+
+extension Skew {
+    /// nil if the work is spread evenly.
+    ///
+    /// - Parameter records: for each table, how much each partition has to be read.
+    init?(_ measures: Measures, _ wiring: Wiring, owners: [Int32], records: [RelationID: [Double]]) {
+        let busy: [Double] = measures.workers.map(\.busy)
+        guard let most: Double = busy.max(), most > 0.02, let top: Int = busy.firstIndex(of: most),
+            busy.count == 1 || busy.reduce(0, +) / Double(busy.count) <= 0.75 * most
+        else { return nil }
+        func work(behind id: OperatorID) -> Double {
+            wiring.behind([id], withinStage: true).reduce(0) { sum, id in
+                sum + (measures.operators[id].map { $0.place == .gone ? 0 : $0.busy } ?? 0)
+            }
+        }
+        var found: [Skew] = []
+        for (id, load) in measures.operators where load.place != .gone {
+            switch wiring.nodes[id]?.kind {
+            case .exchange(_, let combine):
+                guard let hot: HotKey = load.hot, load.rowsIn > 0, owners.indices.contains(hot.vnode),
+                    busy.count > 1 ? hot.share >= 0.15 : hot.share >= 0.5 && combine == nil
+                else { continue }
+                let worker: Int = Int(owners[hot.vnode])
+                guard busy[worker] >= 0.8 * most else { continue }
+                found.append(Skew(worker: worker, reason: .key(id), share: hot.share * work(behind: id) / most))
+            case .source(let table):
+                guard let parts: [Double] = records[table], parts.contains(where: { $0 > 0 }) else { continue }
+                let own: Double = parts.indices.filter { $0 % busy.count == top }.reduce(0) { $0 + parts[$1] }
+                let share: Double = own / parts.reduce(0, +)
+                guard share * Double(busy.count) >= 1.3 else { continue }
+                found.append(
+                    Skew(
+                        worker: top, reason: .partitions(table, count: parts.count, share: share),
+                        share: share * work(behind: id) / most))
+            default: break
+            }
+        }
+        if let best: Skew = found.max(by: { $0.share < $1.share }), best.share >= 0.3 {
+            self.init(worker: best.worker, reason: best.reason, share: min(1, best.share))
+        } else if busy.count > 1 {
+            self.init(worker: top, reason: .other, share: 1)
+        } else {
+            return nil
+        }
+    }
+}
+
+extension Measures.Capacity {
+    /// Workers and memory should be used up to this share, so that there is room for peaks.
+    private static let target: Double = 0.7
+
+    /// - Parameter pressure: how many times as many records as now must be processed, to keep up and to catch up.
+    init?(_ measures: Measures, arrival: Double, pressure: Double) {
+        let (count, workers): (Double, Double) = (Double(measures.nodes.count), Double(measures.workers.count))
+        guard workers > 0 else { return nil }
+        let work: Double = measures.operators.values.reduce(0) { $0 + ($1.place == .main ? $1.busy : 0) }
+        let room: Double = measures.nodes.reduce(0) { $0 + Double($1.room?.views ?? 0) }
+        demand = work * arrival
+        memoryShare = room > 0 ? measures.nodes.reduce(0) { $0 + Double($1.memory) } / room : 0
+        // It is measured again before it asks for more, and no cluster has more workers than vnodes.
+        let most: Double = max(count, min(4 * count, (Double(VNode.count) * count / workers).rounded(.down)))
+        var forWork: Double = (work * pressure / workers * count / Self.target).rounded(.up)
+        let forMemory: Double = (memoryShare * count / Self.target).rounded(.up)
+        reason = "the work takes \(Figure.number(work * pressure)) of \(Figure.number(workers)) workers"
+        if let skew: Skew = measures.skew, skew.reason != .other, measures.workers[skew.worker].busy > Self.target {
+            forWork = min(forWork, count)
+            reason = "one worker has most of the work, so more nodes do not help: see dataprism why"
+        }
+        if forMemory > max(1, forWork) { reason = "views use \(Figure.percent(memoryShare)) of their memory" }
+        nodesNeeded = Int(min(most, max(1, forWork, forMemory)))
+        if measures.isRecovering { (nodesNeeded, reason) = (measures.nodes.count, "the cluster starts or recovers") }
+    }
+}
