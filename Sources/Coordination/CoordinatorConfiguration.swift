@@ -41,6 +41,9 @@ package struct CoordinatorConfiguration: Sendable {
     /// Where snapshots are, and how often one is made. nil for none.
     package var snapshots: SnapshotSettings?
 
+    /// The folder of an embedded log.
+    package var logFolder: String?
+
     /// The pause between two turns of verifying views in the background. nil if none are.
     package var verifyInterval: Duration?
 

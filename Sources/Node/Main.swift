@@ -19,7 +19,8 @@ struct Dataprism: AsyncParsableCommand {
         version: build,
         subcommands: [
             DevCommand.self, RunCommand.self, DescribeCommand.self, NodeCommand.self, SQLCommand.self,
-            StatusCommand.self, ReleaseCommand.self, TestCommand.self, VerifyCommand.self, EraseCommand.self,
+            StatusCommand.self, ReleaseCommand.self, TestCommand.self, VerifyCommand.self, WhyCommand.self,
+            PlanCommand.self, EraseCommand.self,
             ClusterCommand.self, InitCommand.self, LoginCommand.self, LogoutCommand.self, TokenCommand.self,
             AdminCommand.self, ConnectorCommand.self, SinkCommand.self, ReplayCommand.self, BackfillCommand.self,
             LettersCommand.self, SnapshotCommand.self, BackupCommand.self,

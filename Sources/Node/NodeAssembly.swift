@@ -67,6 +67,7 @@ struct NodeAssembly {
         configuration.isSafe = settings.isSafe
         configuration.verifyInterval = settings.verifyInterval.map { .seconds($0) }
         configuration.logFields = fields
+        if case .embedded(let folder) = settings.log { configuration.logFolder = folder }
         configuration.memory = memory
         configuration.snapshots = try opening.snapshots()
         configuration.holds = opening.home.holds(settings.log)

@@ -203,6 +203,9 @@ enum GoldenCalls {
             ) { try await $0.change(change) },
             try asking("status", [], status) { try await $0.status() },
             try asking("report", [], report) { try await $0.report() },
+            try asking("measures", [argument(Measures.Wanted(history: ["v"]), isStruct: true)], Measures()) {
+                try await $0.measures(Measures.Wanted(history: ["v"]))
+            },
             try asking("understands", [argument("{}")], true, isStruct: false) { try await $0.understands("{}") },
             try asking(
                 "write", [argument(WriteRequest.isOpen(holder: 7))], WriteAnswer.drawn(first: 8), isStruct: false

@@ -6,8 +6,8 @@ internal import Reading
 /// Tables of a relational database: their changes as sources, and their rows as the target of sinks.
 struct DatabaseConnector: ConnectorKind {
     let description: ConnectorDescription
-    private let kind: any (DatabaseSession & SendableMetatype).Type
-    private let reach: Reach
+    let kind: any (DatabaseSession & SendableMetatype).Type
+    let reach: Reach
 
     init(_ kind: any (DatabaseSession & SendableMetatype).Type, reach: Reach) {
         (self.kind, self.reach) = (kind, reach)

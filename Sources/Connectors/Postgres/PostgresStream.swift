@@ -128,7 +128,7 @@ final class PostgresStream: ChangeStream {
         ).map { ($0[0] ?? "", $0[1] ?? "", $0[2] ?? "") }
     }
 
-    private static let endOfLog: String =
+    static let endOfLog: String =
         "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END"
 
     func end() throws(ConnectorError) -> UInt64 { try session.offset("SELECT \(Self.endOfLog) - '0/0'") }

@@ -67,7 +67,9 @@ struct AppendTimes {
 
     /// nil unless one of the last epochs began there.
     func time(of offset: Int64, in partition: TopicPartition) -> Int64? {
-        starts[partition]?.last { $0.offsets.lowerBound <= offset }.flatMap { $0.offsets.contains(offset) ? $0.time : nil }
+        starts[partition]?.last { $0.offsets.lowerBound <= offset }.flatMap {
+            $0.offsets.contains(offset) ? $0.time : nil
+        }
     }
 
     /// Of the newest records, and the longest of the last seconds. `period` tells which of two topics had records later.

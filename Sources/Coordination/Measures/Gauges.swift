@@ -38,6 +38,8 @@ struct Gauges {
     private var partitions: [TopicPartition: Trend] = [:]
     /// Of a table: records that were refused, and bytes. Of a sink: rows that were written; rows and seconds of its pace.
     private var relations: [RelationID: Trend] = [:]
+    /// By how many rows a relation has grown, and shrunk.
+    private var sizes: [RelationID: Trend] = [:]
     /// When the ends of partitions were first seen, in microseconds since 1970. Older ones are thinned out.
     private var marks: [TopicPartition: [(end: Int64, time: Int64)]] = [:]
 
@@ -52,6 +54,7 @@ struct Gauges {
         history = history.filter { catalog[$0.key] != nil }
         watches = watches.filter { catalog[$0.key] != nil }
         relations = relations.filter { catalog[$0.key] != nil }
+        sizes = sizes.filter { catalog[$0.key] != nil }
         partitions = partitions.filter { topics.contains($0.key.topic) }
         marks = marks.filter { topics.contains($0.key.topic) }
     }
@@ -102,7 +105,8 @@ struct Gauges {
                 trends[id] = trend
                 loads[id] = Measures.Load(
                     place: place, busy: rates[0], rowsIn: rates[1], rowsOut: rates[2], entries: part.stateEntries,
-                    bytes: part.stateBytes, slowest: part.parts.flatMap { times in times.indices.max { times[$0] < times[$1] } },
+                    bytes: part.stateBytes,
+                    slowest: part.parts.flatMap { times in times.indices.max { times[$0] < times[$1] } },
                     hot: part.hot)
             }
         }
@@ -152,24 +156,29 @@ struct Gauges {
                 (end, covered) = (end &+ own, covered + (rates?[1] ?? 0))
             }
             if state.isRead(topic) {
-                totals = (totals.appended + (flow.rowsIn ?? 0), totals.covered + covered, totals.lag + Double(flow.lag ?? 0))
+                totals = (
+                    totals.appended + (flow.rowsIn ?? 0), totals.covered + covered, totals.lag + Double(flow.lag ?? 0)
+                )
             } else {
                 flow.lag = nil
             }
             for table in topic.tables {
                 let id: RelationID = table.schema.id
                 var counters: SourceCounters = SourceCounters()
-                for partition in topic.partitions { counters += sample.epochs.reports[id, partition]?.counters ?? SourceCounters() }
+                for partition in topic.partitions {
+                    counters += sample.epochs.reports[id, partition]?.counters ?? SourceCounters()
+                }
                 let isLive: Bool = !wasReplaying && !measures.isRecovering
                 if !isLive { watches[id, default: TableWatch()].forgetCounters() }
                 watches[id, default: TableWatch()].note(
-                    end: end, counts: measures.isRecovering ? nil : (counters, all.operators[table.node]?.nulls ?? NullCounts()),
+                    end: end,
+                    counts: measures.isRecovering ? nil : (counters, all.operators[table.node]?.nulls ?? NullCounts()),
                     at: sample.time)
                 relations[id, default: Trend()].note(
                     SIMD4(Double(counters.refused), Double(bytesRead[topic.frontierName] ?? 0), 0, 0), at: sample.time,
                     counts: isLive)
                 let rates: SIMD4<Double>? = relations[id]?.rates
-                (flow.refused, flow.watermark) = (rates?[0], watermarks[id])
+                (flow.refused, flow.watermark, flow.partitions) = (rates?[0], watermarks[id], topic.partitionCount)
                 flow.bytesIn = rates.map { covered > 0 ? $0[1] * (flow.rowsIn ?? 0) / covered : 0 }
                 (measures.flows[id], records[id]) = (flow, weights)
             }
@@ -208,6 +217,10 @@ struct Gauges {
         }
         (flow.memory, flow.nodeMemory) = (memories.reduce(0, +), memories.max())
         flow.rows = (all.views[id] ?? all.tables?[id])?.rows
+        if let rows: Int = flow.rows {
+            sizes[id, default: Trend()].note(SIMD4(Double(rows), -Double(rows), 0, 0), at: sample.time)
+            flow.rowGrowth = sizes[id]?.rates.map { $0[0] - $0[1] }
+        }
         switch relation.kind {
         case .table:
             flow.rowsOut = last?[2]
@@ -222,7 +235,9 @@ struct Gauges {
             (flow.rowsIn, flow.bytesIn) = (last?[1], last?[3])
             flow.rowsOut = sample.connectors[id] == nil ? last?[1] : rates?[0]
             flow.lag = Int64(all.backlogs?[id]?.rows ?? 0)
-            flow.speed = rates.flatMap { $0[2] > 0 ? $0[1] / $0[2] : nil } ?? pace.flatMap { $0.seconds > 0 ? Double($0.rows) / $0.seconds : nil }
+            flow.speed =
+                rates.flatMap { $0[2] > 0 ? $0[1] / $0[2] : nil }
+                ?? pace.flatMap { $0.seconds > 0 ? Double($0.rows) / $0.seconds : nil }
         case .materializedView, .view:
             flow.rowsIn = last.map { _ in (wiring.inputs[id] ?? []).reduce(0) { $0 + (operators[$1]?.rates?[2] ?? 0) } }
             flow.rowsOut = last?[1]
@@ -242,7 +257,10 @@ struct Gauges {
 
     // MARK: The history
 
-    var isPointDue: Bool { measures.flows.values.contains { $0.rowsIn != nil } && (time ?? 0) - (recorded ?? .min / 2) >= History.spacing - 500_000 }
+    var isPointDue: Bool {
+        measures.flows.values.contains { $0.rowsIn != nil }
+            && (time ?? 0) - (recorded ?? .min / 2) >= History.spacing - 500_000
+    }
 
     mutating func record(_ flows: [RelationID: Measures.Flow]) {
         recorded = time

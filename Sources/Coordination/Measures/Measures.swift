@@ -29,6 +29,8 @@ package struct Measures: Sendable, Hashable, Codable {
         package var nodeMemory: Int?
         package var growth: Double?
         package var rows: Int?
+        /// How many more rows it has each second.
+        package var rowGrowth: Double?
 
         /// The age of the oldest record that it lacks, also if that still waits outside.
         package var freshness: Int64?
@@ -51,6 +53,7 @@ package struct Measures: Sendable, Hashable, Codable {
         /// Of a table: for how long its source has not been read, or how far it is behind.
         package var outside: Int64?
         package var watermark: Int64?
+        package var partitions: Int?
         /// Of a sink: the rows per second that its target takes while it writes.
         package var speed: Double?
 
@@ -131,6 +134,8 @@ package struct Measures: Sendable, Hashable, Codable {
     package var skew: Skew?
     package var capacity: Capacity?
     package var logTrouble: LogTrouble?
+    /// The free bytes on the disk of an embedded log.
+    package var logRoom: Int?
     /// Whether the cluster starts or recovers.
     package var isRecovering: Bool = false
     /// For how long a worker has not said what it does. nil if all do.

@@ -1,6 +1,7 @@
 internal import Actors
 internal import Cluster
 internal import Dataflow
+internal import Glibc
 internal import Log
 internal import Logging
 internal import Synchronization
@@ -91,6 +92,10 @@ extension Reports {
         var found: Measures = generation.leads ? gauges.measures : Measures()
         found.connectors = connectors
         found.logTrouble = context.health.trouble
+        var disk: statvfs = statvfs()
+        if wanted.operators, let folder: String = context.configuration.logFolder, statvfs(folder, &disk) == 0 {
+            found.logRoom = Int(clamping: UInt128(disk.f_bavail) * UInt128(disk.f_frsize))
+        }
         found.isRecovering = !generation.leads || !epochs.isCaughtUp
         found.unanswered = ageMemory.asked.map { now - $0 }
         found.anomalies = anomalies(connectors)
@@ -153,13 +158,16 @@ extension Reports {
             (wiring.tables[id] ?? []).compactMap { topics[$0] }.flatMap { topic in
                 topic.partitions.compactMap { partition in
                     let offset: Int64 = max(frontier[partition], topic.trimmed[partition.partition] ?? 0)
-                    return ends[partition] ?? 0 > offset ? (AgeMemory.Place(partition: partition, offset: offset), topic) : nil
+                    return ends[partition] ?? 0 > offset
+                        ? (AgeMemory.Place(partition: partition, offset: offset), topic) : nil
                 }
             }
         }
         var places: [RelationID: [(AgeMemory.Place, ControlState.Topic)]] = [:]
         if let serving { for id in topics.keys { places[id] = lacking(id, serving.frontier) } }
-        for (id, stale) in serving?.stale ?? [:] { places[id] = lacking(id, Frontier(token: stale.frontier) ?? Frontier()) }
+        for (id, stale) in serving?.stale ?? [:] {
+            places[id] = lacking(id, Frontier(token: stale.frontier) ?? Frontier())
+        }
         for (id, reach) in reaches { places[id] = reach.frontier.map { lacking(id, $0) } }
         let times: [AgeMemory.Place: Int64] = await appendTimes(of: places.values.flatMap { $0 })
         func age(_ id: RelationID) -> Int64? {
@@ -171,7 +179,9 @@ extension Reports {
             var flow: Measures.Flow = found.flows[id] ?? Measures.Flow()
             flow.uncovered = age(id)
             flow.outside = ageMemory.sources[id]?.failed.map { now - $0 }
-            if let behind: Int64 = found.connectors[id]?.behind?.microseconds { flow.outside = max(flow.outside ?? 0, behind) }
+            if let behind: Int64 = found.connectors[id]?.behind?.microseconds {
+                flow.outside = max(flow.outside ?? 0, behind)
+            }
             flow.failure = epochs.stoppedSources[topic.frontierName]?.message ?? connectors.idle[id]
             flow.lastRecord = gauges.watches[id]?.lastRecord.map { $0 + clock - now }
             flow.patience = gauges.watches[id]?.patience
@@ -216,7 +226,8 @@ extension Reports {
             if let computed = topic.plan.origin.computed {
                 times[place] = topic.createdTime + computed.age(of: place.offset, in: place.partition.partition)
             } else if topic.plan.origin.isStored,
-                let time: Int64 = served.appendTimes.time(of: place.offset, in: place.partition) ?? ageMemory.times[place]
+                let time: Int64 = served.appendTimes.time(of: place.offset, in: place.partition)
+                    ?? ageMemory.times[place]
             {
                 (times[place], read[place]) = (time, time)
             } else {
@@ -229,7 +240,9 @@ extension Reports {
         await askLog { [self, missing] log in
             for place in missing {
                 let bounds: PartitionBounds = PartitionBounds(earliest: place.offset, end: .max)
-                if let time: Int64 = await ages.first(of: place.partition, bounds, in: log) { ageMemory.times[place] = time }
+                if let time: Int64 = await ages.first(of: place.partition, bounds, in: log) {
+                    ageMemory.times[place] = time
+                }
             }
         }
         for place in missing { times[place] = ageMemory.times[place] ?? times[place] }

@@ -52,7 +52,9 @@ struct TableWatch {
                 ))
         }
         add(refusals, .refusals, nil, "are refused")
-        for (share, column) in zip(nulls, table.columns) { add(share, .nulls, column.name, "have NULL in \"\(column.name)\"") }
+        for (share, column) in zip(nulls, table.columns) {
+            add(share, .nulls, column.name, "have NULL in \"\(column.name)\"")
+        }
         return found
     }
 }

@@ -30,7 +30,7 @@ extension StatementParser {
     private func begins(_ word: String) -> Bool { rest.first?.isWord(word, in: text) == true }
 
     private mutating func explainable(_ own: [any OwnStatement.Type]) throws(Failure) -> StatementSyntax {
-        guard begins("explain") else { return try plain(own) }
+        guard begins("explain"), !sees("EXPLAIN WHY"), !sees("EXPLAIN STOP") else { return try plain(own) }
         rest.removeFirst()
         let options: ExplainOptions = try ExplainOptions(&self)
         return .explain(try plain(own), options)

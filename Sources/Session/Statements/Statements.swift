@@ -8,7 +8,7 @@ extension SQLSession {
             RollbackRelease.self, DiscardRelease.self, FinishRelease.self, ShowReleases.self,
             Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,
             ResumeView.self, Rename.self, ColumnAlteration.self, SetDeadLetters.self, OrderSink.self, Subscribe.self,
-            Verify.self, Erase.self,
+            ExplainWhy.self, ExplainStop.self, Verify.self, Erase.self,
             Vacuum.self, Analyze.self, Analyse.self, Checkpoint.self, RefreshView.self, LockTables.self,
             CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self, GrantStatement.self,
             RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,

@@ -6,7 +6,7 @@ internal import SQL
 /// The schema `dataprism`: what the node knows about itself. docs/operating.md lists its relations.
 enum OwnState {
     static let tables: [SystemTable] =
-        ofCatalog + [releases] + ofPipeline + ofConnectors + ofNodes + ofAccess + ofQuality + ofOperating
+        ofCatalog + [releases] + ofPipeline + ofMeasures + ofConnectors + ofNodes + ofAccess + ofQuality + ofOperating
 
     /// A column, and how an item of its table gives its value.
     struct Field<Item>: Sendable {
@@ -15,6 +15,11 @@ enum OwnState {
 
         private init(_ name: String, _ type: DataType, _ value: @escaping @Sendable (Item) -> Datum?) {
             (column, self.value) = (ColumnSchema(name: name, type: type), value)
+        }
+
+        /// The same column of a table whose items have such a part.
+        func of<Whole>(_ part: @escaping @Sendable (Whole) -> Item) -> Field<Whole> {
+            Field<Whole>(column.name, column.type) { [value] in value(part($0)) }
         }
 
         static func text(_ name: String, _ value: @escaping @Sendable (Item) -> String?) -> Field {

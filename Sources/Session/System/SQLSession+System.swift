@@ -68,7 +68,9 @@ extension SystemContext {
         var plan: QueryPlan = try await lend(given, loan)
         for (place, node) in given.graph.nodes.enumerated() {
             guard case .scan(let id) = node.kind, let table: SystemTable = SystemTable.byID[id] else { continue }
-            plan.graph.nodes[place].kind = .values(try await table.rows(self, given.columnsRead(of: node)))
+            var context: SystemContext = self
+            context.onlyName = given.name(wantedOf: node)
+            plan.graph.nodes[place].kind = .values(try await table.rows(context, given.columnsRead(of: node)))
         }
         for (place, recursion) in (given.recursions ?? []).enumerated() {
             plan.recursions?[place].base = try await fill(recursion.base, loan)

@@ -53,6 +53,8 @@ struct SystemContext: Sendable {
     let session: SQLSession
     let locks: LockCalls?
     var memo: CatalogueMemo = CatalogueMemo()
+    /// The query needs only the rows with this name. nil if it may need all.
+    var onlyName: String?
 
     func allows(_ demand: Demand) -> Bool { rights?.allows(demand, in: catalog) ?? true }
 }

@@ -19,7 +19,8 @@ extension ConnectorRegistry {
     private static let patience: Duration = .seconds(25)
 
     private func look(
-        at subject: Probe.Subject, _ connector: String, _ given: [String: String], samplesMax: Int = 0
+        at subject: Probe.Subject, _ connector: String, _ given: [String: String], samplesMax: Int = 0,
+        forKeeping: Bool = false
     ) async throws(ConnectorError) -> Findings {
         guard let kind: any ConnectorKind = kind(named: connector), let known = description(of: connector) else {
             throw ConnectorError("the connector \"\(connector)\" is not known")
@@ -41,7 +42,12 @@ extension ConnectorRegistry {
             group.addTask {
                 do throws(ConnectorError) {
                     return .success(
-                        try await OwnThread().run { () async throws(ConnectorError) in try await kind.probe(probe) })
+                        try await OwnThread().run { () async throws(ConnectorError) in
+                            guard forKeeping else { return try await kind.probe(probe) }
+                            var findings: Findings = Findings()
+                            findings.keeping = try await (kind as? any KeepingConnector)?.keeping(probe)
+                            return findings
+                        })
                 } catch { return .failure(error) }
             }
             group.addTask {
@@ -54,6 +60,16 @@ extension ConnectorRegistry {
             return await group.next()
         }
         return try (result ?? .failure(.cancelled)).get()
+    }
+
+    /// What the other side keeps while a table's source is not read.
+    package func keeping(of table: TableSchema) async -> Keeping {
+        do throws(ConnectorError) {
+            return try await look(at: .source(table), table.connector, table.options, forKeeping: true).keeping
+                ?? Keeping("the other side", "The connector cannot tell for how long it keeps records.")
+        } catch {
+            return Keeping("the other side", "It cannot be asked for its limits: \(error.message).")
+        }
     }
 
     /// The columns for a table that has none: by the source's schema, by the format's, or else by some records.

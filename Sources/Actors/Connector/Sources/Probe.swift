@@ -44,6 +44,8 @@ package struct Findings: Sendable {
     package var records: RecordSet?
     /// The columns that the connector fills itself, because options name them.
     package var given: [ColumnSchema] = []
+    /// Only from a ``KeepingConnector``.
+    var keeping: Keeping?
 
     package init() {}
 }

@@ -60,6 +60,9 @@ struct StatusRoutes {
         Metrics.append(await coordinator.nodeStatus(), to: &metrics)
         Metrics.append(Array(await coordinator.lastVerifications().values), to: &metrics)
         if await coordinator.drives { await Metrics.appendQuality(sessions, to: &metrics) }
+        if await coordinator.drives {
+            Metrics.append(await coordinator.measures(), await coordinator.catalog().0, to: &metrics)
+        }
         HostMetrics.append(to: &metrics, log: logDirectory)
         if let newest = await coordinator.snapshotLines().last {
             metrics.gauge(

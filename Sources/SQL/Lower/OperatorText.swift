@@ -1,0 +1,106 @@
+package import Dataflow
+
+/// Describes deployed operators in SQL. They have no names for their columns, so it follows these from the tables.
+package struct OperatorText {
+    private let catalog: Catalog
+    private let nodes: [OperatorID: GraphNode]
+    private var known: [OperatorID: [String]] = [:]
+
+    private static let lengthMax: Int = 300
+
+    package init(_ catalog: Catalog, nodes: [OperatorID: GraphNode]) { (self.catalog, self.nodes) = (catalog, nodes) }
+
+    /// - Parameter column: of a projection, the one to show. Otherwise it shows all that it computes.
+    package mutating func sql(of id: OperatorID, column: Int? = nil) -> String? {
+        guard let node: GraphNode = nodes[id] else { return nil }
+        let inputs: [[String]] = node.inputs.map { names(of: $0) }
+        let all: [String] = inputs.flatMap { $0 }
+        func clause(_ words: String, _ columns: [Int]) -> [String] {
+            columns.isEmpty ? [] : ["\(words) \(Self.list(columns, all))"]
+        }
+        func equal(_ left: [Int], _ right: [Int]) -> [String] {
+            zip(left, right).map { "\(Self.list([$0], all)) = \(Self.list([$1], inputs.last ?? []))" }
+        }
+        let parts: [String]
+        switch node.kind {
+        case .filter(let condition): parts = ["WHERE \(ExpressionText.describe(condition, all))"]
+        case .project(let expressions):
+            let shown: [Expression] = expressions.indices.filter { $0 == column ?? $0 }.map { expressions[$0] }
+            parts = [
+                shown.filter { !$0.children.isEmpty }.map { ExpressionText.describe($0, all) }.joined(separator: ", ")
+            ]
+        case .join(let join):
+            let on: [String] =
+                equal(join.leftKeys, join.rightKeys) + (join.condition.map { [ExpressionText.describe($0, all)] } ?? [])
+            parts = on.isEmpty ? [] : ["ON \(on.joined(separator: " AND "))"]
+        case .asOf(let join): parts = ["ON \(equal(join.leftKeys, join.rightKeys).joined(separator: " AND "))"]
+        case .aggregate(let aggregate):
+            let calls: String = aggregate.calls.map { Self.text($0, all) }.joined(separator: ", ")
+            parts = (calls.isEmpty ? [] : [calls]) + clause("GROUP BY", aggregate.groupBy)
+        case .topN(let top):
+            parts = clause("PARTITION BY", top.partitionBy) + clause("ORDER BY", top.orderBy.map(\.column))
+        case .over(let over):
+            parts = clause("PARTITION BY", over.partitionBy) + clause("ORDER BY", over.orderBy.map(\.column))
+        case .exchange(let key, _), .upsert(let key, _): parts = [Self.list(key, all)]
+        case .expand(let expand): parts = [expand.functions.map { Self.text($0, all) }.joined(separator: ", ")]
+        default: parts = [node.kind.expressions.map { ExpressionText.describe($0, all) }.joined(separator: ", ")]
+        }
+        let text: String = parts.joined(separator: " ")
+        return text.isEmpty ? nil : Self.cut(text)
+    }
+
+    private mutating func names(of id: OperatorID) -> [String] {
+        if let names: [String] = known[id] { return names }
+        // Inputs have lower ids. A loop needs no deep stack for a long chain of them.
+        var (open, needed): ([OperatorID], Set<OperatorID>) = ([id], [])
+        while let next: OperatorID = open.popLast() {
+            if known[next] == nil, needed.insert(next).inserted { open += nodes[next]?.inputs ?? [] }
+        }
+        for node in needed.sorted().compactMap({ nodes[$0] }) {
+            let found: [String] = Array(outputs(of: node).prefix(node.types.count))
+            known[node.id] = found + (found.count..<node.types.count).map { "#\($0 + 1)" }
+        }
+        return known[id] ?? []
+    }
+
+    /// The names of its first columns, as far as they are known.
+    private func outputs(of node: GraphNode) -> [String] {
+        let all: [String] = node.inputs.flatMap { known[$0] ?? [] }
+        switch node.kind {
+        case .source(let table): return catalog[table]?.schema?.sourceColumns.map(\.name) ?? []
+        case .view(let view): return catalog[view.id]?.columns.map(\.name) ?? []
+        case .project(let expressions):
+            return expressions.map { expression in
+                let text: String = Self.cut(ExpressionText.describe(expression, all))
+                let isPlain: Bool = text.prefix { $0 != "(" }.allSatisfy { $0 != " " }
+                return isPlain || expression.children.isEmpty ? text : "(\(text))"
+            }
+        case .aggregate(let aggregate):
+            return aggregate.groupBy.map { Self.list([$0], all) } + aggregate.calls.map { Self.text($0, all) }
+        case .expand(let expand):
+            return all + expand.functions.flatMap { call in call.types.map { _ in Self.text(call, all) } }
+        case .repeated(let count): return all.indices.filter { $0 != count }.map { all[$0] }
+        case .topN: return all + ["row_number()"]
+        default: return all
+        }
+    }
+
+    private static func list(_ columns: [Int], _ names: [String]) -> String {
+        columns.map { names.indices.contains($0) ? names[$0] : "#\($0 + 1)" }.joined(separator: ", ")
+    }
+
+    private static func text(_ call: AggregateCall, _ names: [String]) -> String {
+        let arguments: String = call.arguments.isEmpty ? "*" : list(call.arguments, names)
+        return "\(call.function.rawValue)(\(call.isDistinct ? "DISTINCT " : "")\(arguments))"
+    }
+
+    private static func text(_ call: OperatorKind.Expand.Call, _ names: [String]) -> String {
+        cut(
+            "\(call.key.functionName)(\(call.arguments.map { ExpressionText.describe($0, names) }.joined(separator: ", ")))"
+        )
+    }
+
+    private static func cut(_ text: String) -> String {
+        text.utf8.count <= lengthMax ? text : text.prefix(lengthMax) + "…"
+    }
+}
