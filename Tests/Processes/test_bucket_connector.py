@@ -19,7 +19,7 @@ from botocore.config import Config
 from conformance import Side, counts, create, listed, tasks
 from moto.server import ThreadedMotoServer
 from node import Refused, free_port
-from support import until
+from support import run, until
 
 pytestmark = pytest.mark.seconds(15)
 KEY, SECRET = "test-key", "test/secret+"
@@ -64,6 +64,7 @@ def bucket(folder):
     if shutil.which("minio"):
         subprocess.Popen(["minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", folder / "minio"],
                          env=os.environ | {"MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"})
+        until("MinIO", lambda: run("curl", "-sf", "--noproxy", "*", f"http://127.0.0.1:{port}/minio/health/cluster")[0] == 0)
         yield Bucket(f"http://127.0.0.1:{port}")
         return
     logging.getLogger("werkzeug").setLevel(logging.ERROR)
@@ -84,7 +85,8 @@ def test_three_nodes(bucket, cluster):
 
 def test_odd_names_bad_objects_and_a_short_overlap(bucket, bare):
     bare.environment |= bucket.environment()
-    names = ["in/a b+é&%41.gz", "in//twice.json", "in/x=1/deep/er.json"]
+    # MinIO refuses two slashes in a row.
+    names = ["in/a b+é&%41.gz", "in/once.json" if shutil.which("minio") else "in//twice.json", "in/x=1/deep/er.json"]
     for number, name in enumerate(names):
         line = b'{"id": %d}\n' % number
         bucket.put(name, gzip.compress(line) if name.endswith("gz") else line)
