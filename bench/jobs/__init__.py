@@ -11,6 +11,7 @@ from . import (
     databases,
     flat,
     others,
+    processors,
     pushes,
     rounds,
     sharing,
@@ -25,7 +26,7 @@ from .job import Job
 
 OVER_FILES = {"shop": shop, "flat": flat, "tpch": tpch, "others": others}
 SERVED = {"cases": cases, "pushes": pushes, "views": views, "sharing": sharing, "postgres": clients, "subscribers": subscribers, "switches": switches, "buses": buses, "apis": apis,
-          "databases": databases}
+          "databases": databases, "processors": processors}
 GROUPS = [*OVER_FILES, *SERVED]
 
 

@@ -1,0 +1,47 @@
+"""The steps of docs/plugins.md, and the kit as other packages get it."""
+
+import json
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import plugins
+import pytest
+from node import binary
+from support import Bare, Single, until
+
+pytestmark = pytest.mark.seconds(90)
+
+
+def test_from_nothing_to_a_running_processor(node: Single, folder: Path) -> None:
+    url, package = plugins.repository(folder), folder / "my-alarms"
+    assert "swift test" in plugins.call(binary(), "new", "plugin", package.name, "--kit", url, cwd=folder)
+    for name in [package.name, "2fast", "a b"]:
+        assert subprocess.run([binary(), "new", "plugin", name, "--kit", url], cwd=folder, capture_output=True, check=False).returncode == 78
+    assert re.search(r"2 tests.* passed", plugins.swift("test", cwd=package))
+    plugins.swift("build", "-c", "release", cwd=package)
+    # Nothing but the kit was fetched or built, and the library needs no Swift.
+    assert [pin["identity"] for pin in json.loads((package / "Package.resolved").read_text())["pins"]] == ["dataprism"]
+    assert {module.stem for module in (package / ".build/release/Modules").glob("*.swiftmodule")} == {"DataprismKit", "MyAlarmsLogic"}
+    assert "swift" not in plugins.call("ldd", ".build/release/libMyAlarmsLogic.so", cwd=package).lower()
+
+    page = (plugins.ROOT / "docs/plugins.md").read_text()
+    source, pipeline = (package / "Sources/MyAlarmsLogic/Plugin.swift").read_text(), (package / "pipeline.sql").read_text()
+    assert source.replace(package.name, "alarms") in page and pipeline in page
+    node.environment["DATAPRISM_PLUGINS"] = str(package / ".build/release")
+    node.deploy(pipeline).sql(re.search(r"INSERT INTO readings[^;]*", page)[0])
+    assert until("the row", lambda: node.sql("SELECT sensor, readings, last_level FROM silent")) == [{"sensor": "a", "readings": 2, "last_level": "70.0 %"}]
+    shutil.rmtree(package / ".build")
+
+
+def test_a_plugin_for_the_first_kit_still_builds_and_runs(bare: Bare, folder: Path) -> None:
+    bare.environment["DATAPRISM_PLUGINS"] = plugins.folder_with(folder, "Frozen")
+    bare.start().sql("""
+        CREATE SOURCE numbers (n bigint, ts timestamptz) WITH (connector = 'frozen', last = 4, event_time = 'ts');
+        CREATE MATERIALIZED VIEW sums AS SELECT total FROM running(numbers, ts, n);
+        CREATE SINK out FROM sums WITH (connector = 'frozen', last = 0)""")
+    until("the sums", lambda: {1, 3, 6} <= {row["total"] for row in bare.sql("TABLE sums")})
+    assert bare.sql("SELECT twice(4) AS a, halves(3) AS b, (SELECT sum(place) FROM letters('abc')) AS c, (SELECT widest(n) FROM numbers) AS d") == [
+        {"a": 8, "b": 1.5, "c": 3, "d": 3}]
+    until("the sink's batch", lambda: "frozen sink: " in Path(bare.log_path).read_text())
