@@ -49,7 +49,8 @@ package struct StartCheck: Sendable {
             _ = state.apply(ControlCodec.decode(value), offset: offset, appendTime: time)
             if let gap = state.gap {
                 throw CoordinationError(
-                    .log, "\(topic) has relations that this build cannot read (\(gap)): \(ControlCodec.laterRelease)")
+                    .log,
+                    "\(topic) has relations that this build cannot read (\(gap)): \(ControlCodec.remedy(for: gap))")
             }
             if isFirstLeft, state.foldedAt == nil {
                 throw CoordinationError(

@@ -168,6 +168,11 @@ package enum ControlCodec {
     /// What to do about a record that this build cannot do without.
     static let laterRelease = "run the release that wrote them, or a later one"
 
+    /// What to do about relations that this build cannot read.
+    static func remedy(for gap: String) -> String {
+        (gap.contains("connector") ? "give it the connector's plug-in with --plugins, or " : "") + laterRelease
+    }
+
     /// A sign of the coordinator of a term, in a topic of its own.
     package static func encodeSign(term: Term) -> [UInt8] { Array("{\"term\":\(term)}".utf8) }
 

@@ -158,7 +158,7 @@ internal import Logging
         guard let gap = state.gap else { return }
         throw CoordinationError(
             .log,
-            "\(PlatformTopic.control.topic) has relations that this build cannot read (\(gap)): \(ControlCodec.laterRelease)"
+            "\(PlatformTopic.control.topic) has relations that this build cannot read (\(gap)): \(ControlCodec.remedy(for: gap))"
         )
     }
 

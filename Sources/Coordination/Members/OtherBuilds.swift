@@ -50,6 +50,10 @@ extension CatalogChanges {
                 try await pause()
                 continue
             }
+            if !PluginRegistry.all.isEmpty, life.description.build == cluster.description.build {
+                throw CoordinationError(
+                    .refused, "\(member) lacks a connector of this statement: start it with the plug-in (--plugins)")
+            }
             throw CoordinationError(
                 .refused, "\(member) runs a build that cannot read this statement: upgrade that node first")
         }

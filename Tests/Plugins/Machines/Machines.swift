@@ -9,7 +9,9 @@ struct HourlyCount: Processor {
 
     func process(_ input: Input, state: inout Int?, context: inout Context) {
         let hour: Int64 = 3_600_000_000
-        if state == nil { context.setTimer(at: Timestamp(microseconds: (context.time.microseconds / hour + 1) * hour - 1)) }
+        if state == nil {
+            context.setTimer(at: Timestamp(microseconds: (context.time.microseconds / hour + 1) * hour - 1))
+        }
         state = (state ?? 0) + 1
     }
 
