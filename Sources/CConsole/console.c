@@ -98,6 +98,9 @@ static const struct {
     {"pages/quality.js", (const unsigned char[]){
 #embed "web/pages/quality.js" suffix(,)
     0}},
+    {"pages/relation-plan.js", (const unsigned char[]){
+#embed "web/pages/relation-plan.js" suffix(,)
+    0}},
     {"pages/relation.js", (const unsigned char[]){
 #embed "web/pages/relation.js" suffix(,)
     0}},
@@ -121,6 +124,9 @@ static const struct {
     0}},
     {"pages/source.js", (const unsigned char[]){
 #embed "web/pages/source.js" suffix(,)
+    0}},
+    {"pages/sql-names.js", (const unsigned char[]){
+#embed "web/pages/sql-names.js" suffix(,)
     0}},
     {"pages/sql.js", (const unsigned char[]){
 #embed "web/pages/sql.js" suffix(,)

@@ -51,7 +51,7 @@ class Tab:
 
     def settle(self) -> None:
         """Waits until the page has all its first answers."""
-        expect(self.page.locator("main .page > *").first).to_be_attached()
+        expect(self.page.locator("main .page")).to_have_attribute("data-address", self.page.evaluate("location.hash"))
         expect(self.page.locator(".loading")).to_have_count(0)
 
     def reach(self, target: Locator) -> None:

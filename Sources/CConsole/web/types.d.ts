@@ -31,6 +31,7 @@ interface Editor {
   getSelection(): string;
   getCursor(which?: 'from'): Place;
   setCursor(place: Place): void;
+  scrollIntoView(place: Place, margin: number): void;
   getLine(line: number): string;
   replaceSelection(text: string): void;
   posFromIndex(index: number): Place;

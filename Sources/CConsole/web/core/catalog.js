@@ -45,7 +45,7 @@ LEFT JOIN dataprism.freshness f USING (schema, name)`;
  * One word for a row of `figuresSQL`.
  * @param {Row} figures @returns {string}
  */
-export function stateOf({state, broken, kind}) {
+export function stateOf({state, broken}) {
   if (broken && ['ready', 'running'].includes(state)) return 'late';
-  return state === 'passive' || kind === 'view' ? 'ready' : state || 'starting';
+  return !state || state === 'passive' ? 'ready' : state;
 }

@@ -30,7 +30,7 @@ const actions = kind => ({title: 'Actions', style: 'actions', cell(row) {
     const lines = await sql(`ALTER ${kind} ${sqlName(named)} ${verb.toUpperCase()}`);
     done(lines.length > 1 ? capital(lines[1].result.replace('NOTICE: ', '')) : `${verb} ${fullName(named)}: done.`);
   }, {style: 'small', refusal: !row.may_steer && 'This is for its owner and for operators.'});
-  return row.state !== 'passive' && [
+  return row.state && row.state !== 'passive' && [
     (kind === 'SINK' ? row.may_steer : row.owns) && checkButton(fullName(named), sqlName(named)),
     kind === 'SINK' && /is refused/.test(row.error || '') && order('Skip', 'The row that the sink waits at becomes a dead letter.'),
     ['paused', 'stopped', 'waiting'].includes(row.state) && order('Resume'),
@@ -41,7 +41,7 @@ const actions = kind => ({title: 'Actions', style: 'actions', cell(row) {
 /** @type {Column[]} */
 const common = [
   {title: 'Name', cell: row => [relationLink(row), row.error && h('p', 'wrong-text', capital(row.error))], style: 'prose'},
-  {title: 'Connector', cell: row => row.connector}, {title: 'State', cell: row => badge(stateOf(row))},
+  {title: 'Connector', cell: row => row.connector || '–'}, {title: 'State', cell: row => badge(stateOf(row))},
   {title: 'Node', cell: row => row.node || '–'}, {title: 'Records', cell: row => count(row.records), style: 'number'},
 ];
 

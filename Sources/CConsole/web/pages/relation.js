@@ -1,7 +1,7 @@
 // One relation: its figures, SQL, rows, plan and history.
 
 import {query, sql} from '../core/api.js';
-import {figuresSQL, loadRelations, session, stateOf} from '../core/catalog.js';
+import {figuresSQL, loadRelations, stateOf} from '../core/catalog.js';
 import {h, patch, put} from '../core/dom.js';
 import {bytes, capital, compact, count, date, rate, seconds, time} from '../core/format.js';
 import {address, fullName, idOf, isNamed, literal, quoted, sqlName} from '../core/names.js';
@@ -13,6 +13,7 @@ import {code, openInEditor, sqlButton} from '../ui/code.js';
 import {panel, tiles} from '../ui/panel.js';
 import {badge, card, empty, facts, heading, loading, muted, notice, problem, relationLink, table, tabs} from '../ui/parts.js';
 import {chartDisplay, summary, tableDisplay} from '../ui/result.js';
+import {plan} from './relation-plan.js';
 
 /** @typedef {(relation: Relation, signal: AbortSignal) => Child | Promise<Child>} Tab */
 
@@ -84,20 +85,6 @@ function liveRows(relation, signal, title, display) {
     patch(trouble);
   }, error => patch(trouble, problem(error)));
   return card(title, [state, sqlButton(title, () => [text])], trouble, display.element);
-}
-
-/** @type {Tab} */
-async function plan(relation, signal) {
-  if (!relation.may_read || !relation.owns) return h('section', 'card', empty('lock', 'Only its owner sees the plan'));
-  const [{definition}] = await sql(definitionSQL(relation), {signal});
-  const render = (/** @type {Row[]} */ rows) => h('pre', 'code plain', rows.map(row => row['QUERY PLAN']).join('\n'));
-  const isKept = relation.kind === 'materialized view';
-  return [
-    (!isKept || session.may_create) && panel(signal, {title: 'Plan', seconds: Infinity, render,
-      sql: `EXPLAIN ${isKept ? definition.replace(/^CREATE OR REPLACE/i, 'CREATE') : `SELECT * FROM ${sqlName(relation)}`}`}),
-    isKept && panel(signal, {title: 'Work and memory of each operator', seconds: 5, render,
-      sql: `EXPLAIN ANALYZE SELECT * FROM ${sqlName(relation)} LIMIT 0`}),
-  ];
 }
 
 /** @type {[string, string, (value: number) => string][]} */

@@ -15,7 +15,7 @@ const usual = ['topic', 'table', 'format', 'kind', 'rate', 'url', 'host', 'datab
 
 /** @param {Row} option @param {string} help */
 const optionField = ({option, example, default_value: standard, required}, help) => field(required ? `${option} (required)` : option,
-  h('input', {name: option, placeholder: example || standard, autocomplete: 'off', spellcheck: 'false'}),
+  h('input', {name: option, placeholder: example ? example.replace(/^\w+ = '(.*)'$/, '$1') : standard, autocomplete: 'off', spellcheck: 'false'}),
   help.replace(/\[([^\]]*)\]\([^)]*\)/g, '$1').replaceAll('`', ''));
 
 /** @param {AbortSignal} signal @param {HTMLElement} steps */

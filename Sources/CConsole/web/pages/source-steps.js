@@ -47,7 +47,7 @@ async function statementStep(signal, {title, text, label, list}, then) {
   }, {style: 'primary'});
   const {element, editor, markError} = await makeEditor(signal, {label: title, text, onRun: () => go.click()});
   const footer = h('footer', 'actions', go);
-  return {element: card(title, null, element, trouble, footer), footer, editor, focus: () => go.focus({preventScroll: true})};
+  return {element: card(title, null, element, trouble, footer), footer, editor, focus: () => go.focus()};
 }
 
 /** @param {AbortSignal} signal @param {string} text @param {string} label @param {(table: Row) => unknown} then */

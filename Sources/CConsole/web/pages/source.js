@@ -57,11 +57,12 @@ function fileForm(signal, steps) {
       const create = await createStep(life, found.statement, 'Create the table and load the file', async table => {
         const loaded = await push(table, file, key);
         const view = await viewStep(life, table);
+        reading.hidden = true;
         put(steps, loaded, view.element);
         view.focus();
       });
       if (life.aborted) return undefined;
-      put(steps, previewCard(records, found.findings, found.refused), create.element);
+      put(steps, h('div', 'columns', previewCard(records, found.findings, found.refused), create.element));
       return create.focus();
     } catch (error) {
       return life.aborted ? undefined : put(steps, problem(error));

@@ -1,15 +1,16 @@
 // The SQL editor, with answers as tables and charts.
 
-import {query} from '../core/api.js';
+import {Refusal, query} from '../core/api.js';
 import {h, patch, put} from '../core/dom.js';
 import {poll, refresh, turns} from '../core/poll.js';
 import {button} from '../ui/buttons.js';
 import {code, handover} from '../ui/code.js';
 import {openDialog} from '../ui/dialog.js';
 import {makeEditor} from '../ui/editor.js';
-import {card, empty, heading, loading, problem} from '../ui/parts.js';
+import {card, empty, heading, loading, notice, problem} from '../ui/parts.js';
 import {chartDisplay, summary, tableDisplay} from '../ui/result.js';
 import {modifier} from '../ui/shell.js';
+import {namesCard} from './sql-names.js';
 
 const historyMax = 20;
 /** Such a text is kept nowhere. */
@@ -70,7 +71,11 @@ export async function page(root, signal) {
       ran.answer = await query(`BEGIN READ ONLY;\n${ran.text}\n;COMMIT`, life);
       patch(trouble);
       show();
-    }, error => patch(trouble, problem(error)));
+    }, error => {
+      const writes = error instanceof Refusal && error.body.code === '25006';
+      patch(trouble, writes ? notice('warn', 'Only a query can be live. This has run once.') : problem(error));
+      if (writes) nextRepeat();
+    });
   }
 
   function cancel() {
@@ -117,8 +122,13 @@ export async function page(root, signal) {
   stop.hidden = true;
   put(body, empty('sql', 'The answer appears here', `${modifier}+Enter runs the selection, or else all. Ctrl+Space completes a name.`));
   put(root, heading('SQL editor', 'Query any relation, or change the pipeline.'),
-    card('Statements', [button('Earlier', showEarlier), stop, button('Run', run, {icon: 'run', style: 'primary'})], element),
-    card('Answer', [state, switches], trouble, body));
+    h('div', 'workbench', h('div', 'stack',
+      card('Statements', [button('Earlier', showEarlier), stop, button('Run', run, {icon: 'run', style: 'primary'})], element),
+      card('Answer', [state, switches], trouble, body)),
+    namesCard(signal, text => {
+      editor.replaceSelection(text);
+      editor.focus();
+    })));
   show();
   editor.refresh();
   editor.focus();

@@ -1,7 +1,7 @@
 // A chart of lines or bars, in the colours of the theme.
 
 import {h} from '../core/dom.js';
-import {compact} from '../core/format.js';
+import {compact, count} from '../core/format.js';
 import {loadCharts} from '../core/libraries.js';
 import {theme} from '../core/theme.js';
 
@@ -34,7 +34,7 @@ function options(plot, write) {
       x: {grid: {display: false, borderColor: token('line')},
         ticks: {...text, maxRotation: plot.kind === 'bar' ? 45 : 0, autoSkipPadding: plot.kind === 'bar' ? 4 : 32}},
       y: {beginAtZero: true, grid: {color: token('line'), drawBorder: false, drawTicks: false},
-        ticks: {...text, padding: 8, maxTicksLimit: 6, callback: write}},
+        ticks: {...text, padding: 8, maxTicksLimit: 6, precision: write === count ? 0 : undefined, callback: write}},
     },
   };
 }

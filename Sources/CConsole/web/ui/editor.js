@@ -47,7 +47,7 @@ export async function makeEditor(signal, {label, text = '', placeholder, onRun})
       editor.markText(from, editor.posFromIndex(start + index + word.length), {className: 'wrong'}),
       editor.addLineWidget(from.line, h('div', 'wrong-line', error.message)),
     ];
-    editor.setCursor(from);
+    editor.scrollIntoView(from, 48);
   }
   return {element, editor, markError, unmark};
 }

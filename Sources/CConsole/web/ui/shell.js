@@ -94,6 +94,8 @@ export function showShell(pages, signal) {
       window.scrollTo(0, 0);
       main.focus({preventScroll: true});
       await page(root, life, rest);
+      // It says which page is complete.
+      if (!life.aborted) root.dataset.address = location.hash;
     } catch (error) {
       if (!life.aborted) put(main, h('div', 'page', problem(error), h('div', '', button('Try again', () => location.reload()))));
     }

@@ -1,0 +1,295 @@
+"""The web console, in a real browser."""
+
+import json
+import re
+import time
+from collections.abc import Iterator
+from urllib.parse import quote
+
+import pytest
+from browser import Tab, chromium
+from node import log_of
+from playwright.sync_api import Browser, expect
+from support import until
+from users import User
+
+PAGES = ["pipeline", "relations", "sql", "new", "new/connection", "releases", "quality", "dead", "connectors", "nodes", "snapshots"]
+
+
+@pytest.fixture
+def browser(folder) -> Iterator[Browser]:
+    with chromium() as started:
+        yield started
+
+
+def tab_of(browser, node, **options):
+    return Tab(browser, f"http://127.0.0.1:{node.port}", **options)
+
+
+def log_in(tab, user, secret):
+    expect(tab.page.get_by_label("User")).to_be_focused()
+    tab.keys.insert_text(user)
+    tab.keys.press("Tab")
+    tab.keys.insert_text(secret)
+    tab.keys.press("Enter")
+
+
+def test_its_files_need_no_log_in_and_come_under_a_strict_policy(bare):
+    bare.start()
+    assert json.loads(bare.request("GET", "/console/door.json")[2]) == {"asksForLogIn": False}
+    status, _, answer = bare.request("POST", "/admin/v1/describe?name=My+Orders.csv&option=delimiter%3D%7C", b"a,b|c\n1,2|3.50\n")
+    assert (status, json.loads(answer)["rows"]) == (200, [{"a_b": "1,2", "c": 3.5}])
+    assert re.fullmatch(r"CREATE TABLE my_orders \(.*\) WITH \(format = 'csv'.*\);", json.loads(answer)["statement"], re.DOTALL)
+    for target, body, reason in [("name=empty.csv", b"", "empty.csv: the file holds no records"), ("option=colour%3Dred", b"a\n1\n", "one of these names")]:
+        status, _, answer = bare.request("POST", f"/admin/v1/describe?{target}", body)
+        assert (status, reason in json.loads(answer)["message"]) == (400, True), answer
+
+    bare.sql("CREATE USER ada")
+    assert json.loads(bare.request("GET", "/console/door.json")[2]) == {"asksForLogIn": True}
+    status, headers, page = bare.request("GET", "/")
+    policy = headers["content-security-policy"]
+    assert (status, headers["content-type"], b"console/main.js" in page) == (200, "text/html; charset=utf-8", True)
+    assert "default-src 'none'" in policy and "frame-ancestors 'none'" in policy and "unsafe" not in policy
+    assert bare.request("GET", "/console/main.js", headers={"If-None-Match": headers["etag"]})[0] == 304
+    assert bare.request("GET", "/", headers={"Host": "other.example"})[0] == 421
+    for path in ["/console/", "/console/tsconfig.json", "/console/../admin.token"]:
+        assert User.keeper(bare).request("GET", path)[0] == 404, path
+
+
+def test_from_a_dropped_csv_to_a_live_chart_by_keyboard(bare, browser, folder):
+    tab = tab_of(browser, bare.start()).open()
+    expect(tab.card("Graph")).to_contain_text("Nothing flows yet")
+    tab.page.evaluate("""text => {
+        const dataTransfer = new DataTransfer();
+        dataTransfer.items.add(new File([text], 'First.csv'));
+        document.querySelector('main').dispatchEvent(new DragEvent('drop', {dataTransfer, bubbles: true, cancelable: true}));
+    }""", "big\n9007199254740993\n")
+    expect(tab.card("Preview")).to_contain_text("9007199254740993")
+
+    # A keyboard drops a file by choosing it.
+    (folder / "Shop Sales.csv").write_text("Order ID;Region;Amount\n1;north;10,50\n2;south;4\n3;north;1,50\n")
+    tab.reach(tab.page.locator("label.drop"))
+    with tab.page.expect_file_chooser() as chooser:
+        tab.keys.press("Space")
+    chooser.value.set_files(folder / "Shop Sales.csv")
+    expect(tab.card("Preview")).to_contain_text("10.50")
+    assert bare.sql("TABLE dataprism.relations") == []
+    for label in ["Create the table and load the file", "Create the view and chart it"]:
+        expect(tab.button(label)).to_be_focused()
+        tab.keys.press("Enter")
+    expect(tab.page.get_by_role("img", name="A bar chart. total: north 12, south 4")).to_be_visible()
+    bare.request("POST", "/topics/shop_sales/records", b"4,south,30\n5,west,many\n")
+    expect(tab.page.get_by_role("img", name="A bar chart. total: north 12, south 34")).to_be_visible()
+
+    tab.open("dead/public/shop_sales").press("Correct")
+    expect(tab.page.get_by_label("Record")).to_be_focused()
+    tab.keys.press("Control+a")
+    tab.keys.insert_text("5,west,7")
+    tab.press("Correct and retry")
+    expect(tab.card("By reason")).to_contain_text("No letter is open")
+    until("the corrected record", lambda: bare.sql("SELECT total FROM shop_sales_by_region WHERE region = 'west'") == [{"total": 7}])
+    tab.check()
+
+
+def test_the_editor_completes_marks_errors_and_repeats_only_queries(bare, browser):
+    bare.start().sql("CREATE TABLE orders (id bigint PRIMARY KEY, quantity int); INSERT INTO orders VALUES (1, 5)")
+    tab = tab_of(browser, bare).open("sql")
+    expect(tab.card("Relations")).to_contain_text("orders")
+    tab.write("SELECT sum(quantity) AS n FROM orders o WHERE 0 < o.qu")
+    hint = tab.page.locator(".CodeMirror-hint-active > span")
+    until("a completion", lambda: tab.keys.press("Control+Space") or hint.count())
+    expect(hint).to_have_text("quantity")
+    tab.keys.press("Enter")
+    tab.keys.press("Control+Enter")
+    cells = tab.card("Answer").get_by_role("cell")
+    expect(cells).to_have_text(["5"])
+    tab.command("Live")
+    bare.sql("INSERT INTO orders VALUES (2, 6)")
+    expect(cells).to_have_text(["11"])
+    tab.command("Live")
+
+    def run(text):
+        tab.write(text)
+        tab.keys.press("Control+Enter")
+
+    run("""SELECT 9007199254740993 AS a, 1.50 AS a, NULL AS "2", '{"x": [1, "]"]}'::jsonb AS "1" """)
+    expect(cells).to_have_text(["9007199254740993", "1.50", "NULL", re.compile(r'\{"x": ?\[1, ?"\]"\]\}')])
+    run("SELECT * FROM generate_series(1, 5000)")
+    expect(tab.card("Answer")).to_contain_text("The first 1,000 rows")
+    run("SELECT '😀😀',\n  missing FROM orders")
+    expect(tab.page.locator(".editor .wrong")).to_have_text("missing")
+    run("UPDATE orders SET quantity = quantity + 1 WHERE id = 1 RETURNING quantity")
+    expect(cells).to_have_text(["6"])
+    tab.command("Live")
+    expect(tab.card("Answer")).to_contain_text("Only a query can be live")
+    until("one update", lambda: bare.sql("SELECT quantity FROM orders WHERE id = 1") == [{"quantity": 6}])
+    tab.check(400, 400)
+
+
+def test_a_whole_release_by_keyboard_and_a_reader_cannot_switch(bare, browser):
+    view = "CREATE MATERIALIZED VIEW revenue AS SELECT region, sum(amount){} AS total FROM orders GROUP BY region;"
+    bare.start().sql("CREATE TABLE orders (region text, amount bigint); INSERT INTO orders VALUES ('north', 21);" + view.format(""))
+    bare.sql("CREATE USER ada PASSWORD 'a long öne' SUPERUSER")
+    admin = User.keeper(bare)
+    admin.sql("CREATE USER rita IN ROLE reader, monitor")
+
+    def total():
+        return admin.sql("SELECT total FROM revenue")[0]["total"]
+
+    tab = tab_of(browser, bare).open()
+    log_in(tab, "ada", "wrong")
+    expect(tab.page.get_by_role("alert")).to_contain_text("The user or the password is wrong")
+    tab.keys.insert_text("a long öne")
+    tab.keys.press("Enter")
+    tab.settle()
+    tab.keys.type("gl")
+    tab.write(view.format(" * 2") + "\nGATE revenue UNCHANGED;")
+    tab.keys.press("Control+Enter")
+    expect(tab.card("Plan").locator("ins")).to_contain_text("sum(amount) * 2")
+    tab.press("Stage")
+    tab.press("Compare")
+    difference = tab.card("Difference of release 1")
+    expect(difference.locator("del, ins")).to_have_text(["21", "42"])
+    expect(difference).to_contain_text("The gate blocks this release")
+
+    reader = tab_of(browser, bare).open("releases")
+    token = admin.sql("CREATE TOKEN FOR rita")[0]["token"]
+    log_in(reader, "", token)
+    expect(reader.button("Switch")).to_be_disabled()
+    reader.press("Switch")
+    expect(reader.page.locator(".toasts")).to_contain_text("need the role deployer")
+    assert User.bearing(bare, token).request("POST", "/admin/v1/releases/switch?force=true")[0] == 403
+    for path in [*PAGES, "relations/public/revenue/plan", "relations/public/revenue/rows"]:
+        reader.open(path).settle()
+    reader.check()
+    admin.sql("DROP USER rita")
+    expect(reader.page.get_by_text("Your log-in has ended")).to_be_visible()
+    reader.page.close()
+
+    def confirm(label):
+        tab.press(label)
+        expect(tab.page.get_by_role("dialog")).to_contain_text(f"{label}: release 1?")
+        tab.press(label)
+
+    confirm("Switch")
+    expect(tab.button("Switch anyway")).to_be_visible()
+    assert total() == 21
+    confirm("Switch anyway")
+    until("the new version", lambda: total() == 42)
+    confirm("Roll back")
+    until("the old version", lambda: total() == 21)
+    expect(tab.card("Under way")).to_contain_text("Can be switched again")
+    confirm("Finish")
+    expect(tab.card("Under way")).to_be_hidden()
+    expect(tab.card("History")).to_contain_text("rolled back")
+    tab.check(401, 409)
+    tab.command("Log out")
+    expect(tab.page.get_by_role("heading", name="Log in to Dataprism")).to_be_visible()
+    assert admin.sql("SHOW ALL TOKENS") == []
+
+
+def test_hostile_text_stays_text_and_all_pages_fit_a_phone(bare, browser):
+    text = """<img src=x onerror=alert(1)>'"/%\\"""
+    name, value = '"' + text.replace('"', '""') + '"', "'" + text.replace("'", "''") + "'"
+    bare.start().sql(f"""CREATE TABLE t ({name} text, n int); COMMENT ON TABLE t IS {value}; INSERT INTO t VALUES ({value}, 1);
+        CREATE MATERIALIZED VIEW {name} AS SELECT {name}, sum(n) AS n FROM t GROUP BY 1;
+        CREATE EXPECTATION harmless ON t CHECK ({name} <> {value}); CREATE ALERT loud AS SELECT {name} AS label FROM {name}""")
+    bare.request("POST", "/topics/t/records", json.dumps({"n": text}).encode())
+    tab = tab_of(browser, bare, width=375, height=720, color_scheme="dark")
+    own = f"relations/public/{quote(text, safe='')}"
+    showing = ["pipeline", "relations", "sql", "quality", "relations/public/t", "relations/public/t/rows", "dead/public/t",
+               *(f"{own}/{part}" for part in ["overview", "rows", "chart", "plan", "history"])]
+    for path in dict.fromkeys(showing + PAGES):
+        tab.open(path).settle()
+        if path in showing:
+            expect(tab.page.locator("main")).to_contain_text("<img src=x onerror=alert(1)>")
+        assert tab.page.locator("main :is(img, script, .notice.bad)").all_inner_texts() == [], path
+        assert tab.page.evaluate("document.documentElement.scrollWidth") <= 375, path
+    tab.command(text)
+    expect(tab.page.get_by_role("heading", level=1)).to_have_text(text)
+    tab.check()
+
+
+@pytest.mark.parametrize("views", [60, pytest.param(500, marks=pytest.mark.long)])
+def test_many_views_are_shown_one_part_at_a_time(node, browser, views):
+    node.deploy("CREATE TABLE t (a bigint);" + "".join(
+        f"CREATE MATERIALIZED VIEW v{n} AS SELECT a + {n} AS a FROM {f'v{n - 1}' if n % 3 else 't'};" for n in range(views)))
+    tab = tab_of(browser, node)
+    began = time.monotonic()
+    boxes = tab.open().page.locator(".box strong")
+    boxes.first.wait_for()
+    seconds = time.monotonic() - began
+    print(f"{views} views were drawn after {seconds:.2f} s")
+    assert views < 500 or seconds < 2
+    expect(tab.card("Graph")).to_contain_text(f"of {views + 1} relations, around t")
+    seen = set()
+    for part in range(1, views // 10 + 1):
+        expect(tab.card("Graph")).to_contain_text(f"{part} / {views // 10}")
+        assert boxes.count() < 20
+        seen |= set(boxes.all_text_contents())
+        tab.press("Next part")
+    assert len(seen) == views + 1
+
+    tab.reach(tab.page.get_by_label("Find a relation"))
+    tab.keys.insert_text("v31")
+    tab.keys.press("Enter")
+    expect(boxes).to_have_text(["v31", "v30", "t", "v32"])
+    tab.reach(tab.page.get_by_role("group", name="Graph"))
+    tab.keys.press("ArrowRight")
+    tab.keys.press("Enter")
+    expect(tab.page.locator(".inspector h3").first).to_have_text("v32")
+
+    # A hidden tab asks nothing, however much time goes by.
+    tab.page.clock.install()
+    tab.page.reload()
+    tab.settle()
+    asked = tab.page.evaluate("""() => {
+        Object.defineProperty(document, 'hidden', {value: true, configurable: true});
+        const fetchIt = window.fetch;
+        window.asked = 0;
+        window.fetch = (...given) => (window.asked += String(given[1].body).includes('dataprism.status'), fetchIt(...given));
+        return window.asked;
+    }""")
+    tab.page.clock.run_for(120_000)
+    assert tab.page.evaluate("window.asked") == asked
+    tab.page.evaluate("() => { delete document.hidden; document.dispatchEvent(new Event('visibilitychange')); }")
+    until("a new request", lambda: tab.page.evaluate("window.asked"))
+    tab.check()
+
+
+def test_it_says_why_and_what_if_and_steers_a_cluster(cluster, browser, folder):
+    a, b = cluster.start(2)
+    a.sql(f"""CREATE TABLE orders (id bigint); CREATE TABLE other (id bigint); CREATE MATERIALIZED VIEW ids AS SELECT id FROM orders;
+        CREATE MATERIALIZED VIEW apart AS TABLE other;
+        CREATE SINK archive FROM ids WITH (connector = 'file', path = '{folder}/archive', freshness = '1 second')""")
+    tab = tab_of(browser, b).open("connectors")
+    tab.press("Pause")
+    expect(tab.card("Sinks")).to_contain_text("paused")
+    a.sql("INSERT INTO orders VALUES (1)")
+    [cause] = until("a cause", lambda: a.sql("SELECT cause, subject FROM dataprism.causes WHERE name = 'archive' AND rank = 1 AND problem = 'late'"))
+    late = tab.open("pipeline").card("What is late, and why")
+    expect(late).to_contain_text(re.compile(f"archive.*{cause['cause']}.*paused", re.IGNORECASE))
+    tab.press("The SQL behind What is late, and why")
+    tab.press("Open in the editor")
+    expect(tab.card("Answer")).to_contain_text("archive")
+
+    tab.open("pipeline/public/orders").press("What if this stops?")
+    expect(tab.page.locator(".box", has_text="ids")).to_contain_text("freezes")
+    expect(tab.page.get_by_role("dialog").locator("section", has_text="What goes on")).to_contain_text("apart")
+    tab.keys.press("Escape")
+
+    tab.open("snapshots").press("Make a snapshot")
+    expect(tab.page.locator(".toasts")).to_contain_text("is made")
+    a.command("backup", "create", str(folder / "copies"), "--log", log_of(str(folder)))
+    expect(tab.card("Backups")).to_contain_text(str(folder / "copies"))
+
+    tab.open("nodes").settle()
+    expect(tab.card("Vnodes").locator(".legend span")).to_have_text(["a", "b"])
+    tab.card("Members").get_by_role("row").last.get_by_role("button", name="Drain").click()
+    tab.press("Drain")
+    expect(tab.card("Vnodes").locator(".legend span")).to_have_text(["a"])
+    expect(tab.card("Moves and decisions")).to_contain_text("a 256; 128 vnodes move")
+    assert tab.page.locator(".vnodes i").count() == 256
+    # While work moves, a node may rightly say that it is not ready.
+    tab.errors = [text for text in tab.errors if "status of 503" not in text]
+    tab.check()
