@@ -46,10 +46,10 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
         let answer: ProcessorAnswer = try answer(call)
         guard PluginPurity.isChecked else { return answer }
         // States may differ in bytes that mean nothing.
-        let again: ProcessorAnswer? = try? self.answer(call)
-        if again?.keys != answer.keys || again?.times != answer.times || again?.wakes != answer.wakes
-            || again?.failures.map(\.row) != answer.failures.map(\.row)
-            || !zip(answer.columns, again?.columns ?? []).allSatisfy({ PluginRoutine.areSame($0, $1) })
+        let again: ProcessorAnswer = try self.answer(call)
+        if again.keys != answer.keys || again.times != answer.times || again.wakes != answer.wakes
+            || again.failures.map(\.row) != answer.failures.map(\.row)
+            || !zip(answer.columns, again.columns).allSatisfy({ PluginRoutine.areSame($0, $1) })
         {
             PluginPurity.note(signature.key, finding: "it gave two results for the same rows and the same state")
         }

@@ -1,5 +1,7 @@
 """Processors of plug-ins. Plain Python says what their rows are."""
 
+import contextlib
+import http.client
 import json
 import random
 import struct
@@ -193,6 +195,30 @@ def test_order_errors_and_timers(bare: Bare, folder: Path) -> None:
         with pytest.raises(Refused) as refusal:
             bare.sql(statement)
         assert reason in refusal.value.body.decode(), statement
+
+
+def test_impure_processors_are_named_and_a_trap_suspends_its_view(bare: Bare, folder: Path) -> None:
+    load(bare, folder, "Machines").start().sql("""
+        CREATE TABLE numbers (ts timestamp, n bigint) WITH (event_time = 'ts', partitions = 1);
+        CREATE MATERIALIZED VIEW thrown AS SELECT * FROM dice(numbers, ts, n);
+        CREATE MATERIALIZED VIEW brittle AS SELECT * FROM fragile(numbers, ts, n)""")
+    token = bare.append("numbers", [{"ts": time(n), "n": n} for n in range(14)])["token"]
+    assert len(bare.sql("TABLE brittle", token)) == 13
+    [report] = [row for row in bare.sql("VERIFY thrown") if "pure" in json.dumps(row)][:1]
+    assert "dice" in json.dumps(report)
+    with contextlib.suppress(OSError, Refused, http.client.HTTPException):
+        bare.append("numbers", [{"ts": time(14), "n": 14}], "the trap")
+
+    def goes_on() -> bool:
+        if bare.process.poll() is not None:
+            with contextlib.suppress(RuntimeError):
+                bare.start()
+        with contextlib.suppress(http.client.HTTPException):
+            return len(bare.sql("TABLE thrown", bare.append("numbers", [{"ts": time(14), "n": 14}], "the trap")["token"])) == 14
+        return False
+    until("the other view", goes_on)
+    with pytest.raises(Refused, match="suspended"):
+        bare.sql("TABLE brittle")
 
 
 def test_the_sensor_decoder(bare: Bare, folder: Path) -> None:

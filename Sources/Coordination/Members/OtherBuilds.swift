@@ -50,7 +50,8 @@ extension CatalogChanges {
                 try await pause()
                 continue
             }
-            if !PluginRegistry.all.isEmpty, life.description.build == cluster.description.build {
+            let addsConnectors: Bool = PluginRegistry.all.contains { [.source, .sink].contains($0.signature.kind) }
+            if addsConnectors, life.description.build == cluster.description.build {
                 throw CoordinationError(
                     .refused, "\(member) lacks a connector of this statement: start it with the plug-in (--plugins)")
             }

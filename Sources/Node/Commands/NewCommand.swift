@@ -29,8 +29,7 @@ struct NewPluginCommand: ParsableCommand {
         let folder: URL = URL(fileURLWithPath: name)
         let files: FileManager = .default
         let template: PluginTemplate = try PluginTemplate(name: folder.lastPathComponent, kit: try location())
-        guard !files.fileExists(atPath: folder.path) || (try? files.contentsOfDirectory(atPath: folder.path)) == []
-        else {
+        guard !files.fileExists(atPath: folder.path) else {
             throw ConfigurationFailure("\(name) is there already; choose another name")
         }
         for (path, text) in template.files {

@@ -10,6 +10,7 @@ struct PluginTemplate {
     private let module: String
     private let kit: Kit
 
+    private static let product: String = "DataprismKit"
     static let steps: [String] = [
         "swift test", "swift build -c release", "dataprism dev pipeline.sql --plugins .build/release",
     ]
@@ -66,7 +67,7 @@ struct PluginTemplate {
                 targets: [
                     .target(
                         name: "\(module)",
-                        dependencies: [.product(name: "DataprismKit", package: \(identity.debugDescription))],
+                        dependencies: [.product(name: "\(Self.product)", package: \(identity.debugDescription))],
                         linkerSettings: [.unsafeFlags(standalone, .when(configuration: .release))]),
                     .testTarget(name: "\(module)Tests", dependencies: ["\(module)"]),
                 ]
@@ -76,7 +77,7 @@ struct PluginTemplate {
 
     private var source: String {
         """
-        import DataprismKit
+        import \(Self.product)
 
         /// Tells when a sensor has sent nothing for a minute.
         struct Silence: Processor {
@@ -112,7 +113,7 @@ struct PluginTemplate {
 
     private var tests: String {
         """
-        import DataprismKit
+        import \(Self.product)
         import Testing
 
         @testable import \(module)
