@@ -24,17 +24,19 @@ extension Releaser {
         return nil
     }
 
-    /// Waits until queries see the copies, and tells the client about them.
+    func awaitRecords(of tables: [RelationID]) async throws(SessionError) {
+        do throws(CoordinationError) { try await coordinator.awaitRecords(of: tables) } catch {
+            throw Task.isCancelled ? .cancelled : SessionError(error)
+        }
+    }
+
+    /// Waits until the log has the copies, and tells the client about them.
     ///
     /// - Throws: if a source has not gone on for a while.
     func awaitCopies(of number: Int) async throws(SessionError) {
         var (due, failures): (ContinuousClock.Instant, Int) = (.now + .seconds(2), 0)
         while case let catalog = await platform.catalog().0, let release: Release = catalog.releases[number] {
-            guard let table: Relation = await awaitedCopy(of: release, catalog) else {
-                do throws(CoordinationError) {
-                    return try await coordinator.awaitRecords(of: copiedTables(of: release, catalog))
-                } catch { throw Task.isCancelled ? .cancelled : SessionError(error) }
-            }
+            guard let table: Relation = await awaitedCopy(of: release, catalog) else { return }
             do { try await Task.sleep(for: .milliseconds(50)) } catch { throw .cancelled }
             guard .now >= due else { continue }
             due = .now + .seconds(5)

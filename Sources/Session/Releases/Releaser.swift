@@ -265,7 +265,10 @@ package struct Releaser: Sendable {
                 let reason: String = catalog.releases[number]?.note.map { ": \($0)" } ?? ""
                 throw Self.refusal("release \(number) was discarded\(reason)")
             }
-            guard release.isKept, release.state != .switched, try await progress(of: release) != nil else { return }
+            guard release.isKept, release.state != .switched, try await progress(of: release) != nil else {
+                if withCopies { try await awaitRecords(of: copiedTables(of: release, catalog)) }
+                return
+            }
             let views: [Relation] = release.members.compactMap { $0.new?.id.flatMap { catalog[$0] } }
             watch = watch ?? BuildWatch(views.filter(\.hasShards), coordinator, platform.connection)
             guard await watch?.pause() == true else { throw .cancelled }
