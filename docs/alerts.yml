@@ -50,6 +50,22 @@ groups:
         annotations:
           summary: "Views are more than a minute behind the log, by {{ $value }} records."
 
+      - alert: DataprismPromiseBroken
+        expr: >
+          max by (job, relation) (dataprism_freshness_seconds)
+            > max by (job, relation) (dataprism_freshness_promise_seconds)
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.relation }} is {{ $value | humanizeDuration }} behind, which is more than it promises."
+
+      - alert: DataprismTableUnusual
+        expr: max by (job, table, kind) (dataprism_source_anomaly) == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The records of {{ $labels.table }} are unusual: {{ $labels.kind }}."
+
       - alert: DataprismViewStopped
         expr: max by (job, view) (dataprism_view_stopped) == 1
         for: 2m

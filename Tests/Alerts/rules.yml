@@ -29,7 +29,13 @@ tests:
       - {series: 'dataprism_memory_limit_bytes{job="dataprism",instance="a",of="views"}', values: '1000x60'}
       - {series: 'dataprism_view_stopped{job="dataprism",instance="a",view="pairs"}', values: '0x60'}
       - {series: 'dataprism_snapshot_failing{job="dataprism",instance="a"}', values: '0x26 1x5 0x28'}
+      - {series: 'dataprism_freshness_seconds{job="dataprism",instance="a",relation="pairs"}', values: '4x60'}
+      - {series: 'dataprism_freshness_seconds{job="dataprism",instance="a",relation="unpromised"}', values: '900x60'}
+      - {series: 'dataprism_freshness_promise_seconds{job="dataprism",instance="a",relation="pairs"}', values: '5x60'}
+      - {series: 'dataprism_source_anomaly{job="dataprism",instance="a",table="orders",kind="silent"}', values: '0x28 1x2 0x28'}
     alert_rule_test: &quiet
+      - {eval_time: 30m, alertname: DataprismPromiseBroken}
+      - {eval_time: 30m, alertname: DataprismTableUnusual}
       - {eval_time: 30m, alertname: DataprismSnapshotsFail}
       - {eval_time: 30m, alertname: DataprismViewStopped}
       - {eval_time: 30m, alertname: DataprismDown}
@@ -79,10 +85,15 @@ tests:
       - {series: 'dataprism_memory_max_bytes{job="dataprism",instance="a"}', values: '8000000000x60'}
       - {series: 'dataprism_descriptors_open{job="dataprism",instance="a"}', values: '1000x60'}
       - {series: 'dataprism_descriptors_max{job="dataprism",instance="a"}', values: '1024x60'}
+      - {series: 'dataprism_freshness_seconds{job="dataprism",instance="a",relation="pairs"}', values: '6x60'}
+      - {series: 'dataprism_freshness_promise_seconds{job="dataprism",instance="a",relation="pairs"}', values: '5x60'}
+      - {series: 'dataprism_source_anomaly{job="dataprism",instance="a",table="orders",kind="silent"}', values: '1x60'}
     promql_expr_test:
       - expr: sort(count by (alertname) (ALERTS{alertstate="firing"}))
         eval_time: 30m
         exp_samples:
+          - {labels: '{alertname="DataprismPromiseBroken"}', value: 1}
+          - {labels: '{alertname="DataprismTableUnusual"}', value: 1}
           - {labels: '{alertname="DataprismDown"}', value: 1}
           - {labels: '{alertname="DataprismSnapshotsFail"}', value: 1}
           - {labels: '{alertname="DataprismNotReady"}', value: 1}
