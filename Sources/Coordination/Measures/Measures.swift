@@ -43,6 +43,8 @@ package struct Measures: Sendable, Hashable, Codable {
         package var failure: String?
         /// Whether it catches up beside the others. nil for no.
         package var isAside: Bool?
+        /// The violated expectation that holds it at an earlier epoch.
+        package var heldBy: RelationID?
 
         /// Of a table: when its last record was noticed, in microseconds since 1970.
         package var lastRecord: Int64?

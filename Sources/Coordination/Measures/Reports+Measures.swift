@@ -111,7 +111,8 @@ extension Reports {
         let clock: Int64 = WallClock.microseconds - now
         return state.orderedTopics.flatMap { topic in
             state.servingTables(of: topic).flatMap { table -> [Measures.Anomaly] in
-                guard let relation: Relation = state.catalog[table.schema.id], let watch = gauges.watches[relation.id]
+                guard let relation: Relation = state.catalog[table.schema.id], relation.alert == nil,
+                    let watch = gauges.watches[relation.id]
                 else { return [] }
                 let state: ConnectorStatus.State? = (connectors ?? gauges.measures.connectors)[relation.id]?.state
                 let ends: Bool = topic.plan.origin.computed != nil || topic.plan.origin.outside?.isBounded == true
@@ -168,7 +169,14 @@ extension Reports {
         for (id, stale) in serving?.stale ?? [:] {
             places[id] = lacking(id, Frontier(token: stale.frontier) ?? Frontier())
         }
-        for (id, reach) in reaches { places[id] = reach.frontier.map { lacking(id, $0) } }
+        // The oldest hold of a relation comes last.
+        for hold in (serving?.holds ?? []).sorted(by: { $0.since.epoch > $1.since.epoch }) {
+            for id in hold.behind where state.catalog[id]?.schema == nil {
+                if serving?.stale[id] == nil { places[id] = lacking(id, hold.moment.frontier) }
+                found.flows[id, default: Measures.Flow()].heldBy = hold.expectation
+            }
+        }
+        for (id, reach) in reaches { places[id] = reach.frontier.map { lacking(id, $0) } ?? places[id] }
         let times: [AgeMemory.Place: Int64] = await appendTimes(of: places.values.flatMap { $0 })
         func age(_ id: RelationID) -> Int64? {
             places[id].map { $0.reduce(0) { max($0, clock - (times[$1.0] ?? clock)) } }

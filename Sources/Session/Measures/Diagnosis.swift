@@ -8,7 +8,7 @@ struct Cause {
     enum Problem: String { case late, large, none }
 
     enum Kind: String {
-        case source, `operator`, worker, partitions, sink, log, node, build, stopped, capacity
+        case source, `operator`, worker, partitions, sink, log, node, build, stopped, expectation, capacity
         case hotKey = "hot key"
     }
 
@@ -54,6 +54,13 @@ struct Diagnosis {
     mutating func causes(of relation: Relation) -> [Cause] {
         let (flow, limit): (Measures.Flow, Int64) = (survey.flow(relation.id), Self.limit(of: relation))
         var found: [Cause] = standstill(of: relation)
+        if let id: RelationID = flow.heldBy {
+            found.append(
+                Cause(
+                    kind: .expectation, subject: survey.name(id),
+                    finding: "The expectation \(survey.quoted(id)) is violated, and holds it at its last good epoch.",
+                    advice: "Query the expectation for the rows that violate it, and mend them."))
+        }
         if let trouble: LogTrouble = measures.logTrouble {
             found.append(
                 Cause(
@@ -372,7 +379,7 @@ struct Diagnosis {
     private func target(of sink: Relation) -> Cause? {
         let flow: Measures.Flow = survey.flow(sink.id)
         guard sink.kind == .sink, let status: ConnectorStatus = measures.connectors[sink.id], flow.failure == nil,
-            flow.isAside == nil
+            flow.isAside == nil, flow.heldBy == nil
         else { return nil }
         let name: String = survey.quoted(sink.id)
         var cause: Cause = Cause(kind: .sink, subject: survey.name(sink.id), finding: "")

@@ -131,7 +131,7 @@ struct ExplainStop: OwnStatement {
         of stopped: [Relation], _ survey: Survey, _ coordinator: Coordinator
     ) async -> [(table: Relation, keeping: Keeping)] {
         var (tables, seen): ([(Relation, TableSchema)], Set<[String]>) = ([], [])
-        for table in stopped {
+        for table in stopped where table.alert == nil {
             guard let schema: TableSchema = table.schema.map(survey.catalog.connected) else { continue }
             let group: String? = await coordinator.sourceGroup(of: table.id)?.id
             if seen.insert([group ?? "", group == nil ? schema.topic : ""]).inserted { tables.append((table, schema)) }
