@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
 
 PATIENCE_MILLISECONDS = 120_000
-# It asks no server of its own, and finds no host but this machine.
+# It asks no server of its own, and finds no host but this machine. A node may get the port 10080, which browsers avoid.
 FLAGS = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-pings", "--no-proxy-server",
-         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-gpu"]
+         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-gpu", "--explicitly-allowed-ports=10080"]
 
 
 @contextlib.contextmanager
@@ -55,12 +55,14 @@ class Tab:
         expect(self.page.locator(".loading")).to_have_count(0)
 
     def reach(self, target: Locator) -> None:
-        """Presses Tab until this has the focus."""
+        """Presses Tab or Shift+Tab until this has the focus."""
         expect(target).to_be_visible()
         for _ in range(200):
-            if target.evaluate("element => element.contains(document.activeElement)"):
+            key = target.evaluate("""element => element.contains(document.activeElement) ? null
+                : document.activeElement.compareDocumentPosition(element) & Node.DOCUMENT_POSITION_FOLLOWING ? 'Tab' : 'Shift+Tab'""")
+            if not key:
                 return
-            self.keys.press("Tab")
+            self.keys.press(key)
         raise AssertionError(f"Tab does not lead to {target}")
 
     def press(self, label: str) -> None:

@@ -27,7 +27,7 @@ def tab_of(browser, node, **options):
 
 
 def log_in(tab, user, secret):
-    expect(tab.page.get_by_label("User")).to_be_focused()
+    expect(tab.page.get_by_label("User", exact=True)).to_be_focused()
     tab.keys.insert_text(user)
     tab.keys.press("Tab")
     tab.keys.insert_text(secret)
@@ -37,8 +37,8 @@ def log_in(tab, user, secret):
 def test_its_files_need_no_log_in_and_come_under_a_strict_policy(bare):
     bare.start()
     assert json.loads(bare.request("GET", "/console/door.json")[2]) == {"asksForLogIn": False}
-    status, _, answer = bare.request("POST", "/admin/v1/describe?name=My+Orders.csv&option=delimiter%3D%7C", b"a,b|c\n1,2|3.50\n")
-    assert (status, json.loads(answer)["rows"]) == (200, [{"a_b": "1,2", "c": 3.5}])
+    status, _, answer = bare.request("POST", "/admin/v1/describe?name=My+Orders.csv&option=delimiter%3D%7C", b"a,b|c\nx,y|3.50\n")
+    assert (status, json.loads(answer)["rows"]) == (200, [{"a_b": "x,y", "c": 3.5}])
     assert re.fullmatch(r"CREATE TABLE my_orders \(.*\) WITH \(format = 'csv'.*\);", json.loads(answer)["statement"], re.DOTALL)
     for target, body, reason in [("name=empty.csv", b"", "empty.csv: the file holds no records"), ("option=colour%3Dred", b"a\n1\n", "one of these names")]:
         status, _, answer = bare.request("POST", f"/admin/v1/describe?{target}", body)
@@ -82,7 +82,7 @@ def test_from_a_dropped_csv_to_a_live_chart_by_keyboard(bare, browser, folder):
     expect(tab.page.get_by_role("img", name="A bar chart. total: north 12, south 34")).to_be_visible()
 
     tab.open("dead/public/shop_sales").press("Correct")
-    expect(tab.page.get_by_label("Record")).to_be_focused()
+    expect(tab.page.get_by_role("textbox", name="Record")).to_be_focused()
     tab.keys.press("Control+a")
     tab.keys.insert_text("5,west,7")
     tab.press("Correct and retry")

@@ -35,6 +35,13 @@ def bearing(node, token):
     return access(node, Authorization=f"Bearer {token}")
 
 
+def test_the_console_of_a_closed_node_works_under_any_name(closed):
+    def status(origin):
+        return closed.request("POST", "/sql", b"SELECT 1", {"Host": "dp.example.com", "Origin": origin})[0]
+
+    assert [status(origin) for origin in ["https://dp.example.com", "http://dp.example.com", "https://other.example.com"]] == [200, 403, 403]
+
+
 def test_login_remembers_a_token_and_logout_revokes_it(closed, folder):
     ada, url = Person(folder / "ada"), closed.url
     trusted = ["--ca-file", folder / "keys/ca.pem"]

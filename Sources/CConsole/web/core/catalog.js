@@ -30,7 +30,7 @@ FROM dataprism.relations JOIN dataprism.privileges USING (schema, name)`, {signa
 }
 
 /** A row for each relation. */
-export const figuresSQL = `SELECT schema, name, r.kind, coalesce(v.state, s.state, k.state) AS state,
+export const figuresSQL = `SELECT schema, name, r.kind, coalesce(nullif(s.state, 'passive'), k.state, v.state) AS state,
        t.rows_in, t.rows_out, t.lag, v.rows, v.memory, f.broken,
        extract(epoch FROM f.freshness) AS freshness, extract(epoch FROM f.promise) AS promise,
        coalesce(s.connector, k.connector) AS connector, coalesce(v.error, s.error, k.error) AS error

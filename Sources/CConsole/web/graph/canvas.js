@@ -47,7 +47,7 @@ export function makeCanvas(dagre, onChoice) {
   const sheet = h('div', 'sheet', lines, boxes);
   const frame = h('div', 'frame', sheet);
   const port = h('div', {class: 'port', role: 'group', 'aria-label': 'Graph', tabindex: -1, onpointerdown: drag, onkeydown}, frame);
-  let [graph, shape, zoom] = [layOut(dagre, []), '', 1];
+  let [graph, shape, zoom, shownChoice] = [layOut(dagre, []), '', 1, ''];
 
   /** @param {number} wanted */
   function zoomTo(wanted) {
@@ -118,6 +118,9 @@ export function makeCanvas(dagre, onChoice) {
       }, h('span', 'title', icon(relation.kind), h('strong', '', fullName(relation)), tone(state) === 'good' ? h('i', 'dot') : badge(state)),
       h('span', 'figures', figuresLine(relation, row)), hidden > 0 && h('span', {class: 'more', title: 'Neighbours in other parts'}, `+${hidden}`));
     }));
+    const pressed = boxes.querySelector('[aria-pressed=true]');
+    if (pressed && chosen && chosen.id !== shownChoice) pressed.scrollIntoView({block: 'nearest', inline: 'nearest'});
+    shownChoice = chosen ? chosen.id : '';
   }
 
   const tools = h('div', 'zoom', button('Zoom in', () => zoomTo(zoom * 1.25), {icon: 'plus', style: 'quiet bare'}),

@@ -14,15 +14,15 @@ import {button, linkButton} from '../ui/buttons.js';
 import {sqlButton} from '../ui/code.js';
 import {icon} from '../ui/icons.js';
 import {live, panel, tiles} from '../ui/panel.js';
-import {badge, card, empty, facts, heading, loading, notice, problem, relationLink} from '../ui/parts.js';
+import {badge, card, empty, facts, heading, loading, muted, notice, problem, relationLink} from '../ui/parts.js';
 
 const statusSQL = `SELECT records_per_second, epoch, memory, views_memory, views_memory_limit, warnings,
        extract(epoch FROM latency_p50) AS p50, extract(epoch FROM latency_p99) AS p99
 FROM dataprism.status`;
 
-const causesSQL = `SELECT * FROM dataprism.causes
-WHERE rank = 1 AND problem = 'late'
-ORDER BY schema, name LIMIT 20`;
+const causesSQL = `SELECT DISTINCT ON (cause, subject) *, count(*) OVER (PARTITION BY cause, subject) - 1 AS others
+FROM dataprism.causes WHERE rank = 1 AND problem = 'late'
+ORDER BY cause, subject, share DESC NULLS LAST, schema, name LIMIT 20`;
 
 /** @param {AbortSignal} signal */
 function status(signal) {
@@ -58,7 +58,7 @@ export async function page(root, signal, [schema, name]) {
   }});
   const late = panel(signal, {title: 'What is late, and why', sql: causesSQL, render: rows => {
     late.hidden = !rows.length;
-    return h('div', 'findings', rows.map(row => cause(row, relationLink(row))));
+    return h('div', 'findings short', rows.map(row => cause(row, [relationLink(row), row.others > 0 && muted(`and ${count(row.others)} more`)])));
   }});
   late.hidden = true;
   put(root,
