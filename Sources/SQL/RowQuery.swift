@@ -103,7 +103,7 @@ package enum SQLText {
     package static func definition(_ statement: String, named name: String, in schema: String = "public") -> String {
         let text: [UInt8] = Array(statement.utf8)
         var rest: ArraySlice<Token> = Lexer.tokens(text).drop { token in
-            !["table", "source", "view", "sink", "expectation", "alert"].contains { token.isWord($0, in: text) }
+            !["function", "table", "source", "view", "sink", "expectation", "alert"].contains { token.isWord($0, in: text) }
         }.dropFirst()
         if rest.count > 3, zip(["if", "not", "exists"], rest).allSatisfy({ $1.isWord($0, in: text) }) {
             rest.removeFirst(3)
@@ -111,6 +111,12 @@ package enum SQLText {
         guard let start: Int = rest.first?.range.lowerBound else { return statement }
         while rest.count > 2, rest.dropFirst().first?.isSymbol(".") == true { rest = rest.dropFirst(2) }
         let end: Int = rest.first?.range.upperBound ?? start
+        if Lexer.tokens(text).dropFirst().first?.isWord("function", in: text) == true {
+            // Its own search path may begin with another schema than `public`.
+            let isQualified: Bool = rest.first?.range.lowerBound != start || schema != Namespace.standard
+            let whole: String = (isQualified ? typed(schema) + "." : "") + typed(String(name.prefix { $0 != "(" }))
+            return String(decoding: text[..<start] + whole.utf8 + text[end...], as: UTF8.self)
+        }
         return String(decoding: text[..<start] + typed(name, in: schema).utf8 + text[end...], as: UTF8.self)
     }
 

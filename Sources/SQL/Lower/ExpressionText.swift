@@ -22,7 +22,7 @@ enum ExpressionText {
             {
                 return "\(name)(\(operands.dropLast().map(inner).joined()))"
             }
-            let name = key.functionName
+            let name = key.functionName.replacing(PluginSignature.keyPrefix, with: "")
             if name.hasPrefix("cast_") { return "\(inner(operands[0]))::\(type.name)" }
             let list = { operands.map { text($0, names, isNested: false) }.joined(separator: ", ") }
             switch name {

@@ -24,7 +24,7 @@ extension Lowering {
         if !expand.functions.allSatisfy({ $0.key.hasPrefix("clock_spans(") }) { result.keys = [] }
         var titles: [String] = []
         for call in expand.functions {
-            let name = call.key.functionName
+            let name = call.key.functionName.replacing(PluginSignature.keyPrefix, with: "")
             let shown = call.arguments.map { ExpressionText.describe($0, input.names) }.joined(separator: ", ")
             titles.append("\(name)(\(shown))")
             if name == "hop_windows" { hopProofs(call, input, &result) }

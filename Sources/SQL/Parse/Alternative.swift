@@ -16,7 +16,7 @@ enum Alternative {
         case PG_QUERY__NODE__NODE_CLUSTER_STMT:
             return "There is no need to: state is tidied as it changes."
         case PG_QUERY__NODE__NODE_CREATE_FUNCTION_STMT, PG_QUERY__NODE__NODE_DO_STMT, PG_QUERY__NODE__NODE_CALL_STMT:
-            return "Write the expression into a view; other views can read that."
+            return "Write a function with LANGUAGE sql, or a view; other views can read that."
         case PG_QUERY__NODE__NODE_CREATE_TRIG_STMT, PG_QUERY__NODE__NODE_RULE_STMT:
             return "A materialized view over the table follows every change."
         case PG_QUERY__NODE__NODE_CREATE_SEQ_STMT:

@@ -97,8 +97,17 @@ struct Lexer {
             statements.append((start..<last.range.upperBound, moved))
             current = []
         }
+        // Between `BEGIN ATOMIC` and its `END`, semicolons belong to the body of a function.
+        var open: Int = 0
         for token in tokens(text) {
-            if token.isSymbol(";") {
+            if open > 0 {
+                open += token.isWord("case", in: text) ? 1 : token.isWord("end", in: text) ? -1 : 0
+            } else if token.isWord("atomic", in: text), current.last?.isWord("begin", in: text) == true,
+                current.first?.isWord("create", in: text) == true
+            {
+                open = 1
+            }
+            if token.isSymbol(";"), open == 0 {
                 finish()
             } else {
                 current.append(token)

@@ -17,6 +17,20 @@ struct CreateText {
             var parser: StatementParser = try StatementParser(text, Lexer.tokens(text).filter { !$0.isSymbol(";") })
             guard parser.take("CREATE") else { return nil }
             plain = parser.take("OR REPLACE") ? "CREATE " + SQLText.text(of: parser.rest, in: text) : statement
+            if parser.take("FUNCTION") {
+                let rest: ArraySlice<Token> = parser.rest.drop { !$0.isSymbol("(") }
+                (kind, name) = ("FUNCTION", try FunctionName(&parser).relationName)
+                // A body in quotes is compared by its words, too.
+                body = rest.flatMap { token -> [String] in
+                    let isBody: Bool = token.isString && text[token.range.lowerBound] == UInt8(ascii: "$")
+                    guard isBody, rest.last(where: { $0.range.upperBound <= token.range.lowerBound })?.isWord("as", in: text) == true
+                    else { return Self.words([token], in: text) }
+                    let tag: Int = text[token.range].dropFirst().prefix { $0 != UInt8(ascii: "$") }.count + 2
+                    let inner: [UInt8] = Array(text[token.range].dropFirst(tag).dropLast(tag))
+                    return Self.words(Lexer.tokens(inner)[...], in: inner)
+                }
+                return
+            }
             _ = parser.take("UNLOGGED")
             guard let word: String = parser.relationKind() else { return nil }
             _ = parser.take("IF NOT EXISTS")

@@ -104,7 +104,7 @@ struct ReleaseChanges {
     /// The new statements that are one of these relations under another name, by their places.
     private func renames(among gone: [Relation]) -> [Int: Relation] {
         var (found, names): ([Int: Relation], [String: String]) = ([:], [:])
-        for (place, new) in written.enumerated() where new.old == nil {
+        for (place, new) in written.enumerated() where new.old == nil && new.text.kind != "FUNCTION" {
             let fitting: [Relation] = gone.filter { old in
                 guard !found.values.contains(where: { $0.id == old.id }),
                     let was: CreateText = CreateText(old.statement),
@@ -227,7 +227,9 @@ struct ReleaseChanges {
                 let (text, isRenamed): (CreateText, Bool) = (written[place].text, old.name != written[place].name.text)
                 let isSame: Bool =
                     text.describes(old, in: named) && written[place].statement.style.map { $0 == old.style } != false
-                if !isSame, old.schema != nil || !renamesOnly(text, old, named) {
+                let updates: [String] = written[place].statement.position == nil ? [] : old.pluginUpdates
+                notes += updates
+                if !updates.isEmpty || !isSame && (old.schema != nil || old.function != nil || !renamesOnly(text, old, named)) {
                     change = .changed
                 } else if isRenamed {
                     change = change == nil ? .renamed : .changed
@@ -244,7 +246,8 @@ struct ReleaseChanges {
                             "cannot drop \"\(catalog.name(of: gone))\" because \"\(catalog.name(of: old.id))\" reads it, which the file never had",
                         hint: "Drop that first, or put it into the file.")
                 }
-                let statement: ReleaseDraft.Statement = ReleaseDraft.Statement(old.statementForRelease(in: named))
+                var statement: ReleaseDraft.Statement = ReleaseDraft.Statement(old.statementForRelease(in: named))
+                statement.searchPath = old.function?.searchPath
                 others.append(Item(change: change, old: old, statement: statement, name: NameSyntax(old)))
             }
             if change != nil, change != .renamed { renewed.insert(old.id) }

@@ -147,6 +147,7 @@ package struct ReleasePlan: Sendable {
         if let old, old.kind == .sink { own.apply(.drop([old.id])) }
         if !isSame { own = limit(own) }
         (own.replaced, own.sharing) = (old?.id, .withState)
+        own.keepsPlugins = statement.position == nil || isSame
         draft.prepare?(old, &own)
         let subject: String = "\"\(item.name.text)\" \(isSame ? "cannot follow" : "cannot be changed so")"
         guard case .create(var new, _) = try statement.bind(own, connectors, style: old?.style, subject: subject) else {

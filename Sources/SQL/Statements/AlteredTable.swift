@@ -150,7 +150,7 @@ struct AlteredTable {
 
     private var readers: [ReadingView] {
         binder.catalog.ordered.filter { $0.standby == nil && $0.kind != .sink && $0.dependencies.contains(table.id) }
-            .map { ReadingView($0, of: table, binder.catalog) }
+            .filter { $0.function == nil }.map { ReadingView($0, of: table, binder.catalog) }
     }
 
     /// The present names of the old columns that are left.

@@ -2,7 +2,7 @@ package import Dataflow
 
 struct CommentOn: OwnStatement {
     static let form: String =
-        "COMMENT ON {TABLE | VIEW | MATERIALIZED VIEW | SINK | COLUMN | CONSTRAINT | INDEX | SCHEMA} name IS {'text' | NULL}"
+        "COMMENT ON {TABLE | VIEW | MATERIALIZED VIEW | SINK | COLUMN | CONSTRAINT | INDEX | SCHEMA | FUNCTION} name IS {'text' | NULL}"
     private static let bytesMax: Int = 8 << 10
 
     private enum Subject: Sendable {
@@ -10,6 +10,7 @@ struct CommentOn: OwnStatement {
         case relation(NameSyntax, kind: String?, RelationPart)
         case index(NameSyntax)
         case schema(String)
+        case function(FunctionName)
     }
 
     private let subject: Subject
@@ -31,6 +32,7 @@ struct CommentOn: OwnStatement {
     private static func subject(_ parser: inout StatementParser) throws(Failure) -> Subject {
         if let kind: String = parser.relationKind() { return .relation(try parser.name(), kind: kind, .whole) }
         if parser.take("SCHEMA") { return .schema(try parser.identifier()) }
+        if parser.take("FUNCTION") { return .function(try FunctionName(&parser)) }
         if parser.take("INDEX") { return .index(try parser.name()) }
         if parser.take("CONSTRAINT") {
             let name: String = try parser.identifier()
@@ -56,6 +58,7 @@ struct CommentOn: OwnStatement {
             var namespace: Namespace = try binder.catalog.namespace(name, at: nil)
             namespace.comment = text
             return .setSchema(namespace)
+        case .function(let name): return .comment(try binder.catalog.function(name).id, .whole, text: text)
         case .index(let name):
             guard let found = binder.catalog.index(name.name, in: name.qualifier) else {
                 throw Failure(.undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location)

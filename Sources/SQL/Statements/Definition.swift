@@ -15,6 +15,9 @@ struct Definition {
     /// The CREATE statement.
     func create() throws(Failure) -> String {
         let name: String = SQLText.typed(relation)
+        if relation.function != nil {
+            return SQLText.definition(relation.statement, named: relation.localName, in: relation.schemaName)
+        }
         if let own: Expectation = relation.expectation {
             return try relation.statement(of: own, in: catalog, query: query)
         }

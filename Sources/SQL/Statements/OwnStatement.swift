@@ -26,6 +26,6 @@ extension SQLCompiler {
         CreateConnection.self, ReplaceConnection.self, AlterConnection.self, DropConnection.self,
         CreateSchema.self, DropSchema.self, AlterSchema.self, CommentOn.self, GateRule.self, ReplaceView.self,
         CreateExpectation.self, ReplaceExpectation.self, DropExpectation.self, CreateAlert.self, ReplaceAlert.self,
-        DropAlert.self,
+        DropAlert.self, CreateFunction.self, ReplaceFunction.self, DropFunction.self, AlterFunction.self,
     ]
 }

@@ -105,6 +105,9 @@ struct CallSyntax: Sendable {
     var over: WindowSyntax?
     /// The arguments are a whole row's, which is written out now.
     var isOfRows = false
+
+    /// Without a schema, and without the version of a plug-in's function.
+    var plainName: String { String(name.split(separator: ".").last?.prefix { $0 != "@" } ?? "?column?") }
 }
 
 /// The window after OVER, or a named one in WINDOW.
@@ -150,7 +153,7 @@ extension ExpressionSyntax {
     func columnName(_ subqueryNames: [Int: String] = [:]) -> (name: String, isStrong: Bool) {
         switch kind {
         case .column(_, let name), .field(_, let name): return (name, true)
-        case .call(let call): return (String(call.name.split(separator: ".").last ?? "?column?"), true)
+        case .call(let call): return (call.plainName, true)
         case .coalesce: return ("coalesce", true)
         case .nullIf: return ("nullif", true)
         case .extreme(let isGreatest, _): return (isGreatest ? "greatest" : "least", true)

@@ -35,7 +35,9 @@ extension NameSyntax {
 
 extension Catalog {
     /// What a statement means by this name.
-    package subscript(name: NameSyntax) -> Relation? { relation(name.name, in: name.qualifier) }
+    package subscript(name: NameSyntax) -> Relation? {
+        relation(name.name, in: name.qualifier).flatMap { $0.function == nil ? $0 : nil }
+    }
 
     /// The name of a new relation, with the schema that it goes into.
     package func placed(_ name: NameSyntax) throws(Failure) -> NameSyntax {
@@ -72,7 +74,10 @@ extension SQLText {
         schema == Namespace.standard ? typed(name) : "\(typed(schema)).\(typed(name))"
     }
 
-    package static func typed(_ relation: Relation) -> String { typed(relation.localName, in: relation.schemaName) }
+    package static func typed(_ relation: Relation) -> String {
+        guard let head: FunctionHead = relation.function else { return typed(relation.localName, in: relation.schemaName) }
+        return typed(head.name, in: relation.schemaName) + head.signature.drop { $0 != "(" }
+    }
 
     /// A text in single quotes.
     package static func literal(_ text: String) -> String {

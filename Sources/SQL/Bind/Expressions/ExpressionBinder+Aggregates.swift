@@ -14,6 +14,8 @@ extension ExpressionBinder {
         var type: DataType
         /// The type of the final result. For example, a sum of reals is computed as a double.
         var shownAs: DataType?
+        /// That of a plug-in's aggregate.
+        var key: String?
 
         /// Every expression in the call.
         var expressions: [Expression] { arguments + [filter].compactMap { $0 } + orderBy.map(\.expression) }
@@ -48,11 +50,13 @@ extension ExpressionBinder {
         /// The call with columns instead of expressions. `place` gives the column of each expression.
         func call(_ place: (Expression) -> Int) -> AggregateCall {
             let columns = arguments.map(place)
-            return AggregateCall(
+            var call: AggregateCall = AggregateCall(
                 function: function, argument: columns.first,
                 others: columns.count > 1 ? Array(columns.dropFirst()) : nil,
                 isDistinct: isDistinct, filter: filter.map(place),
                 orderBy: orderBy.isEmpty ? nil : orderBy.map { $0.key(place) }, fractions: fractions, type: type)
+            call.key = key
+            return call
         }
     }
 
@@ -138,15 +142,16 @@ extension ExpressionBinder {
 
     /// Binds a call as an aggregate, wherever it is.
     func aggregateUse(_ call: CallSyntax, _ location: Int) throws(Failure) -> AggregateUse {
-        guard let function = AggregateNames.function(call.name) else {
-            throw .unsupported(
-                "aggregate function \(call.name)", at: location, hint: "Collect the values with array_agg.")
-        }
         let filter = try call.filter.map { (syntax) throws(Failure) in
             let before = (clause, allowsAggregates)
             (clause, allowsAggregates) = ("FILTER", false)
             defer { (clause, allowsAggregates) = before }
             return try condition(syntax, "FILTER")
+        }
+        if try isPlugin(call, .aggregate) { return try pluginAggregate(call, filter: filter, location) }
+        guard let function = AggregateNames.function(call.name) else {
+            throw .unsupported(
+                "aggregate function \(call.name)", at: location, hint: "Collect the values with array_agg.")
         }
         if call.isStar {
             guard function == .count, call.name == "count" else { throw missing(call, [], location) }

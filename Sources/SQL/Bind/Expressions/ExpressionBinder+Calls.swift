@@ -15,6 +15,8 @@ extension ExpressionBinder {
 
     func call(_ written: CallSyntax, _ location: Int) throws(Failure) -> Bound {
         let call = try withoutWholeRows(Self.exact(written), location)
+        if let own: Expression = try pluginCall(call, location) { return Bound(expression: own, location: location) }
+        if let own: Bound = try callInSQL(call, location) { return own }
         if call.isVariadic {
             return Bound(expression: ConstantFolding.fold(try variadic(call, location)), location: location)
         }
@@ -154,16 +156,24 @@ extension ExpressionBinder {
                     "the function \(name)", at: location,
                     hint: "Queries reach no files, large objects or other servers.")
             }
-            let hint =
-                candidates.isEmpty
-                ? Suggestion.hint(for: name, among: FunctionRegistry.functionNames + AggregateNames.all)
-                : nil
+            let hint: String? = candidates.isEmpty ? hint(forUnknown: name) : nil
             throw Failure(
                 .undefinedFunction, "function \(callSignature(name, operands)) does not exist", at: location,
                 hint: hint
                     ?? "No function matches the given name and argument types. You might need to add explicit type casts."
             )
         }
+    }
+
+    private func hint(forUnknown name: String) -> String? {
+        let plugins: [String] = PluginRegistry.all.map(\.signature.name)
+        guard let catalog: Catalog = queries?.catalog else {
+            return Suggestion.hint(for: name, among: FunctionRegistry.functionNames)
+                ?? "Only built-in functions can be called in \(clause)."
+        }
+        if name.contains("@") { return "This node has no such version. dataprism.functions lists the versions." }
+        let own: [String] = catalog.functions.compactMap(\.function?.name).filter { $0 != name }
+        return Suggestion.hint(for: name, among: FunctionRegistry.functionNames + AggregateNames.all + own + plugins.filter { $0 != name })
     }
 
     /// The operands in the function's order, with named arguments in their places and defaults for missing ones.
@@ -204,7 +214,7 @@ extension ExpressionBinder {
         return result
     }
 
-    private func missing(_ call: CallSyntax, _ operands: [Bound], _ location: Int, hint: String?) -> Failure {
+    func missing(_ call: CallSyntax, _ operands: [Bound], _ location: Int, hint: String?) -> Failure {
         let shown = operands.enumerated().map { number, operand in
             let name = number < call.argumentNames.count ? call.argumentNames[number] : nil
             return (name.map { "\($0) => " } ?? "") + operand.typeName

@@ -17,7 +17,7 @@ extension ExpressionBinder {
                 .featureNotSupported, "could not determine row type for result of \(call.name)", at: location,
                 hint: "Call the function in FROM, with the columns that it is to give: AS t(id bigint, name text).")
         }
-        let (function, arguments) = try tableFunction(call, location)
+        let (function, key, arguments) = try tableFunction(call, location)
         guard function.columns.count == 1 else {
             throw .unsupported(
                 "\(call.name), which gives \(function.columns.count) columns, in a list of expressions", at: location,
@@ -25,7 +25,7 @@ extension ExpressionBinder {
         }
         return add(
             OperatorKind.Expand.Call(
-                key: Expression.zonedKey(function.key, arguments, function.columns[0].type), arguments: arguments,
+                key: key, arguments: arguments,
                 types: function.columns.map(\.type)))
     }
 
@@ -60,11 +60,16 @@ extension ExpressionBinder {
 
     /// The function for this call by PostgreSQL's rules, with the arguments converted to its types.
     func tableFunction(_ call: CallSyntax, _ location: Int) throws(Failure) -> (
-        function: TableFunction, arguments: [Expression]
+        function: TableFunction, key: String, arguments: [Expression]
     ) {
         if call.isVariadic { throw .unsupported("VARIADIC in \(call.name)()", at: location) }
         if call.isStar || call.isDistinct || call.filter != nil || call.isWithinGroup || !call.orderBy.isEmpty {
             throw Failure(.wrongObjectType, "\(call.name) is not an aggregate function", at: location)
+        }
+        if try isPlugin(call, .table) {
+            let (entry, arguments): (PluginRegistry.Entry, [Expression]) = try plugin(call, .table, location)
+            guard let function: TableFunction = entry.body as? TableFunction else { preconditionFailure("its kind says so") }
+            return (function, entry.signature.key, arguments)
         }
         let operands = try placed(call, try bindAll(call.arguments), location)
         let candidates = TableFunctionRegistry.candidates(named: call.name)
@@ -79,7 +84,8 @@ extension ExpressionBinder {
                 preconditionFailure("a signature is of a candidate")
             }
             try checkPath(call.name, operands)
-            return (found, try arguments(operands, signature))
+            let values: [Expression] = try arguments(operands, signature)
+            return (found, Expression.zonedKey(found.key, values, found.columns[0].type), values)
         case .ambiguous:
             throw Failure(
                 .ambiguousFunction, "function \(callSignature(call.name, operands)) is not unique", at: location,

@@ -119,7 +119,7 @@ extension ExpressionBinder {
         defer { setRefusal = refusal }
         if WindowNames.all.contains(call.name) {
             try bindFunction(call, location, &use)
-        } else if AggregateNames.isKnown(call.name) {
+        } else if try isPlugin(call, .aggregate) || AggregateNames.isKnown(call.name) {
             if call.isDistinct {
                 throw Failure(.featureNotSupported, "DISTINCT is not implemented for window functions", at: location)
             }

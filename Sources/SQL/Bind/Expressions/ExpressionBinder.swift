@@ -31,6 +31,8 @@ final class ExpressionBinder {
     var setRefusal: String?
     /// The arguments of GROUPING, and where they are.
     var groupingArguments: [(expression: Expression, location: Int)] = []
+    /// If the columns are the parameters of a function, the arguments that stand for them.
+    var values: [Expression]?
     /// Binds sub-queries. nil if none are allowed.
     let queries: QueryBinder?
     /// The query around this one.
@@ -81,6 +83,10 @@ final class ExpressionBinder {
         switch syntax.kind {
         case .null: return .unknown(nil, at: location)
         case .string(let text): return .unknown(text, at: location)
+        case .parameter(let number) where queries?.isInFunction == true:
+            do { return try named(FunctionBody.numbered, "$\(number)", location) } catch {
+                throw Failure(.undefinedParameter, "there is no parameter $\(number)", at: location)
+            }
         case .parameter(let number): return try Parameters.bound(number, at: location)
         case .call(let call): return try self.call(call, location)
         case .column(let qualifier, let name): return try column(qualifier, name, location)

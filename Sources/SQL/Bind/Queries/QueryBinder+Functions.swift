@@ -47,7 +47,9 @@ extension QueryBinder {
     private func isScalar(_ call: CallSyntax) -> Bool {
         TableFunctionRegistry.candidates(named: call.name).isEmpty
             && (ExpressionBinder.isClock(call) || catalog.system.functions[call.name] != nil
-                || FunctionRegistry.functionNames.contains(call.name))
+                || FunctionRegistry.functionNames.contains(call.name) || !functions(for: call).isEmpty
+                || !PluginRegistry.candidates(named: call.name, kind: .scalar).isEmpty)
+            && PluginRegistry.candidates(named: call.name, kind: .table).isEmpty
     }
 
     /// The left side's rows, each with the value of a function that returns one value.
@@ -59,7 +61,7 @@ extension QueryBinder {
         let (plan, values) = try SubqueryPlacement(uses: binder.subqueries) { (expression) throws(Failure) in
             expression
         }.place(left.plan, own + [value])
-        let name = alias?.name ?? call.name
+        let name = alias?.name ?? call.plainName
         var right = try Self.scope(
             [Scope.Column(name: name, type: value.type, isNullable: true, label: binder.label(of: call))], alias,
             default: name, at: location)
@@ -71,6 +73,7 @@ extension QueryBinder {
     private func expand(
         _ left: Source, _ syntax: TableFunctionSyntax, _ alias: AliasSyntax?, _ location: Int, keepsEmpty: Bool
     ) throws(Failure) -> Source {
+        if let own: Source = try expandInSQL(left, syntax, alias, location, keepsEmpty: keepsEmpty) { return own }
         try Self.checkDefinition(syntax, location)
         let binder = ExpressionBinder(scope: left.scope, clause: "functions in FROM", queries: self)
         var calls: [OperatorKind.Expand.Call] = []
@@ -80,7 +83,7 @@ extension QueryBinder {
             return try value(left, named[0], alias, location, binder)
         }
         for call in named {
-            guard !TableFunctionRegistry.candidates(named: call.name).isEmpty else {
+            guard try binder.isPlugin(call, .table) || !TableFunctionRegistry.candidates(named: call.name).isEmpty else {
                 if isScalar(call) {
                     throw .unsupported(
                         "function \(call.name), which returns one value, with others or WITH ORDINALITY in FROM",
@@ -93,15 +96,15 @@ extension QueryBinder {
                         among: TableFunctionRegistry.names + Self.windowNames
                             + PluginRegistry.all.filter { $0.signature.kind == .processor }.map(\.signature.name)))
             }
-            let (function, arguments) = try binder.tableFunction(call, location)
+            let (function, key, arguments) = try binder.tableFunction(call, location)
             calls.append(
                 OperatorKind.Expand.Call(
-                    key: Expression.zonedKey(function.key, arguments, function.columns[0].type), arguments: arguments,
+                    key: key, arguments: arguments,
                     types: function.columns.map(\.type)))
             for column in function.columns {
                 // If a function's only column has no name of its own, the function's alias names it, too.
                 let isOnly = function.columns.count == 1 && column.name == function.name
-                let name = isOnly ? (named.count == 1 ? alias?.name : nil) ?? call.name : column.name
+                let name = isOnly ? (named.count == 1 ? alias?.name : nil) ?? call.plainName : column.name
                 columns.append(
                     Scope.Column(name: name, type: column.type, isNullable: true, label: binder.label(of: call)))
             }
@@ -121,7 +124,7 @@ extension QueryBinder {
         if syntax.hasOrdinality {
             columns.append(Scope.Column(name: "ordinality", type: .bigint, isNullable: keepsEmpty))
         }
-        var right = try Self.scope(columns, alias, default: syntax.calls.first?.name, at: location)
+        var right = try Self.scope(columns, alias, default: syntax.calls.first?.plainName, at: location)
         if isWhole { right.columns[0].isWhole = true }
         for index in right.columns.indices { right.columns[index].isOptional = keepsEmpty }
         if syntax.hasOrdinality { right.columns[right.columns.count - 1].isFirm = true }

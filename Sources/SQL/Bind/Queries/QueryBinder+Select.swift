@@ -545,6 +545,7 @@ extension QueryBinder {
 extension ExpressionBinder {
     /// A column from `*`.
     func reference(_ index: Int, at location: Int) -> Expression {
+        if let values { return values[index] }
         note(index, location)
         return .column(index, type: scope.columns[index].type)
     }

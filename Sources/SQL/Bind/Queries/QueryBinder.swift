@@ -66,6 +66,15 @@ final class QueryBinder {
     /// How many inlined views are being bound. The statement does not itself name the relations inside them.
     var viewDepth: Int { views.count }
     private var views: [Relation] = []
+    /// The view or the function whose query is being bound.
+    var innermostView: Relation? { views.last }
+    /// Whether `$1` and so on are the parameters of a function in SQL.
+    var isInFunction: Bool = false
+    var inlinedCalls: Int = 0
+    /// Stands for the places of the calls that are being inlined, so that each has its own random numbers.
+    var callPlace: Int = 0
+    /// The items of plug-ins that the statement itself calls.
+    var pluginKeys: Set<String> = []
     /// The names in the query of the outermost of these.
     private var mentions: [(name: NameSyntax, Relation)] = []
     /// The places of the relations and functions that stand in its FROM without an alias.
@@ -282,10 +291,9 @@ final class QueryBinder {
         try count(1, at: name.location)
         if let relation = relation(named: name) {
             // An inlined view reads with its owner's rights, which the check of the view itself has covered.
-            if views.isEmpty {
-                try catalog.check(.read, relation.id, at: name.location)
-                bindings[bindingKey(name, relation)] = relation.id
-            }
+            // A function reads with those of its caller.
+            if views.allSatisfy({ $0.function != nil }) { try catalog.check(.read, relation.id, at: name.location) }
+            note(relation.id, as: bindingKey(name, relation))
             if views.count == 1 { mentions.append((name, relation)) }
             var (plan, columns): (Plan, [Scope.Column]) = try rows(of: relation, at: name.location)
             let oid: UInt32? = relation.numberedOID
@@ -308,6 +316,9 @@ final class QueryBinder {
             .undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location,
             hint: Suggestion.hint(for: name.text, among: knownNames))
     }
+
+    /// Notes what the statement itself names.
+    func note(_ id: RelationID, as name: String) { if views.isEmpty { bindings[name] = id } }
 
     private func count(_ relations: Int, at location: Int) throws(Failure) {
         relationCount += relations
@@ -394,6 +405,26 @@ final class QueryBinder {
     private func inlined(_ relation: Relation, at location: Int) throws(Failure) -> (
         plan: Plan, columns: [Scope.Column]
     ) {
+        let query: BoundQuery = try inlining(relation, at: location) { () throws(Failure) in
+            guard case .createView(let view) = try StatementParser.stored(relation.statement) else {
+                throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
+            }
+            return try bind(view.query, isTop: true)
+        }
+        // An error would show a value of a row that the view hides from this client.
+        let hides: Bool = catalog.inputs(of: relation).contains { catalog.refusal?(.read, $0) != nil }
+        return (
+            .shared(query.visiblePlan, isFence: hides),
+            zip(relation.columns, query.columns).map {
+                Scope.Column(name: $0.name, type: $1.type, isNullable: $1.isNullable, label: $1.label)
+            }
+        )
+    }
+
+    /// Binds the statement of a view or a function with its own names and its own time zone.
+    func inlining<Result>(_ relation: Relation, at location: Int, _ body: () throws(Failure) -> Result) throws(Failure)
+        -> Result
+    {
         let (hidden, outer) = (commonTables, frames)
         commonTables = []
         frames = []
@@ -405,26 +436,15 @@ final class QueryBinder {
         }
         guard viewDepth <= Limits.nestingMax / 5 else { throw Limits.tooDeep(at: nil) }
         do throws(Failure) {
-            guard case .createView(let view) = try StatementParser.stored(relation.statement) else {
-                throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
-            }
             if let zone: String = relation.zone, relation.style.zone == nil {
                 throw Failure(
                     .invalidParameterValue, "time zone \"\(zone)\" not recognized", hint: "Install this node's tzdata.")
             }
-            let query = try relation.style.apply { () throws(Failure) in try bind(view.query, isTop: true) }
-            // An error would show a value of a row that the view hides from this client.
-            let hides: Bool = relation.dependencies.contains { catalog.refusal?(.read, $0) != nil }
-            return (
-                .shared(query.visiblePlan, isFence: hides),
-                zip(relation.columns, query.columns).map {
-                    Scope.Column(name: $0.name, type: $1.type, isNullable: $1.isNullable, label: $1.label)
-                }
-            )
+            return try relation.style.apply(body)
         } catch {
             var failure = error
             failure.location = location
-            failure.detail = "in view \"\(relation.name)\""
+            failure.detail = "in \(DropBinder.word(relation)) \"\(relation.name)\""
             throw failure
         }
     }

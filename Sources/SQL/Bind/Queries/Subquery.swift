@@ -67,7 +67,10 @@ final class OuterFrame {
     private let binder: ExpressionBinder
     private(set) var correlations: [Expression] = []
 
-    init(_ binder: ExpressionBinder) { self.binder = binder }
+    /// Whether it gives the binder's values as they are, because they are made of the columns of a frame further out.
+    private let passesOn: Bool
+
+    init(_ binder: ExpressionBinder, passesOn: Bool = false) { (self.binder, self.passesOn) = (binder, passesOn) }
 
     /// A column of an outer query, as the sub-query sees it.
     func column(_ qualifier: String?, _ name: String, _ location: Int) throws(Failure) -> Bound {
@@ -107,6 +110,8 @@ final class OuterFrame {
     func table(_ name: String) -> TableColumns? { binder.table(name) }
 
     private func correlated(_ found: Bound) -> Bound {
+        // Only the argument of a function can be a constant.
+        if passesOn || found.expression.isConstant { return found }
         let place = correlations.firstIndex(of: found.expression) ?? correlations.count
         if place == correlations.count { correlations.append(found.expression) }
         return Bound(expression: .slot(.outer, place, type: found.expression.type), location: found.location)
@@ -235,7 +240,7 @@ extension ExpressionBinder {
         return isAll ? .not(test) : test
     }
 
-    private func add(_ use: SubqueryUse) -> Expression {
+    func add(_ use: SubqueryUse) -> Expression {
         let index = subqueries.firstIndex { $0.isSame(as: use) } ?? subqueries.count
         if index == subqueries.count { subqueries.append(use) }
         return .slot(.subquery, index, type: use.type)

@@ -71,6 +71,7 @@ enum DropBinder {
         switch relation.kind {
         case .table where relation.alert != nil: "alert"
         case .materializedView where relation.expectation != nil: "expectation"
+        case .view where relation.function != nil: "function"
         case .table: "table"
         case .view: "view"
         case .materializedView: "materialized view"

@@ -26,7 +26,7 @@ extension StatementBinder {
             .create(view)
         guard case .create(var new, _) = created else { return created }
         try Self.check(new.relation.columns, follow: old.columns)
-        if all.contains(where: { $0.kind != .view || $0.standby != nil }) {
+        if all.contains(where: { $0.kind != .view || $0.standby != nil || $0.function != nil }) {
             return release(of: old, tag: "CREATE VIEW")
         }
         // Readers are bound anew at each use, so more columns could change what `*` and their names mean.

@@ -42,6 +42,7 @@ enum ViewBinder {
                 statement: statement)
             if binder.bindings.contains(where: { $0.key != $0.value.rawValue }) { relation.bindings = binder.bindings }
             relation.exclusions = binder.exclusions.isEmpty ? nil : binder.exclusions.sorted()
+            relation.plugins = binder.calledPlugins
             return (Deployment(relation: relation, graph: Graph()), lowering)
         }
         let key = result.bestKey ?? []

@@ -1,0 +1,212 @@
+internal import Dataflow
+
+/// What is needed to put a function's query in the place of a call.
+struct FunctionBody {
+    let syntax: FunctionSyntax
+    let head: FunctionHead
+    let columns: [ColumnSchema]
+
+    init(_ syntax: FunctionSyntax, _ head: FunctionHead, _ columns: [ColumnSchema]) {
+        (self.syntax, self.head, self.columns) = (syntax, head, columns)
+    }
+
+    /// The qualifier under which the parameters have the names `$1` and so on.
+    static let numbered: String = "$"
+
+    /// Each parameter twice: by its name, and by its number.
+    fileprivate var scope: Scope {
+        let named: [Scope.Column] = head.parameters.map {
+            Scope.Column(table: head.name, name: $0.name ?? "", type: $0.type, isNullable: true)
+        }
+        return Scope(
+            columns: named
+                + named.enumerated().map { Scope.Column(table: Self.numbered, name: "$\($0 + 1)", type: $1.type, isNullable: true) })
+    }
+
+    /// The expression, if the query has nothing else.
+    fileprivate var item: ExpressionSyntax? {
+        let query: QuerySyntax = syntax.body
+        guard query.with.isEmpty, query.orderBy.isEmpty, query.limit == nil, query.offset == nil,
+            case .select(let select) = query.body, select.items.count == 1, select.from.isEmpty, select.condition == nil,
+            select.groupBy.isEmpty, select.groupingSets == nil, select.having == nil, select.windows.isEmpty
+        else { return nil }
+        return select.items[0].expression
+    }
+
+    fileprivate func mismatch(_ detail: String) -> Failure {
+        let type: String = columns.count == 1 ? columns[0].type.name : "record"
+        return Failure(.invalidFunctionDefinition, "return type mismatch in function declared to return \(type)", detail: detail)
+    }
+
+    fileprivate func converted(_ value: Bound, column: Int, _ context: Cast.Context = .assignment) throws(Failure) -> Expression {
+        guard let result: Expression = try Coercion.coerce(value, to: columns[column].type, context) else {
+            throw mismatch("Final statement returns \(value.typeName) instead of \(columns[column].type.name) at column \(column + 1).")
+        }
+        return result
+    }
+
+    /// Whether a STRICT function is called at all. nil if it always is.
+    fileprivate func condition(_ arguments: [Expression]) -> Expression? {
+        let tests: [Expression] = arguments.map { ConstantFolding.foldAll(.not(.isNull($0))) }
+        return head.isStrict ? Plan.conjunction(tests.filter { $0.literalValue != .boolean(true) }) : nil
+    }
+}
+
+/// Inlines functions in SQL. Their arguments are expressions of the query that calls them.
+extension QueryBinder {
+    /// A call doubles what it names twice, so a few nested ones could fill the memory.
+    private static let nodesMax: Int = 20_000
+
+    /// Finds the errors of a new function, and what it reads.
+    func check(_ body: FunctionBody) throws(Failure) {
+        isInFunction = true
+        _ = try defaults(of: body, for: body.head.parameters.map { $0.standard == nil ? .literal(.null, type: $0.type) : nil })
+        func bind(_ arguments: [Expression]) throws(Failure) {
+            _ = try rows(of: body, inside: OuterFrame(parameters(of: body, arguments)))
+        }
+        do throws(Failure) {
+            try bind(body.head.parameters.enumerated().map { .column($0, type: $1.type) })
+        } catch let first {
+            // It may need a constant, such as a window's size. Then so do its calls.
+            let samples: [Expression] = body.head.parameters.map { parameter in
+                let sample = Result { () throws(Failure) in try Coercion.parse("1", as: parameter.type, at: nil) }
+                guard case .success(let value) = sample else { return .literal(.null, type: parameter.type) }
+                return .literal(value, type: parameter.type)
+            }
+            do throws(Failure) { try bind(samples) } catch { throw first }
+        }
+    }
+
+    /// Binds the body of a function, with its names as they were when it was created.
+    func calling<Result>(
+        _ function: Relation, _ given: [Expression?], at location: Int,
+        _ bind: (FunctionBody, _ arguments: [Expression]) throws(Failure) -> Result
+    ) throws(Failure) -> Result {
+        inlinedCalls += 1
+        guard inlinedCalls <= Self.nodesMax else { throw Self.tooLarge(at: location) }
+        let (before, wasInside): (Int, Bool) = (callPlace, exchange(&isInFunction, with: true))
+        callPlace = (callPlace &* 31 &+ location &+ 1) &* 1_000_003
+        defer { (callPlace, isInFunction) = (before, wasInside) }
+        return try inlining(function, at: location) { () throws(Failure) in
+            guard let head: FunctionHead = function.function else { preconditionFailure("\(function.name) is no function") }
+            let body: FunctionBody = FunctionBody(try FunctionSyntax(stored: function.statement), head, function.columns)
+            return try bind(body, try defaults(of: body, for: given))
+        }
+    }
+
+    private static func tooLarge(at location: Int?) -> Failure {
+        Failure(
+            .statementTooComplex, "the statement is too large with its functions inlined", at: location,
+            hint: "Compute a part of it in a sub-query or a view.")
+    }
+
+    private func defaults(of body: FunctionBody, for given: [Expression?]) throws(Failure) -> [Expression] {
+        var arguments: [Expression] = []
+        for (parameter, value) in zip(body.syntax.name.inputs, given) {
+            guard value == nil, let standard: ExpressionSyntax = parameter.standard?.value else {
+                arguments.append(value ?? .literal(.null, type: parameter.type))
+                continue
+            }
+            let binder: ExpressionBinder = ExpressionBinder(scope: Scope(), clause: "DEFAULT expressions", queries: self)
+            let bound: Bound = try binder.bind(standard)
+            guard binder.subqueries.isEmpty else {
+                throw Failure(.featureNotSupported, "cannot use subquery in DEFAULT expression", at: standard.location)
+            }
+            guard let own: Expression = try Coercion.coerce(bound, to: parameter.type, .assignment) else {
+                throw Failure(
+                    .datatypeMismatch, "argument of DEFAULT must be type \(parameter.type.name), not type \(bound.typeName)",
+                    at: standard.location)
+            }
+            arguments.append(own)
+        }
+        return arguments
+    }
+
+    /// A binder whose columns are the parameters.
+    private func parameters(of body: FunctionBody, _ arguments: [Expression]) -> ExpressionBinder {
+        let binder: ExpressionBinder = ExpressionBinder(scope: body.scope, clause: "SELECT", queries: self)
+        binder.values = arguments + arguments
+        return binder
+    }
+
+    /// The value of a scalar function: an expression where its body is one, else a sub-query for `caller` to add.
+    func value(of body: FunctionBody, _ arguments: [Expression], at location: Int, for caller: ExpressionBinder)
+        throws(Failure) -> Expression
+    {
+        let plain: Expression? = try expression(of: body, arguments)
+        let value: Expression = if let plain { plain } else { try subquery(of: body, arguments, location, caller) }
+        var room: Int = Self.nodesMax
+        func fits(_ part: Expression) -> Bool {
+            room -= 1
+            return room > 0 && part.children.allSatisfy(fits)
+        }
+        guard fits(value) else { throw Self.tooLarge(at: nil) }
+        return value
+    }
+
+    private func expression(of body: FunctionBody, _ arguments: [Expression]) throws(Failure) -> Expression? {
+        guard let item: ExpressionSyntax = body.item else { return nil }
+        let binder: ExpressionBinder = parameters(of: body, arguments)
+        (binder.allowsAggregates, binder.allowsWindows, binder.allowsSets) = (true, true, true)
+        let bound: Bound = try binder.bind(item)
+        guard binder.subqueries.isEmpty, binder.aggregates.isEmpty, binder.windows.isEmpty, binder.sets.isEmpty else { return nil }
+        let value: Expression = try body.converted(bound, column: 0)
+        guard let condition: Expression = body.condition(arguments) else { return value }
+        return ConstantFolding.fold(
+            .branches([.init(condition: condition, value: value)], otherwise: .literal(.null, type: value.type), type: value.type))
+    }
+
+    private func subquery(of body: FunctionBody, _ arguments: [Expression], _ location: Int, _ caller: ExpressionBinder)
+        throws(Failure) -> Expression
+    {
+        guard arguments.slots(.window).isEmpty, arguments.slots(.set).isEmpty else {
+            throw .unsupported(
+                "a window function or a set as the argument of a function that has a query", at: nil,
+                hint: "Compute the argument in a sub-query.")
+        }
+        let frame: OuterFrame = OuterFrame(parameters(of: body, arguments))
+        let plan: Plan = try rows(of: body, inside: frame)
+        return caller.add(
+            SubqueryUse(
+                kind: .scalar, plan: plan, correlations: frame.correlations, type: body.columns[0].type, isNullable: true,
+                location: location))
+    }
+
+    /// The rows of a function in FROM. The arguments may use the columns of outer queries, and so does the plan.
+    func rows(of body: FunctionBody, _ arguments: [Expression], areNumbered: Bool) throws(Failure) -> Plan {
+        let frame: OuterFrame = OuterFrame(parameters(of: body, arguments), passesOn: true)
+        let plan: Plan = try rows(of: body, inside: frame, areNumbered: areNumbered)
+        guard !body.head.returnsSet else { return plan }
+        // Without a row, the result is a row of NULLs.
+        return .join(.values([[]], types: []), plan, Plan.Join(kind: .left, condition: .literal(.boolean(true), type: .boolean), location: -1))
+    }
+
+    /// All rows of a function that returns a set, and the first of any other.
+    private func rows(of body: FunctionBody, inside frame: OuterFrame, areNumbered: Bool = false) throws(Failure) -> Plan {
+        let needsOrder: Bool = areNumbered || !body.head.returnsSet
+        let query: BoundQuery = try inside(frame) { () throws(Failure) in
+            try bind(body.syntax.body, isTop: false, keepsOrder: needsOrder)
+        }
+        guard query.columns.count == body.columns.count else {
+            throw body.mismatch("Final statement returns too \(query.columns.count < body.columns.count ? "few" : "many") columns.")
+        }
+        var (plan, values): (Plan, [Expression]) = (query.plan, [])
+        for (place, column) in query.columns.enumerated() {
+            let value: Bound = Bound(expression: .column(place, type: column.type), location: column.location)
+            values.append(try body.converted(value, column: place, column.isOpen ? .explicit : .assignment))
+        }
+        if !body.head.returnsSet, !plan.isAtMostOneRow {
+            plan = .topN(plan, partitionBy: [], orderBy: query.orderBy, limit: 1, emitsRowNumber: false)
+        }
+        if areNumbered {
+            let number: OverCall = OverCall(function: .rowNumber, arguments: [], frame: .standard, type: .bigint)
+            values.append(.column(plan.types.count, type: .bigint))
+            plan = .analytic(plan, .over(OperatorKind.Over(partitionBy: [], orderBy: query.orderBy, calls: [number])))
+        }
+        var arguments: [Expression] = []
+        for place in body.head.parameters.indices where body.head.isStrict {
+            arguments.append(try frame.column(FunctionBody.numbered, "$\(place + 1)", -1).expression)
+        }
+        return .project(body.condition(arguments).map { .filter(plan, $0) } ?? plan, values)
+    }
+}
