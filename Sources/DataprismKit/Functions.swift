@@ -107,8 +107,8 @@ public struct TableFunction: PluginItem {
 /// ```
 ///
 /// The node keeps each group's rows, and calls it with all of them whenever they change. They come in the order of the
-/// call's `ORDER BY`, like those of `array_agg`. So any pure function keeps the law. For large groups, write an
-/// ``Accumulator``. Rows with NULL for a type that is not optional are skipped.
+/// call's `ORDER BY`, and else in one that the log alone decides. So any pure function keeps the law. For large groups, write an
+/// ``Accumulator``. Rows with NULL for a type that is not optional are skipped. Without rows, the result is NULL.
 public struct AggregateFunction: PluginItem {
     public let definition: ItemDefinition
 

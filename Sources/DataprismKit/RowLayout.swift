@@ -59,12 +59,17 @@ struct RowLayout<Row>: Sendable {
 
     /// Reads the columns of a batch from `first` on. Only those with an optional type may have NULLs.
     func read(_ batch: ColumnReader, from first: Int = 0) -> [Row] {
-        [Row](unsafeUninitializedCapacity: batch.count) { rows, count in
+        read(count: batch.count) { batch.child(first + $0) }
+    }
+
+    /// `column` gives that of each property.
+    func read(count total: Int, _ column: (Int) -> ColumnReader) -> [Row] {
+        [Row](unsafeUninitializedCapacity: total) { rows, count in
             guard let start: UnsafeMutableRawPointer = UnsafeMutableRawPointer(rows.baseAddress) else { return }
             for (place, property) in properties.enumerated() {
-                property.type.read(batch.child(first + place), to: start + property.offset, MemoryLayout<Row>.stride)
+                property.type.read(column(place), to: start + property.offset, MemoryLayout<Row>.stride)
             }
-            count = batch.count
+            count = total
         }
     }
 }

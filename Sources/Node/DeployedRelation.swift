@@ -35,8 +35,12 @@ struct DeployedRelation: Sendable, Equatable, Codable {
         for relation in catalog.ordered {
             rights[relation.id]?.sort()
             guard let owner: String = relation.owner else { continue }
+            let subject: String =
+                relation.function != nil
+                ? "FUNCTION \(SQLText.typed(relation))"
+                : "\(relation.kind == .sink ? "SINK" : "TABLE") \(SQLText.identifier(relation.name))"
             rights[relation.id, default: []].append(
-                "ALTER \(relation.kind == .sink ? "SINK" : "TABLE") \(SQLText.identifier(relation.name)) OWNER TO \(SQLText.identifier(owner))"
+                "ALTER \(subject) OWNER TO \(SQLText.identifier(owner))"
             )
         }
         return (relations ?? catalog.ordered).map { relation in

@@ -59,6 +59,7 @@ struct NodeAssembly {
         }
         var seat = link?.seat(directory: directory.id, http: http, workers: settings.workers)
         if settings.isSafe { seat?.description.isSafe = true }
+        if !PluginRegistry.all.isEmpty { seat?.description.plugins = PluginRegistry.all.map(\.signature.key) }
         var configuration = CoordinatorConfiguration(
             workers: settings.workers,
             connectors: .standard(

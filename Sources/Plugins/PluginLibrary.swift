@@ -40,20 +40,13 @@ package enum PluginLibrary {
         }
     }
 
-    /// Where the machine has no Swift, a plug-in gets the runtime that the package has brought.
     private static func open(_ file: String) throws(PluginFailure) -> UnsafeMutableRawPointer {
-        let program: String = (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")) ?? ""
-        let runtime: String = (program as NSString).deletingLastPathComponent + "/../lib/dataprism/swift/"
-        var tried: Set<Substring> = []
-        while true {
-            if let library: UnsafeMutableRawPointer = dlopen(file, RTLD_NOW | RTLD_LOCAL) { return library }
-            let reason: String = dlerror().map { String(cString: $0) } ?? "no reason"
-            let missing: Substring = reason.prefix { $0 != ":" }
-            guard !missing.contains("/"), tried.insert(missing).inserted, dlopen(runtime + missing, RTLD_NOW) != nil
-            else {
-                throw PluginFailure("\(file) cannot be loaded: \(reason.replacing(file + ": ", with: ""))")
-            }
-        }
+        if let library: UnsafeMutableRawPointer = dlopen(file, RTLD_NOW | RTLD_LOCAL) { return library }
+        let reason: String = dlerror().map { String(cString: $0) } ?? "no reason"
+        let lacksSwift: Bool = reason.hasPrefix("libswift") || reason.hasPrefix("libFoundation")
+        throw PluginFailure(
+            "\(file) cannot be loaded: \(reason.replacing(file + ": ", with: ""))"
+                + (lacksSwift ? ". Link Swift's runtime into it, as the package of `dataprism new plugin` does" : ""))
     }
 
     /// Returns whether it is a plug-in.

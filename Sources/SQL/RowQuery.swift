@@ -103,7 +103,9 @@ package enum SQLText {
     package static func definition(_ statement: String, named name: String, in schema: String = "public") -> String {
         let text: [UInt8] = Array(statement.utf8)
         var rest: ArraySlice<Token> = Lexer.tokens(text).drop { token in
-            !["function", "table", "source", "view", "sink", "expectation", "alert"].contains { token.isWord($0, in: text) }
+            !["function", "table", "source", "view", "sink", "expectation", "alert"].contains {
+                token.isWord($0, in: text)
+            }
         }.dropFirst()
         if rest.count > 3, zip(["if", "not", "exists"], rest).allSatisfy({ $1.isWord($0, in: text) }) {
             rest.removeFirst(3)

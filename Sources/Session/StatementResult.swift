@@ -49,7 +49,7 @@ package struct StatementResult: Sendable {
 extension Relation {
     /// The same as that of its kind, but for expectations and alerts.
     package var statementName: String {
-        expectation != nil ? "EXPECTATION" : alert != nil ? "ALERT" : kind.statementName
+        function != nil ? "FUNCTION" : expectation != nil ? "EXPECTATION" : alert != nil ? "ALERT" : kind.statementName
     }
 
     /// What its CREATE statement answers.

@@ -146,6 +146,9 @@ package struct Rights: Sendable {
         case .logIn: return nil
         case .right(let right): return need(Grant(right))
         case .secret(let place): return need(Grant(.secrets, on: place))
+        // A function reads with the rights of its caller, so everybody may call it.
+        case .see(let id) where catalog[id]?.function != nil, .read(let id) where catalog[id]?.function != nil:
+            return nil
         case .see(let id):
             let isSeen: Bool =
                 holds(Grant(.operate), holder.roles) || Right.ofRelations.contains { need($0, on: id) == nil }
@@ -235,12 +238,13 @@ extension Policy {
     package func ownerWhoCannotRead(below id: RelationID, _ catalog: Catalog) -> String? {
         var (open, seen): ([RelationID], Set<RelationID>) = ([id], [])
         while let next: RelationID = open.popLast() {
-            guard let view: Relation = catalog[next], !view.dependencies.isEmpty, let owner: String = view.owner,
+            guard let view: Relation = catalog[next], !view.dependencies.isEmpty, view.function == nil,
+                let owner: String = view.owner,
                 seen.insert(next).inserted
             else { continue }
             let roles: Set<String> = access.closure(of: [owner, Access.everybody])
             if holds(Grant(.select), roles) { continue }
-            for input in view.dependencies {
+            for input in catalog.inputs(of: view) {
                 let isOwn: Bool = catalog[input]?.owner.map(roles.contains) == true
                 guard isOwn || holds(Grant(.select, on: input.rawValue), roles) else { return owner }
                 open.append(input)

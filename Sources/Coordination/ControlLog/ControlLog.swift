@@ -45,8 +45,11 @@ internal import Logging
     /// Says what ended this node's last process, before this one does the same work.
     private func reportTrap() async {
         guard let file = context.configuration.trap else { return }
+        let blame: String? = state.blame(forTrapIn: file.trap.relations).map {
+            "a view ended this node's last process. \($0)"
+        }
         context.logger.error(
-            "a fault in Dataprism ended this node's last process; please report it",
+            "\(blame ?? "a fault in Dataprism ended this node's last process; please report it")",
             metadata: [
                 "views": "\(state.catalog.names(of: file.trap.relations).joined(separator: ", "))",
                 "at": "\(file.trap.place)",

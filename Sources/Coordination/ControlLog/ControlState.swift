@@ -36,6 +36,8 @@ package struct ControlState: Sendable {
     package private(set) var orderedTopics: [Topic] = []
     /// Views that outgrew the memory of a node. Neither they nor their readers have operators: see ``idle``.
     package private(set) var suspended: [RelationID: Suspension] = [:]
+    /// The value of ``calledPlugins``.
+    private(set) var neededPlugins: Set<String> = []
     /// For each view, the last trap in its operators, or two at the same records. After two, the next driver suspends it.
     package private(set) var traps: [RelationID: [Trap]] = [:]
     /// The last changes that gave a name to a relation that had to be built first. A folded state lacks them.
@@ -218,6 +220,10 @@ package struct ControlState: Sendable {
             }
         }
         self.hash = hash.value
+        switch entry.record {
+        case .change, .suspend, .resume, .state: neededPlugins = calledPlugins
+        default: break
+        }
     }
 
     private mutating func orderTopics() { orderedTopics = topics.values.sorted { $0.plan.name < $1.plan.name } }
@@ -314,6 +320,9 @@ package struct ControlState: Sendable {
         guard let start = Frontier(token: change.start) else { return .rejected("start is not a frontier") }
         // Nobody appends what its own build does not know.
         if let reason = unknown(change) { return miss(reason) }
+        if let reason: String = lackOfPlugins(for: change.operations.deployments.flatMap(\.graph.nodes)) {
+            return .rejected(reason)
+        }
         if let used: Deployment = change.operations.deployments.first(where: { catalog[$0.relation.id] != nil }) {
             return .rejected("relation \"\(used.relation.name)\" exists already")
         }

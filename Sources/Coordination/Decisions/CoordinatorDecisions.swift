@@ -365,15 +365,18 @@ package struct CoordinatorDecisions: Sendable {
     /// A coordinator that drains hands over the lead first, because the coordinator must take part. Returns whether it
     /// does.
     private mutating func handOver(_ facts: Facts, now: Instant, into effects: inout [Effect]) -> Bool {
-        guard facts.cluster.life(facts.own.incarnation)?.isDraining == true else { return false }
-        let others = facts.cluster.lives.filter { life in
-            life.isAdmitted && !life.isDraining && life.node != facts.own && facts.status(life.node) == .alive
-        }
+        guard let own = facts.cluster.life(facts.own.incarnation),
+            own.isDraining || !facts.fold.pluginsLacked(by: own).isEmpty
+        else { return false }
+        let others = facts.fold.preferred(
+            of: facts.cluster.lives.filter { $0.node == facts.own || $0.isAdmitted && facts.status($0.node) == .alive })
+        guard !others.contains(where: { $0.node == facts.own }) else { return false }
         guard let oldest = others.min(by: { $0.node.incarnation < $1.node.incarnation }) else { return false }
         if facts.cluster.leadTarget == nil {
             let record = ClusterRecord.moveLead(
                 ClusterRecord.MoveLead(
-                    to: oldest.node.incarnation, author: facts.own.incarnation, reason: "\(facts.own) is being drained")
+                    to: oldest.node.incarnation, author: facts.own.incarnation,
+                    reason: "\(facts.own) \(own.isDraining ? "is being drained" : "lacks a plug-in")")
             )
             append(.move(after: facts.cluster.term), record, now: now, into: &effects)
         }
@@ -468,10 +471,8 @@ package struct CoordinatorDecisions: Sendable {
             return life.isAdmitted && !unreported.contains(life.node)
                 && (life.node == facts.own || (facts.status(life.node) ?? .alive) < unfit)
         }
-        let staying = members.filter { !$0.isDraining }
-        // If all are draining, they stay.
-        let chosen = staying.isEmpty ? members : staying
-        guard !chosen.isEmpty, let reason = reason(cluster, chosen: chosen) else {
+        let chosen = facts.fold.preferred(of: members)
+        guard !chosen.isEmpty, let reason = reason(facts.fold, chosen: chosen) else {
             firstChange = nil
             lastChange = nil
             lastCandidates = chosen.map(\.node)
@@ -520,12 +521,16 @@ package struct CoordinatorDecisions: Sendable {
 
     /// Why the assignment must change. nil if it can stay. Work that lost its owner does not wait for new nodes.
     private func reason(
-        _ cluster: ClusterState, chosen: [ClusterState.Life]
+        _ fold: ControlState, chosen: [ClusterState.Life]
     ) -> (text: String, isUrgent: Bool)? {
+        let cluster: ClusterState = fold.cluster
         guard let assignment = cluster.assignment else { return ("the first", false) }
         let nodes = assignment.nodes
         if let gone = nodes.first(where: { !cluster.isCurrent($0) }) { return ("\(gone) has ended", true) }
         if let lost = nodes.first(where: { node in !chosen.contains { $0.node == node } }) {
+            if cluster.life(lost.incarnation).map(fold.pluginsLacked)?.isEmpty == false {
+                return ("\(lost) lacks a plug-in", true)
+            }
             let isDraining = cluster.life(lost.incarnation)?.isDraining ?? false
             return (isDraining ? "\(lost) is being drained" : "\(lost) is dead", true)
         }

@@ -233,7 +233,8 @@ extension Generations {
         for (name, traps) in state.traps.sorted(by: { $0.key < $1.key }) where traps.count > 1 {
             guard let sequence = state.catalog[name]?.sequence else { continue }
             let reason =
-                "it has ended a node twice, at \(traps[1].place). That is a fault in Dataprism; please report it"
+                "it has ended a node twice, at \(traps[1].place). "
+                + (state.blame(forTrapIn: [name]) ?? "That is a fault in Dataprism; please report it")
             try await suspend(ControlRecord.Suspend(views: [name: sequence], epoch: nil, reason: reason))
         }
     }

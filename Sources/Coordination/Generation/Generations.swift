@@ -176,6 +176,7 @@ internal import Synchronization
                     return .background
                 }
             }
+            if seat.pluginPause != nil { group.addTask { await self.untilNoPluginIsLacked() } }
             group.addTask { await self.untilOver(part) }
             var effects = current.runsEpochs ? current.handle(.begin(with: part.remotes.map(\.node))) : []
             var failure: CoordinationError?
@@ -227,6 +228,15 @@ internal import Synchronization
         return .broken(CoordinationError(.superseded, "the topic \"\(topic)\" can be read again"))
     }
 
+    /// The views that have paused the pipeline are gone or suspended. A new generation runs the others.
+    private func untilNoPluginIsLacked() async -> Outcome {
+        while !seat.lackedPlugins.isEmpty {
+            do { try await Task.sleep(for: .milliseconds(100)) } catch { return .background }
+        }
+        mayBeginAgain = true
+        return .broken(CoordinationError(.superseded, "no plug-in is lacking any more"))
+    }
+
     private func untilOver(_ part: Part) async -> Outcome {
         guard context.cluster != nil else { return .background }
         while !Task.isCancelled {
@@ -244,6 +254,7 @@ internal import Synchronization
 
     /// Forgets the previous generation, but not what queries see.
     private func begin(_ part: Part) {
+        if context.cluster == nil { seat.notePlugins() }
         current.begin(part)
         (began, recovery, mayBeginAgain) = (context.now, nil, false)
         board = NoticeBoard(part.leads ? part.remotes + onlookers(part) : [], of: state.cluster)

@@ -94,6 +94,13 @@ extension Coordinator {
     private func finish(_ id: RelationID, _ given: Verification) -> Verification {
         var found: Verification = given
         found.time = WallClock.microseconds
+        let (impure, keys): ([String], Set<String>) = (state.impurities(below: id), state.pluginKeys(below: id))
+        if !impure.isEmpty {
+            (found.result, found.note) = (.differs, impure.joined(separator: "; "))
+        } else if found.differingRows > 0, !keys.isEmpty {
+            found.note =
+                "it calls \(PluginSignature.titles(keys)): such a function is not pure, or has changed without a new version"
+        }
         if found.differingRows > 0 {
             found.result = .differs
             // A key may be personal, so the node's log does not get it.
@@ -173,6 +180,8 @@ extension Coordinator {
             throw CoordinationError(.tooLarge, room.refusal("comparing the rows of \(relation.name)"))
         }
         var found: Verification = before
+        PluginPurity.beginCheck()
+        defer { PluginPurity.endCheck() }
         let result: PastReplay.Result = try await run(replay, noting: &found)
         let computed: [Delta] = try await Self.rows(of: id, types, replay.cut, in: result.group, asOf: result.epoch)
         found = await Self.comparing(own, computed, types, of: relation, found)

@@ -38,6 +38,7 @@ internal import Logging
         self.control = control
         control.accepted.listen(self) { seat, accepted in
             if case .cluster(let record) = accepted.record { seat.feed(.accepted(record)) }
+            seat.tellLack()
         }
     }
 
@@ -63,8 +64,24 @@ internal import Logging
 
     func holdsLease(at time: Instant) -> Bool { seat?.node.holdsLease(now: time) ?? true }
 
-    /// Why nothing is read, computed or written. nil unless a node of the generation was started with `--safe`.
+    /// See ``notePlugins()``.
+    var pluginPause: String?
+    /// What this node was last told that it lacks.
+    private var toldLack: Set<String> = []
+
+    /// Says once why this node gets no work.
+    private func tellLack() {
+        let state: ControlState = control.state
+        let lacking: Set<String> = own.flatMap { state.cluster.life($0.incarnation) }.map(state.pluginsLacked) ?? []
+        guard exchange(&toldLack, with: lacking) != lacking, !lacking.isEmpty else { return }
+        context.logger.warning(
+            "this node gets no work, because it lacks \(state.need(of: lacking)); start it with --plugins")
+    }
+
+    /// Why nothing is read, computed or written. nil unless a node of the generation was started with `--safe`, or lacks a
+    /// plug-in.
     var pause: String? {
+        if let pluginPause { return pluginPause }
         let remedy = "DROP and ALTER work. To go on, start"
         guard context.cluster != nil else {
             guard context.configuration.isSafe else { return nil }
@@ -199,6 +216,7 @@ internal import Logging
                 level: leaveReason == nil ? .warning : .debug, "this life has ended", metadata: ["life": "\(life)"])
         case .adopted:
             noteLogFields()
+            notePlugins()
             events.send(.adopted)
         case .refused(let reason):
             seat?.refusal = reason

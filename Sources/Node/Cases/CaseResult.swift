@@ -1,4 +1,5 @@
 internal import Actors
+internal import Dataflow
 internal import Foundation
 
 /// Whether a case has passed in all ways, and if not, what differs.
@@ -22,9 +23,19 @@ struct CaseResult {
             } catch {
                 report = ["\(path):\(line): \(error)"]
             }
-            guard !report.isEmpty, way != .batch else { continue }
+            let keys: [String] = Set(CaseWorkers.nodes(for: plan).flatMap(\.pluginKeys)).sorted()
+            let impure: [String] = keys.compactMap { key in
+                PluginPurity.finding(of: key).map {
+                    "\(path):\(line): the function \(PluginSignature.titles([key])) is not pure: \($0)"
+                }
+            }
+            report = impure + report
+            guard !report.isEmpty, impure.isEmpty, way != .batch else { continue }
             report[0] += ", \(way.rawValue)"
-            report.append("It passes in one batch, so this is a fault of Dataprism. Please report it.")
+            report.append(
+                keys.isEmpty
+                    ? "It passes in one batch, so this is a fault of Dataprism. Please report it."
+                    : "It passes in one batch, so one of these is probably not pure: \(PluginSignature.titles(keys)).")
         }
         seconds = (.now - began) / .seconds(1)
     }

@@ -17,15 +17,21 @@ final class CaseWorkers {
     private var reports: [RelationID: SourceReport] = [:]
 
     /// Only what the case looks at is computed.
-    init(_ plan: CasePlan, workers: Int) {
+    static func nodes(for plan: CasePlan) -> [GraphNode] {
         let catalog: Catalog = plan.catalog
         var wanted: Set<RelationID> = Set(plan.expectations.flatMap(\.relations))
         wanted.formUnion(wanted.compactMap { $0.ownerOfDeadLetters.map { RelationID($0) } })
         wanted.formUnion(catalog.ordered.filter { $0.schema != nil }.map(\.id))
         var needed: Set<OperatorID> = Set(wanted.compactMap { catalog[$0]?.node })
         for node in catalog.nodes.reversed() where needed.contains(node.id) { needed.formUnion(node.inputs) }
+        return catalog.nodes.filter { needed.contains($0.id) }
+    }
+
+    init(_ plan: CasePlan, workers: Int) {
+        let catalog: Catalog = plan.catalog
+        var nodes: [GraphNode] = Self.nodes(for: plan)
+        let needed: Set<OperatorID> = Set(nodes.map(\.id))
         relations = catalog.ordered.filter { $0.node.map(needed.contains) == true }
-        var nodes: [GraphNode] = catalog.nodes.filter { needed.contains($0.id) }
         var sources: [String: [LaneSetup.Table]] = [:]
         for (index, node) in nodes.enumerated() {
             if case .sink(var sink) = node.kind {

@@ -76,7 +76,7 @@ final class LocalCluster: Sendable {
     }
 
     /// Starts the nodes one after the other, until all run or the task is cancelled.
-    func start(_ names: [String], http: Int, postgres: Int?) throws {
+    func start(_ names: [String], http: Int, postgres: Int?, plugins: [String] = []) throws {
         for (index, name) in names.enumerated() {
             try Task.checkCancellation()
             let port = try FreePort.find("127.0.0.1", preferring: http + index)
@@ -100,7 +100,7 @@ final class LocalCluster: Sendable {
                 arguments += ["--log", "embedded:\(directory.path)/log"]
             }
             if let first = children.first { arguments += ["--join", first.listen] }
-            process.arguments = arguments
+            process.arguments = arguments + plugins.flatMap { ["--plugins", $0] }
             let log = directory.log(name)
             _ = FileManager.default.createFile(atPath: log, contents: nil)
             process.standardOutput = FileHandle(forWritingAtPath: log)

@@ -46,6 +46,7 @@ struct ClusterCommand: AsyncParsableCommand {
         var postgres: Int?
         @Flag(help: "Print one line of JSON when the cluster is ready.") var json = false
         @OptionGroup var change: ReplaceFlags
+        @OptionGroup var plugins: PluginFlags
         @Argument(help: "A pipeline to deploy: a file of CREATE statements.") var file: String?
 
         func run() async throws {
@@ -57,6 +58,7 @@ struct ClusterCommand: AsyncParsableCommand {
                 throw ConfigurationFailure("postgres: \(postgres); the first port can be 1 to \(65_536 - nodes)")
             }
             if let log { _ = try LogLocation.given(log) }
+            try plugins.load()
             let pipeline = try file.map { try Pipeline(path: $0) }
             let directory = ClusterDirectory(path: data)
             let lock = try directory.take()
@@ -72,7 +74,7 @@ struct ClusterCommand: AsyncParsableCommand {
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     group.addTask { for await _ in signals { break } }
                     group.addTask {
-                        try cluster.start(names, http: http, postgres: postgres)
+                        try cluster.start(names, http: http, postgres: postgres, plugins: plugins.plugins)
                         try await cluster.waitUntilReady()
                         if let pipeline, let first = cluster.children.first {
                             try await pipeline.deploy(to: cluster.client(of: first), replacing: replace, force: force)

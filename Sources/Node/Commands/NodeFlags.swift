@@ -77,6 +77,8 @@ struct NodeFlags: ParsableArguments {
             valueName: "seconds"))
     var verifyInterval: Int?
 
+    @OptionGroup var plugins: PluginFlags
+
     @Option(help: ArgumentHelp("A JSON or YAML file of settings.", valueName: "file"))
     var config: String?
 
@@ -149,9 +151,11 @@ extension NodeFlags {
             backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots,
             snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, verifyInterval: verifyInterval,
             configuration: config)
+        flags.plugins = plugins.plugins
         serve?.add(to: &flags)
         if let cluster { flags.cluster = try cluster.given() }
         var settings: NodeSettings = try await NodeSettings.load(flags)
+        try PluginFlags.load(settings.plugins)
         if serve != nil, let paths: HTTPSFiles.Paths = settings.httpsPaths { settings.https = try HTTPSFiles(paths) }
         guard check else { return settings }
         // A start would notice these by itself.
@@ -180,7 +184,8 @@ extension NodeFlags {
         } else {
             print(
                 "ok: data \(settings.data), log \(settings.log.place), http \(settings.host):\(settings.port), \(settings.workers) workers"
-                    + (count.map { ", \($0) statements" } ?? ""))
+                    + (count.map { ", \($0) statements" } ?? "")
+                    + (PluginFlags.loaded.isEmpty ? "" : ", plug-ins \(PluginFlags.loaded.joined(separator: ", "))"))
         }
     }
 }

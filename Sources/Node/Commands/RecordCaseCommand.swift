@@ -47,11 +47,13 @@ struct RecordCaseCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("The name of the case (default: the time of its last record).", valueName: "text"))
     var name: String?
 
+    @OptionGroup var plugins: PluginFlags
     @OptionGroup var flags: ClientFlags
 
     private static let limitMax: Int = 30_000
 
     func run() async throws {
+        try plugins.load()
         let catalog: Catalog = try CasePlan.catalog(of: file)
         let views: [Relation] = try chosen(of: catalog)
         var read: Set<RelationID> = Set(views.map(\.id))

@@ -136,7 +136,10 @@ struct RunCommand: AsyncParsableCommand {
         let json = node.json
         let isDone = Mutexed(false)
         try await assembly.run(serving: false) { assembly in
-            guard await assembly.coordinator.waitUntilReady() else { return }
+            while await !assembly.coordinator.waitUntilReady(atMost: .milliseconds(100)) {
+                if let pause: String = await assembly.coordinator.pluginPause { throw CommandFailure(pause) }
+                if await assembly.coordinator.status(isBrief: true).phase == .stopped || Task.isCancelled { return }
+            }
             try await pipeline.deploy(to: assembly, replacing: false)
             let watch = Task { await Self.tellWaitingSinks(assembly.coordinator) }
             defer { watch.cancel() }

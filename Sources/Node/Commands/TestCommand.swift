@@ -45,7 +45,11 @@ struct TestCommand: AsyncParsableCommand {
         @Option(help: ArgumentHelp("Also write the results there, as JUnit's XML.", valueName: "file"))
         var junit: String?
 
+        @OptionGroup var plugins: PluginFlags
+
         func run() async throws {
+            try plugins.load()
+            PluginPurity.beginCheck()
             let began: ContinuousClock.Instant = .now
             let cases: [(plan: CasePlan, path: String, line: Int)] = try chosen()
             let results: [CaseResult] = try await CaseRun.withStore { store in

@@ -39,6 +39,8 @@ struct NodeSettings: Sendable {
     var allowedOrigins: Set<String> = []
     /// The files that sources may read.
     var files = FileFolders.all
+    /// The folders and files of plug-ins.
+    var plugins: [String] = []
     /// Where sinks may post to.
     var postTargets = PostTargets.standard
     /// nil for a node that is alone for good.
@@ -81,6 +83,7 @@ struct NodeSettings: Sendable {
         var httpClientCA: String?
         var allowOrigin: [String] = []
         var files: [String] = []
+        var plugins: [String] = []
         var postTo: [String] = []
         var snapshots: String?
         var snapshotInterval: Int?
@@ -95,7 +98,7 @@ struct NodeSettings: Sendable {
         "snapshots",
         "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk", "safe",
         "admin-token-file", "proxy", "http-cert", "http-key", "http-client-ca", "name", "listen", "advertise", "join",
-        "zone", "verify-interval",
+        "zone", "verify-interval", "plugins",
         "cluster-secret-file", "tls-cert", "tls-key", "tls-ca",
     ]
 
@@ -173,6 +176,7 @@ struct NodeSettings: Sendable {
                 try PostTargets(postTo, servesOthers: servesOthers)
             },
             hasDefaultAddress: http == nil)
+        settings.plugins = try await places.list("plugins", flags.plugins, ":")
         settings.proxies = proxies
         settings.postgres = postgres
         settings.adminTokenFile =

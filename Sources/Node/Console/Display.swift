@@ -40,6 +40,7 @@ struct Display: Sendable {
             try Task.checkCancellation()
             let status = await coordinator.status()
             if status.phase == .stopped { throw CancellationError() }
+            if await coordinator.pluginPause != nil { break }
             guard status.replay.total > 0 else { continue }
             if isTerminal {
                 Swift.print(
@@ -87,7 +88,7 @@ struct Display: Sendable {
     mutating func run(_ assembly: NodeAssembly) async throws {
         port = try await assembly.listening()
         postgres = assembly.postgresAddress.with { $0 }.map { "postgresql://dataprism@\($0)/dataprism" }
-        let event = settings.isSafe ? "paused" : "ready"
+        let event = await assembly.coordinator.pluginPause != nil || settings.isSafe ? "paused" : "ready"
         if json {
             print(json: ["event": JSON(event), "http": JSON(url), "postgres": JSON(postgres), "pid": JSON(getpid())])
         } else if !isTerminal {

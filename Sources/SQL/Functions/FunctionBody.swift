@@ -20,14 +20,17 @@ struct FunctionBody {
         }
         return Scope(
             columns: named
-                + named.enumerated().map { Scope.Column(table: Self.numbered, name: "$\($0 + 1)", type: $1.type, isNullable: true) })
+                + named.enumerated().map {
+                    Scope.Column(table: Self.numbered, name: "$\($0 + 1)", type: $1.type, isNullable: true)
+                })
     }
 
     /// The expression, if the query has nothing else.
     fileprivate var item: ExpressionSyntax? {
         let query: QuerySyntax = syntax.body
         guard query.with.isEmpty, query.orderBy.isEmpty, query.limit == nil, query.offset == nil,
-            case .select(let select) = query.body, select.items.count == 1, select.from.isEmpty, select.condition == nil,
+            case .select(let select) = query.body, select.items.count == 1, select.from.isEmpty,
+            select.condition == nil,
             select.groupBy.isEmpty, select.groupingSets == nil, select.having == nil, select.windows.isEmpty
         else { return nil }
         return select.items[0].expression
@@ -35,12 +38,17 @@ struct FunctionBody {
 
     fileprivate func mismatch(_ detail: String) -> Failure {
         let type: String = columns.count == 1 ? columns[0].type.name : "record"
-        return Failure(.invalidFunctionDefinition, "return type mismatch in function declared to return \(type)", detail: detail)
+        return Failure(
+            .invalidFunctionDefinition, "return type mismatch in function declared to return \(type)", detail: detail)
     }
 
-    fileprivate func converted(_ value: Bound, column: Int, _ context: Cast.Context = .assignment) throws(Failure) -> Expression {
+    fileprivate func converted(_ value: Bound, column: Int, _ context: Cast.Context = .assignment) throws(Failure)
+        -> Expression
+    {
         guard let result: Expression = try Coercion.coerce(value, to: columns[column].type, context) else {
-            throw mismatch("Final statement returns \(value.typeName) instead of \(columns[column].type.name) at column \(column + 1).")
+            throw mismatch(
+                "Final statement returns \(value.typeName) instead of \(columns[column].type.name) at column \(column + 1)."
+            )
         }
         return result
     }
@@ -60,7 +68,8 @@ extension QueryBinder {
     /// Finds the errors of a new function, and what it reads.
     func check(_ body: FunctionBody) throws(Failure) {
         isInFunction = true
-        _ = try defaults(of: body, for: body.head.parameters.map { $0.standard == nil ? .literal(.null, type: $0.type) : nil })
+        _ = try defaults(
+            of: body, for: body.head.parameters.map { $0.standard == nil ? .literal(.null, type: $0.type) : nil })
         func bind(_ arguments: [Expression]) throws(Failure) {
             _ = try rows(of: body, inside: OuterFrame(parameters(of: body, arguments)))
         }
@@ -88,8 +97,11 @@ extension QueryBinder {
         callPlace = (callPlace &* 31 &+ location &+ 1) &* 1_000_003
         defer { (callPlace, isInFunction) = (before, wasInside) }
         return try inlining(function, at: location) { () throws(Failure) in
-            guard let head: FunctionHead = function.function else { preconditionFailure("\(function.name) is no function") }
-            let body: FunctionBody = FunctionBody(try FunctionSyntax(stored: function.statement), head, function.columns)
+            guard let head: FunctionHead = function.function else {
+                preconditionFailure("\(function.name) is no function")
+            }
+            let body: FunctionBody = FunctionBody(
+                try FunctionSyntax(stored: function.statement), head, function.columns)
             return try bind(body, try defaults(of: body, for: given))
         }
     }
@@ -107,14 +119,16 @@ extension QueryBinder {
                 arguments.append(value ?? .literal(.null, type: parameter.type))
                 continue
             }
-            let binder: ExpressionBinder = ExpressionBinder(scope: Scope(), clause: "DEFAULT expressions", queries: self)
+            let binder: ExpressionBinder = ExpressionBinder(
+                scope: Scope(), clause: "DEFAULT expressions", queries: self)
             let bound: Bound = try binder.bind(standard)
             guard binder.subqueries.isEmpty else {
                 throw Failure(.featureNotSupported, "cannot use subquery in DEFAULT expression", at: standard.location)
             }
             guard let own: Expression = try Coercion.coerce(bound, to: parameter.type, .assignment) else {
                 throw Failure(
-                    .datatypeMismatch, "argument of DEFAULT must be type \(parameter.type.name), not type \(bound.typeName)",
+                    .datatypeMismatch,
+                    "argument of DEFAULT must be type \(parameter.type.name), not type \(bound.typeName)",
                     at: standard.location)
             }
             arguments.append(own)
@@ -149,11 +163,15 @@ extension QueryBinder {
         let binder: ExpressionBinder = parameters(of: body, arguments)
         (binder.allowsAggregates, binder.allowsWindows, binder.allowsSets) = (true, true, true)
         let bound: Bound = try binder.bind(item)
-        guard binder.subqueries.isEmpty, binder.aggregates.isEmpty, binder.windows.isEmpty, binder.sets.isEmpty else { return nil }
+        guard binder.subqueries.isEmpty, binder.aggregates.isEmpty, binder.windows.isEmpty, binder.sets.isEmpty else {
+            return nil
+        }
         let value: Expression = try body.converted(bound, column: 0)
         guard let condition: Expression = body.condition(arguments) else { return value }
         return ConstantFolding.fold(
-            .branches([.init(condition: condition, value: value)], otherwise: .literal(.null, type: value.type), type: value.type))
+            .branches(
+                [.init(condition: condition, value: value)], otherwise: .literal(.null, type: value.type),
+                type: value.type))
     }
 
     private func subquery(of body: FunctionBody, _ arguments: [Expression], _ location: Int, _ caller: ExpressionBinder)
@@ -168,7 +186,8 @@ extension QueryBinder {
         let plan: Plan = try rows(of: body, inside: frame)
         return caller.add(
             SubqueryUse(
-                kind: .scalar, plan: plan, correlations: frame.correlations, type: body.columns[0].type, isNullable: true,
+                kind: .scalar, plan: plan, correlations: frame.correlations, type: body.columns[0].type,
+                isNullable: true,
                 location: location))
     }
 
@@ -178,17 +197,22 @@ extension QueryBinder {
         let plan: Plan = try rows(of: body, inside: frame, areNumbered: areNumbered)
         guard !body.head.returnsSet else { return plan }
         // Without a row, the result is a row of NULLs.
-        return .join(.values([[]], types: []), plan, Plan.Join(kind: .left, condition: .literal(.boolean(true), type: .boolean), location: -1))
+        return .join(
+            .values([[]], types: []), plan,
+            Plan.Join(kind: .left, condition: .literal(.boolean(true), type: .boolean), location: -1))
     }
 
     /// All rows of a function that returns a set, and the first of any other.
-    private func rows(of body: FunctionBody, inside frame: OuterFrame, areNumbered: Bool = false) throws(Failure) -> Plan {
+    private func rows(of body: FunctionBody, inside frame: OuterFrame, areNumbered: Bool = false) throws(Failure)
+        -> Plan
+    {
         let needsOrder: Bool = areNumbered || !body.head.returnsSet
         let query: BoundQuery = try inside(frame) { () throws(Failure) in
             try bind(body.syntax.body, isTop: false, keepsOrder: needsOrder)
         }
         guard query.columns.count == body.columns.count else {
-            throw body.mismatch("Final statement returns too \(query.columns.count < body.columns.count ? "few" : "many") columns.")
+            throw body.mismatch(
+                "Final statement returns too \(query.columns.count < body.columns.count ? "few" : "many") columns.")
         }
         var (plan, values): (Plan, [Expression]) = (query.plan, [])
         for (place, column) in query.columns.enumerated() {

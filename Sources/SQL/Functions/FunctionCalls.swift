@@ -13,7 +13,9 @@ extension ExpressionBinder {
     func callInSQL(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
         guard let queries, case let all:[Relation] = queries.functions(for: call), !all.isEmpty else { return nil }
         try checkPlain(call, location)
-        if all.allSatisfy({ $0.function?.returnsSet == true && $0.columns.count == 1 && $0.columns[0].type.element == nil }) {
+        if all.allSatisfy({
+            $0.function?.returnsSet == true && $0.columns.count == 1 && $0.columns[0].type.element == nil
+        }) {
             return try bind(Self.unnested(call, location))
         }
         let operands: [Bound] = try bindAll(call.arguments)
@@ -29,7 +31,8 @@ extension ExpressionBinder {
                 "\(call.name), which returns rows, in a list of expressions", at: location,
                 hint: "Move the function into FROM, as a LATERAL item.")
         }
-        let value: Expression = try queries.calling(function, arguments, at: location) { body, arguments throws(Failure) in
+        let value: Expression = try queries.calling(function, arguments, at: location) {
+            body, arguments throws(Failure) in
             try queries.value(of: body, arguments, at: location, for: self)
         }
         return Bound(expression: value, location: location)
@@ -39,7 +42,8 @@ extension ExpressionBinder {
     private static func unnested(_ call: CallSyntax, _ location: Int) -> ExpressionSyntax {
         let select: SelectSyntax = SelectSyntax(
             isDistinct: false, items: [(ExpressionSyntax(kind: .star(qualifier: nil), location: location), nil)],
-            from: [.function(TableFunctionSyntax(calls: [call], hasOrdinality: false), nil, location: location)], groupBy: [])
+            from: [.function(TableFunctionSyntax(calls: [call], hasOrdinality: false), nil, location: location)],
+            groupBy: [])
         let all: ExpressionSyntax = ExpressionSyntax(
             kind: .arrayOf(QuerySyntax(with: [], body: .select(select), orderBy: [])), location: location)
         return ExpressionSyntax(kind: .call(CallSyntax(name: "unnest", arguments: [all])), location: location)
@@ -48,7 +52,9 @@ extension ExpressionBinder {
     /// Refuses what only aggregates and window functions may have.
     func checkPlain(_ call: CallSyntax, _ location: Int) throws(Failure) {
         if call.isVariadic { throw .unsupported("VARIADIC in \(call.name)()", at: location) }
-        guard call.isStar || call.isDistinct || call.filter != nil || !call.orderBy.isEmpty || call.over != nil else { return }
+        guard call.isStar || call.isDistinct || call.filter != nil || !call.orderBy.isEmpty || call.over != nil else {
+            return
+        }
         throw Failure(.wrongObjectType, "\(call.name) is not an aggregate function", at: location)
     }
 
@@ -68,9 +74,14 @@ extension ExpressionBinder {
             return (function, places, places.map { parameters[$0].type })
         }
         // Of equal ones in several schemas, the first hides the others.
-        let shown: [Int] = fitting.indices.filter { place in !fitting[..<place].contains { $0.types == fitting[place].types } }
+        let shown: [Int] = fitting.indices.filter { place in
+            !fitting[..<place].contains { $0.types == fitting[place].types }
+        }
         let found = fitting[shown[try choose(shown.map { fitting[$0].types }, call, operands, location)]]
-        guard fitting.count(where: { $0.types == found.types && $0.function.schemaName == found.function.schemaName }) == 1 else {
+        guard
+            fitting.count(where: { $0.types == found.types && $0.function.schemaName == found.function.schemaName })
+                == 1
+        else {
             throw ambiguous(call, operands, location)
         }
         var arguments: [Expression?] = (found.function.function?.parameters ?? []).map { _ in nil }
@@ -80,7 +91,9 @@ extension ExpressionBinder {
     }
 
     /// The place of the signature that PostgreSQL would choose.
-    func choose(_ signatures: [[DataType]], _ call: CallSyntax, _ operands: [Bound], _ location: Int) throws(Failure) -> Int {
+    func choose(_ signatures: [[DataType]], _ call: CallSyntax, _ operands: [Bound], _ location: Int) throws(Failure)
+        -> Int
+    {
         switch Resolution.choose(signatures.map(Self.standIn), operands.map(\.type), isOperator: false) {
         case .found(let found): return signatures.firstIndex(of: found.arguments) ?? 0
         case .ambiguous: throw ambiguous(call, operands, location)
@@ -122,7 +135,8 @@ extension QueryBinder {
         // A new version is compiled with the search path `public`, and calls the successors of what the old one did.
         if found.isEmpty, innermostView == nil, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }) {
             found = bound(in: old).prefix(1).flatMap { former in
-                catalog.functions(named: name.name, in: former.standby == nil ? former.schemaName : former.function?.schema ?? "")
+                catalog.functions(
+                    named: name.name, in: former.standby == nil ? former.schemaName : former.function?.schema ?? "")
             }
         }
         return found.isEmpty || ExpressionBinder.isSpecial(call.name, catalog) ? [] : found
@@ -135,7 +149,9 @@ extension QueryBinder {
     }
 
     /// The left side's rows, each with the rows that a function in SQL returns for it. nil if it is another function.
-    func expandInSQL(_ left: Source, _ syntax: TableFunctionSyntax, _ alias: AliasSyntax?, _ location: Int, keepsEmpty: Bool)
+    func expandInSQL(
+        _ left: Source, _ syntax: TableFunctionSyntax, _ alias: AliasSyntax?, _ location: Int, keepsEmpty: Bool
+    )
         throws(Failure) -> Source?
     {
         guard let call: CallSyntax = syntax.calls.first(where: { !functions(for: $0).isEmpty }) else { return nil }
@@ -153,9 +169,13 @@ extension QueryBinder {
             let (function, given): (Relation, [Expression?]) = try binder.choose(
                 among: all, call, try binder.bindAll(call.arguments), location)
             let isWhole: Bool = function.columns.count == 1 && !syntax.hasOrdinality
-            var columns: [Scope.Column] = function.columns.map { Scope.Column(name: $0.name, type: $0.type, isNullable: true) }
+            var columns: [Scope.Column] = function.columns.map {
+                Scope.Column(name: $0.name, type: $0.type, isNullable: true)
+            }
             if function.function?.returnsRow == false { columns[0].name = alias?.name ?? columns[0].name }
-            if syntax.hasOrdinality { columns.append(Scope.Column(name: "ordinality", type: .bigint, isNullable: true)) }
+            if syntax.hasOrdinality {
+                columns.append(Scope.Column(name: "ordinality", type: .bigint, isNullable: true))
+            }
             var scope: Scope = try Self.scope(columns, alias, default: Self.name(of: call).name, at: location)
             scope.columns[0].isWhole = isWhole
             func rows(_ given: [Expression?]) throws(Failure) -> Source {
@@ -173,11 +193,14 @@ extension QueryBinder {
         subqueriesOf binder: ExpressionBinder, _ given: [Expression?], _ location: Int,
         _ rows: ([Expression?]) throws(Failure) -> Source
     ) throws(Failure) -> Source {
-        let (plan, values): (Plan, [Expression]) = try SubqueryPlacement(uses: binder.subqueries) { value throws(Failure) in
+        let (plan, values): (Plan, [Expression]) = try SubqueryPlacement(uses: binder.subqueries) {
+            value throws(Failure) in
             value
         }.place(.values([[]], types: []), given.map { $0 ?? .literal(.null, type: .text) })
-        let scope: Scope = Scope(columns: values.enumerated().map { Scope.Column(name: "\($0)", type: $1.type, isNullable: true) })
-        let both: Source = try lateral((.project(plan, values), scope), .inner, .cross, at: location) { () throws(Failure) in
+        let scope: Scope = Scope(
+            columns: values.enumerated().map { Scope.Column(name: "\($0)", type: $1.type, isNullable: true) })
+        let both: Source = try lateral((.project(plan, values), scope), .inner, .cross, at: location) {
+            () throws(Failure) in
             var arguments: [Expression?] = given
             for place in given.indices where given[place]?.isConstant == false {
                 arguments[place] = try frames.last?.column(nil, "\(place)", location).expression

@@ -10,7 +10,9 @@ struct CreateFunction: OwnStatement {
     init(_ parser: inout StatementParser) throws(Failure) { syntax = try FunctionSyntax(&parser) }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        if binder.isExplained { throw .unsupported("EXPLAIN of a function", at: 0, hint: "Explain a query that calls it.") }
+        if binder.isExplained {
+            throw .unsupported("EXPLAIN of a function", at: 0, hint: "Explain a query that calls it.")
+        }
         return .create(try deployment(binder.text, binder.catalog), ifNotExists: false)
     }
 
@@ -38,10 +40,12 @@ struct CreateFunction: OwnStatement {
     private func check(_ name: NameSyntax, _ catalog: Catalog) throws(Failure) {
         let (plain, inputs): (String, [FunctionName.Parameter]) = (syntax.name.name.name, syntax.name.inputs)
         guard catalog[named: name.text] == nil else {
-            throw Failure(.duplicateFunction, "function \"\(plain)\" already exists with same argument types", at: name.location)
+            throw Failure(
+                .duplicateFunction, "function \"\(plain)\" already exists with same argument types", at: name.location)
         }
         guard catalog.relations.count < Catalog.relationsMax else {
-            throw Failure(.programLimitExceeded, "a pipeline has \(Catalog.relationsMax) relations and functions at most")
+            throw Failure(
+                .programLimitExceeded, "a pipeline has \(Catalog.relationsMax) relations and functions at most")
         }
         guard inputs.count <= Self.parametersMax else {
             throw Failure(.tooManyArguments, "functions cannot have more than \(Self.parametersMax) arguments")
@@ -61,10 +65,13 @@ struct CreateFunction: OwnStatement {
         for list in [inputs, syntax.outputs] {
             for (place, own) in list.enumerated() where list[..<place].contains(where: { $0.name == own.name }) {
                 guard let twice: String = own.name else { continue }
-                throw Failure(.invalidFunctionDefinition, "parameter name \"\(twice)\" used more than once", at: own.location)
+                throw Failure(
+                    .invalidFunctionDefinition, "parameter name \"\(twice)\" used more than once", at: own.location)
             }
         }
-        if let bare: FunctionName.Parameter = inputs.drop(while: { $0.standard == nil }).first(where: { $0.standard == nil }) {
+        if let bare: FunctionName.Parameter = inputs.drop(while: { $0.standard == nil }).first(where: {
+            $0.standard == nil
+        }) {
             throw Failure(
                 .invalidFunctionDefinition, "input parameters after one with a default value must also have defaults",
                 at: bare.location)
@@ -75,10 +82,12 @@ struct CreateFunction: OwnStatement {
         guard syntax.outputs.isEmpty else {
             head.returnsRow = syntax.outputs.count > 1 || syntax.outputs[0].name != nil
             if let type: TypeSyntax = syntax.returned,
-                syntax.outputs.count > 1 ? type.name != "record" : try FunctionName.resolve(type) != syntax.outputs[0].type
+                syntax.outputs.count > 1
+                    ? type.name != "record" : try FunctionName.resolve(type) != syntax.outputs[0].type
             {
                 let wanted: String = syntax.outputs.count > 1 ? "record" : syntax.outputs[0].type.name
-                throw Failure(.invalidFunctionDefinition, "function result type must be \(wanted) because of OUT parameters")
+                throw Failure(
+                    .invalidFunctionDefinition, "function result type must be \(wanted) because of OUT parameters")
             }
             return syntax.outputs.enumerated().map {
                 ColumnSchema(name: $1.name ?? (head.returnsRow ? "column\($0 + 1)" : head.name), type: $1.type)
@@ -91,8 +100,11 @@ struct CreateFunction: OwnStatement {
             return [ColumnSchema(name: head.name, type: try FunctionName.resolve(type))]
         } catch {
             // The name of a relation stands for its rows.
-            let name: NameSyntax = try NameSyntax(parts: type.name.split(separator: ".").map(String.init), location: type.location)
-            guard error.code == .undefinedObject, !type.isArray, let rows: Relation = binder.catalog[name] else { throw error }
+            let name: NameSyntax = try NameSyntax(
+                parts: type.name.split(separator: ".").map(String.init), location: type.location)
+            guard error.code == .undefinedObject, !type.isArray, let rows: Relation = binder.catalog[name] else {
+                throw error
+            }
             _ = try binder.relation(name)
             head.returnsRow = true
             return rows.columns.map { ColumnSchema(name: $0.name, type: $0.type) }
@@ -121,10 +133,13 @@ struct ReplaceFunction: OwnStatement {
         guard new.relation.columns == old.columns, new.relation.function?.returnsSet == was.returnsSet else {
             throw Failure(
                 .invalidFunctionDefinition, "cannot change return type of existing function",
-                hint: "Use DROP FUNCTION \(old.name) first, or release a pipeline file that has both it and its callers.")
+                hint:
+                    "Use DROP FUNCTION \(old.name) first, or release a pipeline file that has both it and its callers.")
         }
         let isReleased: Bool = binder.catalog.ordered.contains { $0.standby?.serving == old.id }
-        guard all.count == 1, !isReleased, catalog.numbersIDs else { return binder.release(of: old, tag: "CREATE FUNCTION") }
+        guard all.count == 1, !isReleased, catalog.numbersIDs else {
+            return binder.release(of: old, tag: "CREATE FUNCTION")
+        }
         (new.relation.comment, new.relation.owner, new.succeeds) = (old.comment, old.owner, old.id)
         return .change([.drop(all), .create(new)], tag: "CREATE FUNCTION")
     }

@@ -20,7 +20,8 @@ package struct FunctionName: Sendable {
     /// The name of its relation.
     var relationName: NameSyntax {
         NameSyntax(
-            qualifier: name.qualifier, name: FunctionHead.signature(name.name, inputs.map(\.type)), location: name.location)
+            qualifier: name.qualifier, name: FunctionHead.signature(name.name, inputs.map(\.type)),
+            location: name.location)
     }
 
     package init(_ parser: inout StatementParser) throws(Failure) {
@@ -47,7 +48,9 @@ package struct FunctionName: Sendable {
         try mode(&parser)
         // `double precision` is a type, and `price numeric` is not.
         var ahead: StatementParser = parser
-        if case .failure(let error) = Result(catching: { () throws(Failure) in try ahead.type(before: [",", "DEFAULT", "="]) }),
+        if case .failure(let error) = Result(catching: { () throws(Failure) in
+            try ahead.type(before: [",", "DEFAULT", "="])
+        }),
             error.code == .syntaxError
         {
             parameter.name = try parser.identifier(allowsKeywords: true)
@@ -97,7 +100,8 @@ struct FunctionSyntax: Sendable {
     private(set) var body: QuerySyntax = QuerySyntax(with: [], body: .values([]), orderBy: [])
 
     private static let clauses: [String] = [
-        "AS", "LANGUAGE", "IMMUTABLE", "STABLE", "VOLATILE", "STRICT", "RETURNS", "CALLED", "RETURN", "BEGIN", "PARALLEL",
+        "AS", "LANGUAGE", "IMMUTABLE", "STABLE", "VOLATILE", "STRICT", "RETURNS", "CALLED", "RETURN", "BEGIN",
+        "PARALLEL",
         "COST", "ROWS", "SECURITY", "EXTERNAL", "LEAKPROOF", "NOT", "SET", "WINDOW", "SUPPORT", "TRANSFORM",
     ]
 
@@ -162,7 +166,9 @@ struct FunctionSyntax: Sendable {
         guard language.lowercased() != "sql" else { return }
         throw .unsupported(
             "a function in the language \(language)", at: location,
-            hint: "Use LANGUAGE sql. Other code comes in a plug-in, which the operator gives to the nodes with --plugins.")
+            hint:
+                "Use LANGUAGE sql. Other code comes in a plug-in, which the operator gives to the nodes with --plugins."
+        )
     }
 
     private mutating func result(_ parser: inout StatementParser) throws(Failure) {
@@ -172,7 +178,8 @@ struct FunctionSyntax: Sendable {
             return
         }
         guard outputs.isEmpty else {
-            throw Failure(.syntaxError, "OUT and INOUT arguments aren't allowed in TABLE functions", at: parser.location)
+            throw Failure(
+                .syntaxError, "OUT and INOUT arguments aren't allowed in TABLE functions", at: parser.location)
         }
         try parser.expect("(")
         repeat {
@@ -201,7 +208,8 @@ struct FunctionSyntax: Sendable {
         } else if let word: String = ["SET", "WINDOW", "SUPPORT", "TRANSFORM"].first(where: parser.sees) {
             throw .unsupported(
                 "\(word) in a function", at: parser.location,
-                hint: word == "SET" ? "A function keeps the search path and the time zone that it was created with." : nil)
+                hint: word == "SET"
+                    ? "A function keeps the search path and the time zone that it was created with." : nil)
         } else {
             let idle: [String] = [
                 "CALLED ON NULL INPUT", "LEAKPROOF", "NOT LEAKPROOF", "SECURITY INVOKER", "EXTERNAL SECURITY INVOKER",

@@ -4,7 +4,9 @@ extension QueryBinder {
     /// The items of plug-ins that a call may mean: the newest versions, or those that the view is bound to.
     func plugins(named name: String, kind: PluginSignature.Kind) throws(Failure) -> [PluginRegistry.Entry] {
         let kept: Relation? = catalog.keepsPlugins ? catalog.replaced.flatMap { catalog[$0] } : nil
-        guard let view: Relation = innermostView ?? kept else { return PluginRegistry.candidates(named: name, kind: kind) }
+        guard let view: Relation = innermostView ?? kept else {
+            return PluginRegistry.candidates(named: name, kind: kind)
+        }
         let bound: [PluginSignature] = (view.plugins ?? []).compactMap(PluginSignature.init).filter {
             $0.kind == kind && ($0.name == name || "\($0.name)@\($0.version)" == name)
         }
@@ -38,9 +40,12 @@ extension ExpressionBinder {
         if queries == nil, !PluginRegistry.candidates(named: call.name).isEmpty,
             !FunctionRegistry.functionNames.contains(call.name)
         {
-            throw .unsupported("the function of a plug-in in \(clause)", at: location, hint: "Call it in a view, or in the INSERT.")
+            throw .unsupported(
+                "the function of a plug-in in \(clause)", at: location, hint: "Call it in a view, or in the INSERT.")
         }
-        if try isPlugin(call, .aggregate) { return call.over == nil ? try aggregate(call, location) : try window(call, location) }
+        if try isPlugin(call, .aggregate) {
+            return call.over == nil ? try aggregate(call, location) : try window(call, location)
+        }
         if try isPlugin(call, .table) { return try set(call, location) }
         guard try isPlugin(call, .scalar) else { return nil }
         try checkPlain(call, location)
@@ -66,7 +71,8 @@ extension ExpressionBinder {
         let place: Int
         do { place = try choose(signatures, call, operands, location) } catch {
             var failure: Failure = error
-            failure.hint = "There is \(PluginSignature.titles(all.map(\.signature.key))). You might need to add explicit type casts."
+            failure.hint =
+                "There is \(PluginSignature.titles(all.map(\.signature.key))). You might need to add explicit type casts."
             throw failure
         }
         queries?.note(plugin: all[place].signature.key)
@@ -76,23 +82,28 @@ extension ExpressionBinder {
     func pluginAggregate(_ call: CallSyntax, filter: Expression?, _ location: Int) throws(Failure) -> AggregateUse {
         guard !call.isWithinGroup else {
             throw Failure(
-                .wrongObjectType, "\(call.name) is not an ordered-set aggregate, so it cannot have WITHIN GROUP", at: location)
+                .wrongObjectType, "\(call.name) is not an ordered-set aggregate, so it cannot have WITHIN GROUP",
+                at: location)
         }
         let (entry, values): (PluginRegistry.Entry, [Expression]) = try plugin(call, .aggregate, location)
-        var use: AggregateUse = AggregateUse(function: .plugin, arguments: values, filter: filter, type: entry.signature.results[0].type)
+        var use: AggregateUse = AggregateUse(
+            function: .plugin, arguments: values, filter: filter, type: entry.signature.results[0].type)
         (use.key, use.isDistinct, use.orderBy) = (entry.signature.key, call.isDistinct, try sortUses(call.orderBy))
         if use.isDistinct {
             for value in values { try Resolution.checkEquality(of: value.type, at: location) }
             guard use.orderBy.allSatisfy({ values.contains($0.expression) }) else {
                 throw Failure(
-                    .invalidColumnReference, "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
+                    .invalidColumnReference,
+                    "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
                     at: location)
             }
         } else if use.orderBy.isEmpty, (entry.body as? any PluginAggregate)?.adds == true {
             use.function = .accumulator
         }
         use = use.guarded
-        let tests: [Expression] = zip(use.arguments, entry.signature.arguments).filter { !$1.takesNull }.map { .not(.isNull($0.0)) }
+        let tests: [Expression] = zip(use.arguments, entry.signature.arguments).filter { !$1.takesNull }.map {
+            .not(.isNull($0.0))
+        }
         use.filter = Plan.conjunction([filter].compactMap { $0 } + tests)
         return use
     }
@@ -102,12 +113,15 @@ extension Relation {
     /// For each function that it calls without naming a version, and of which this node has another: what would change.
     var pluginUpdates: [String] {
         (plugins ?? []).compactMap(PluginSignature.init).compactMap { old in
-            let newest: PluginSignature? = PluginRegistry.candidates(named: old.name, kind: old.kind).map(\.signature).first {
-                $0.arguments.map(\.type) == old.arguments.map(\.type)
-            }
-            guard kind != .sink, schema == nil, newest?.key != old.key, !statement.contains("\"\(old.name)@\(old.version)\"")
+            let newest: PluginSignature? = PluginRegistry.candidates(named: old.name, kind: old.kind).map(\.signature)
+                .first {
+                    $0.arguments.map(\.type) == old.arguments.map(\.type)
+                }
+            guard kind != .sink, schema == nil, newest?.key != old.key,
+                !statement.contains("\"\(old.name)@\(old.version)\"")
             else { return nil }
-            return "\"\(name)\" goes from \(old.title) to \(newest.map { "version \($0.version)" } ?? "what this node has")"
+            return
+                "\"\(name)\" goes from \(old.title) to \(newest.map { "version \($0.version)" } ?? "what this node has")"
         }
     }
 }

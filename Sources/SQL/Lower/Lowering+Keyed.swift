@@ -80,7 +80,8 @@ extension Lowering {
             argument += " ORDER BY \(order.map { sortText($0, names) }.joined(separator: ", "))"
         }
         let filter = call.filter.map { " FILTER (\(names[$0]))" } ?? ""
-        return "\(call.key.flatMap(PluginSignature.init).map { "\($0.name)@\($0.version)" } ?? call.function.rawValue)(\(argument))\(filter)"
+        return
+            "\(call.key.flatMap(PluginSignature.init).map { "\($0.name)@\($0.version)" } ?? call.function.rawValue)(\(argument))\(filter)"
     }
 
     // MARK: top-n

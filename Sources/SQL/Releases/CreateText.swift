@@ -23,7 +23,9 @@ struct CreateText {
                 // A body in quotes is compared by its words, too.
                 body = rest.flatMap { token -> [String] in
                     let isBody: Bool = token.isString && text[token.range.lowerBound] == UInt8(ascii: "$")
-                    guard isBody, rest.last(where: { $0.range.upperBound <= token.range.lowerBound })?.isWord("as", in: text) == true
+                    guard isBody,
+                        rest.last(where: { $0.range.upperBound <= token.range.lowerBound })?.isWord("as", in: text)
+                            == true
                     else { return Self.words([token], in: text) }
                     let tag: Int = text[token.range].dropFirst().prefix { $0 != UInt8(ascii: "$") }.count + 2
                     let inner: [UInt8] = Array(text[token.range].dropFirst(tag).dropLast(tag))

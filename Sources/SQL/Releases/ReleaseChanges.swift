@@ -229,7 +229,9 @@ struct ReleaseChanges {
                     text.describes(old, in: named) && written[place].statement.style.map { $0 == old.style } != false
                 let updates: [String] = written[place].statement.position == nil ? [] : old.pluginUpdates
                 notes += updates
-                if !updates.isEmpty || !isSame && (old.schema != nil || old.function != nil || !renamesOnly(text, old, named)) {
+                if !updates.isEmpty
+                    || !isSame && (old.schema != nil || old.function != nil || !renamesOnly(text, old, named))
+                {
                     change = .changed
                 } else if isRenamed {
                     change = change == nil ? .renamed : .changed

@@ -75,7 +75,9 @@ extension SQLText {
     }
 
     package static func typed(_ relation: Relation) -> String {
-        guard let head: FunctionHead = relation.function else { return typed(relation.localName, in: relation.schemaName) }
+        guard let head: FunctionHead = relation.function else {
+            return typed(relation.localName, in: relation.schemaName)
+        }
         return typed(head.name, in: relation.schemaName) + head.signature.drop { $0 != "(" }
     }
 

@@ -91,6 +91,13 @@ private struct Granting: Sendable {
             } while parser.take(",")
             return .others(rights.map { Grant($0) })
         }
+        if words == ["execute"] || parser.sees("ALL FUNCTIONS") || parser.sees("FUNCTION") && words == ["all"] {
+            throw .unsupported(
+                "a right on a function", at: location,
+                hint:
+                    "Everybody may call a function. It reads with its caller's rights, so grant these on the relations."
+            )
+        }
         var ahead: StatementParser = parser
         if ahead.take("DATABASE"), !ahead.sees("TO"), !ahead.sees("FROM"), !ahead.sees(",") {
             throw .unsupported(

@@ -103,6 +103,7 @@ struct ReleaseComparison {
         }
         for member in release.members where member.old?.id != nil && member.change != .renamed {
             let pair: Pair = Pair(member, catalog)
+            guard (pair.new ?? pair.old)?.function == nil else { continue }
             // A plain view has no rows of its own, and may take long.
             let isPlain: Bool = (pair.new ?? pair.old)?.kind == .view && member.change != .changed
             let rules: [Int] = release.rules.indices.filter { place in

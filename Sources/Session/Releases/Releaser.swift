@@ -180,6 +180,13 @@ package struct Releaser: Sendable {
                 if plan.changesFile, open == nil { try await record(plan, after: version) }
                 return (nil, [])
             }
+            if isAutomatic, await coordinator.pluginPause != nil {
+                try Self.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
+                do throws(CoordinationError) {
+                    let replaced: Set<RelationID> = Set(plan.release.members.compactMap(\.old?.id))
+                    if try await coordinator.giveUp(withoutPlugins: replaced) { return nil }
+                } catch { throw SessionError(error) }
+            }
             if let open, open.state != .blocked || isAutomatic {
                 guard replacing else { throw Self.busy(with: open) }
                 try await require(open, catalog)

@@ -99,7 +99,7 @@ enum OwnState {
     }
 
     private static let ofCatalog: [SystemTable] = [
-        schemas, relations, columns, dependencies, amendments, verifications,
+        schemas, relations, columns, dependencies, functions, amendments, verifications,
     ]
 
     private static let schemas: SystemTable = table(
@@ -135,7 +135,9 @@ enum OwnState {
         "dependencies", of: Of<Relation>.self,
         Of.names + [.text("input_schema") { $0.part.schemaName }, .text("input_name") { $0.part.localName }]
     ) { context in
-        each(context) { $0.dependencies.filter { context.allows(.see($0)) }.compactMap { context.catalog[$0] } }
+        each(context) {
+            context.catalog.inputs(of: $0).filter { context.allows(.see($0)) }.compactMap { context.catalog[$0] }
+        }
     }
 
     // MARK: Roles

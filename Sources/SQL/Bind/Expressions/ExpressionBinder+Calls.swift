@@ -173,7 +173,8 @@ extension ExpressionBinder {
         }
         if name.contains("@") { return "This node has no such version. dataprism.functions lists the versions." }
         let own: [String] = catalog.functions.compactMap(\.function?.name).filter { $0 != name }
-        return Suggestion.hint(for: name, among: FunctionRegistry.functionNames + AggregateNames.all + own + plugins.filter { $0 != name })
+        return Suggestion.hint(
+            for: name, among: FunctionRegistry.functionNames + AggregateNames.all + own + plugins.filter { $0 != name })
     }
 
     /// The operands in the function's order, with named arguments in their places and defaults for missing ones.

@@ -17,7 +17,8 @@ extension ExpressionBinder {
                 hint:
                     "No function matches the given name and argument types. You might need to add explicit type casts.")
         }
-        let place: Expression = .literal(.integer(Int32(truncatingIfNeeded: location &+ (queries?.callPlace ?? 0))), type: .integer)
+        let place: Expression = .literal(
+            .integer(Int32(truncatingIfNeeded: location &+ (queries?.callPlace ?? 0))), type: .integer)
         return Bound(
             expression: .call(function.key, try arguments(operands, function) + [place], type: function.result),
             location: location)

@@ -68,7 +68,9 @@ extension ExpressionBinder {
         }
         if try isPlugin(call, .table) {
             let (entry, arguments): (PluginRegistry.Entry, [Expression]) = try plugin(call, .table, location)
-            guard let function: TableFunction = entry.body as? TableFunction else { preconditionFailure("its kind says so") }
+            guard let function: TableFunction = entry.body as? TableFunction else {
+                preconditionFailure("its kind says so")
+            }
             return (function, entry.signature.key, arguments)
         }
         let operands = try placed(call, try bindAll(call.arguments), location)

@@ -29,7 +29,9 @@ extension ExpressionBinder {
                     "No function matches the given name and argument types. You might need to add explicit type casts.")
         }
         // Its place keeps two calls from being taken for one.
-        if call.name == "nextval" { values.append(.literal(.integer(Int32(truncatingIfNeeded: location &+ queries.callPlace)), type: .integer)) }
+        if call.name == "nextval" {
+            values.append(.literal(.integer(Int32(truncatingIfNeeded: location &+ queries.callPlace)), type: .integer))
+        }
         return Bound(expression: .system(call.name, values, type: function.result.type), location: location)
     }
 

@@ -83,7 +83,8 @@ extension QueryBinder {
             return try value(left, named[0], alias, location, binder)
         }
         for call in named {
-            guard try binder.isPlugin(call, .table) || !TableFunctionRegistry.candidates(named: call.name).isEmpty else {
+            guard try binder.isPlugin(call, .table) || !TableFunctionRegistry.candidates(named: call.name).isEmpty
+            else {
                 if isScalar(call) {
                     throw .unsupported(
                         "function \(call.name), which returns one value, with others or WITH ORDINALITY in FROM",

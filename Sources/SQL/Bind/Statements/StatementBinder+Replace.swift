@@ -77,6 +77,7 @@ extension StatementBinder {
             view.bindings ?? Dictionary(uniqueKeysWithValues: view.dependencies.map { ($0.rawValue, $0) })
         (copy.bindings, copy.schemaName) = (bindings.mapValues { heirs[$0] ?? $0 }, view.schemaName)
         (copy.zone, copy.readsDayFirst, copy.exclusions) = (view.zone, view.readsDayFirst, view.exclusions)
+        copy.plugins = view.plugins
         return Deployment(relation: copy, graph: Graph())
     }
 

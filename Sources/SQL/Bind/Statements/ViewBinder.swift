@@ -59,6 +59,7 @@ enum ViewBinder {
             eventTimes: result.eventTimes, dependencies: dependencies, statement: statement)
         if binder.bindings.contains(where: { $0.key != $0.value.label }) { relation.bindings = binder.bindings }
         (relation.memory, relation.freshness) = (options.memory, options.freshness)
+        relation.plugins = binder.calledPlugins
         relation.exclusions = binder.exclusions.isEmpty ? nil : binder.exclusions.sorted()
         var deployment: Deployment = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
         deployment.notice = deployment.watermarkNotice(catalog)

@@ -109,7 +109,7 @@ final class CatalogueObjects: Sendable {
             maker.schemas[namespace.name] = Schema(
                 oid: oid, name: namespace.name, owner: namespace.owner, comment: namespace.comment)
         }
-        for relation in catalog.ordered where relation.kind != .sink { maker.add(relation) }
+        for relation in catalog.ordered where relation.kind != .sink && relation.function == nil { maker.add(relation) }
         self.catalog = catalog
         schemas = maker.schemas.values.sorted { $0.oid < $1.oid }
         (classes, rules, byID, byName) = (maker.classes, maker.rules, maker.byID, maker.byName)

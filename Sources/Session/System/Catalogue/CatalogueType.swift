@@ -87,11 +87,26 @@ struct CatalogueRoutine: Sendable {
     let result: CatalogueType?
     var comment: String?
 
+    var schema: String = "pg_catalog"
+    var language: String = "internal"
+    /// Set for a function in SQL.
+    var function: Relation?
+
     var argumentsText: String { arguments.map { $0?.title ?? "\"any\"" }.joined(separator: ", ") }
-    var resultText: String { (returnsSet ? "SETOF " : "") + (result?.title ?? "\"any\"") }
+
+    var resultText: String {
+        let other: String = schema == "pg_catalog" ? "\"any\"" : "record"
+        return function.flatMap { $0.function?.resultText($0.columns) } ?? (returnsSet ? "SETOF " : "")
+            + (result?.title ?? other)
+    }
+
+    func parametersText(withDefaults: Bool) -> String {
+        function?.function?.argumentsText(withDefaults: withDefaults) ?? argumentsText
+    }
 
     /// The OID that stands for any type.
     static let anyOID: Int = 2276
+    static let recordOID: Int = 2249
     private static let firstOID: Int = 7_000
 
     static subscript(oid oid: Int) -> CatalogueRoutine? {

@@ -119,13 +119,17 @@ extension SystemFunction {
     }
 
     private static let ofRoutines: [SystemFunction] = [
-        plain("pg_function_is_visible(oid) bool") { _, given in CatalogueRoutine[oid: given[0].whole].map { _ in true }
+        reading("pg_function_is_visible(oid) bool") { seen, given in
+            seen.routine(given[0].whole).map { seen.path.contains($0.schema) }
         },
-        plain("pg_get_function_result(oid) text") { _, given in CatalogueRoutine[oid: given[0].whole]?.resultText },
-        plain("pg_get_function_arguments(oid) text") { _, given in CatalogueRoutine[oid: given[0].whole]?.argumentsText
+        reading("pg_get_function_result(oid) text") { seen, given in seen.routine(given[0].whole)?.resultText },
+        reading("pg_get_function_arguments(oid) text") { seen, given in
+            seen.routine(given[0].whole)?.parametersText(withDefaults: true)
         },
-        plain("pg_get_function_identity_arguments(oid) text") { _, given in
-            CatalogueRoutine[oid: given[0].whole]?.argumentsText
+        reading("pg_get_function_identity_arguments(oid) text") { seen, given in
+            seen.routine(given[0].whole)?.parametersText(withDefaults: false)
+        },
+        reading("pg_get_functiondef(oid) text") { seen, given in seen.routine(given[0].whole).flatMap(seen.definition)
         },
         plain("oidvectortypes(oidvector) text") { _, given in
             given[0].elements.map { CatalogueType.byOID[$0.whole]?.title ?? "\"any\"" }.joined(separator: ", ")
@@ -199,7 +203,7 @@ extension Catalogue {
         case "regnamespace": throw RowFailure(.invalidSchemaName, "schema \"\(name)\" does not exist")
         case "regrole": throw RowFailure(.undefinedObject, "role \"\(name)\" does not exist")
         default:
-            guard CatalogueRoutine.byName[name] != nil else {
+            guard CatalogueRoutine.byName[name] != nil || ownRoutines.count(where: { $0.name == name }) > 1 else {
                 throw RowFailure(.undefinedFunction, "function \"\(name)\" does not exist")
             }
             throw RowFailure(.ambiguousFunction, "more than one function named \"\(name)\"")
@@ -223,6 +227,7 @@ extension Catalogue {
         default:
             var found: [CatalogueRoutine] =
                 parts.allSatisfy { $0 == "pg_catalog" } ? CatalogueRoutine.byName[name] ?? [] : []
+            found += ownRoutines.filter { $0.name == name && (parts.isEmpty ? path : parts).contains($0.schema) }
             if kind == "regprocedure" {
                 let types: [Int?] = text.dropFirst(head.count + 1).dropLast().split(separator: ",").map {
                     find(String($0), as: "regtype")
@@ -240,8 +245,8 @@ extension Catalogue {
         case "regtype": CatalogueType.byOID[oid]?.title ?? Self.pseudoTypes.first { $0.value == oid }?.key
         case "regnamespace": objects.schemas.first { $0.oid == oid }.map { SQLText.typed($0.name) }
         case "regrole": roles[oid].map { SQLText.typed(title(ofRole: $0)) }
-        case "regproc": CatalogueRoutine[oid: oid]?.name
-        default: CatalogueRoutine[oid: oid].map { "\($0.name)(\($0.argumentsText.replacing(", ", with: ",")))" }
+        case "regproc": routine(oid)?.name
+        default: routine(oid).map { "\($0.name)(\($0.argumentsText.replacing(", ", with: ",")))" }
         }
     }
 
@@ -251,7 +256,7 @@ extension Catalogue {
         case "pg_class": self[oid: oid]?.comment
         case "pg_namespace": objects.schemas.first { $0.oid == oid }?.comment
         case "pg_constraint": objects.rulesByOID[oid].flatMap { shows($0) ? $0.constraint.comment : nil }
-        case "pg_proc": CatalogueRoutine[oid: oid]?.comment
+        case "pg_proc": routine(oid)?.comment
         case nil:
             ["pg_class", "pg_namespace", "pg_constraint", "pg_proc"].compactMap { comment(on: oid, in: $0) }.first
         default: nil

@@ -31,10 +31,10 @@ extension SystemTable {
         catalogued(
             "pg_proc", oid: 1255,
             """
-            oid oid, proname, pronamespace oid=11, proowner oid=10, prolang oid=12, procost float4=1, prorows float4=0,
+            oid oid, proname, pronamespace oid, proowner oid, prolang oid, procost float4=1, prorows float4=0,
             provariadic oid=0, prosupport regproc=0, prokind char, prosecdef bool=f, proleakproof bool=f, proisstrict bool,
-            proretset bool, provolatile char, proparallel char=s, pronargs int2, pronargdefaults int2=0, prorettype oid,
-            proargtypes oidvector, proallargtypes oid[]=, proargmodes char[]=, proargnames text[]=, proargdefaults text=,
+            proretset bool, provolatile char, proparallel char=s, pronargs int2, pronargdefaults int2, prorettype oid,
+            proargtypes oidvector, proallargtypes oid[]=, proargmodes char[]=, proargnames text[], proargdefaults text=,
             protrftypes oid[]=, prosrc text, probin text=, prosqlbody text=, proconfig text[]=, proacl text[]=
             """, rows: routines),
         catalogued(
@@ -66,10 +66,10 @@ extension SystemTable {
         catalogued(
             "pg_language", oid: 2612,
             """
-            oid oid=12, lanname=internal, lanowner oid=10, lanispl bool=f, lanpltrusted bool=f, lanplcallfoid oid=0,
+            oid oid, lanname, lanowner oid=10, lanispl bool=f, lanpltrusted bool=f, lanplcallfoid oid=0,
             laninline oid=0, lanvalidator oid=0, lanacl text[]=
             """
-        ) { _ in [[]] },
+        ) { _ in Catalogue.languages.sorted { $0.value < $1.value }.map { [$0.value, $0.key] } },
         catalogued("pg_keywords", "word text, catcode char, barelabel bool, catdesc text, baredesc text") { _ in
             let categories: [(code: String, text: String)] = [
                 ("U", "unreserved"), ("C", "unreserved (cannot be function or type name)"),
@@ -179,12 +179,23 @@ extension SystemTable {
     }
 
     private static func routines(_ seen: Catalogue) -> [[any Cell]] {
-        CatalogueRoutine.all.map { routine in
+        let schemas: [String: Int] = Dictionary(seen.objects.schemas.map { ($0.name, $0.oid) }) { first, _ in first }
+        return (CatalogueRoutine.all + seen.ownRoutines).map { routine in
+            let parameters: [FunctionHead.Parameter] = routine.function?.function?.parameters ?? []
+            let names: [String]? = parameters.allSatisfy { $0.name == nil } ? nil : parameters.map { $0.name ?? "" }
+            let source: String =
+                routine.function.map { seen.context.allows(.steer($0.id)) ? $0.function?.source ?? "" : "" }
+                ?? routine.name
             let arguments: [Int] = routine.arguments.map { $0?.oid ?? CatalogueRoutine.anyOID }
-            let result: Int = routine.result?.oid ?? CatalogueRoutine.anyOID
+            let result: Int =
+                routine.result?.oid
+                ?? (routine.schema == "pg_catalog" ? CatalogueRoutine.anyOID : CatalogueRoutine.recordOID)
             return [
-                routine.oid, routine.name, routine.kind, routine.isStrict, routine.returnsSet, routine.volatility,
-                arguments.count, result, arguments, routine.name,
+                routine.oid, routine.name, schemas[routine.schema] ?? 11,
+                Catalogue.oid(ofRole: routine.function?.owner),
+                Catalogue.languages[routine.language], routine.kind, routine.isStrict, routine.returnsSet,
+                routine.volatility,
+                arguments.count, parameters.count { $0.standard != nil }, result, arguments, names, source,
             ]
         }
     }
