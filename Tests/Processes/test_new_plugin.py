@@ -42,6 +42,6 @@ def test_a_plugin_for_the_first_kit_still_builds_and_runs(bare: Bare, folder: Pa
         CREATE MATERIALIZED VIEW sums AS SELECT total FROM running(numbers, ts, n);
         CREATE SINK out FROM sums WITH (connector = 'frozen', last = 0)""")
     until("the sums", lambda: {1, 3, 6} <= {row["total"] for row in bare.sql("TABLE sums")})
-    assert bare.sql("SELECT twice(4) AS a, halves(3) AS b, (SELECT sum(place) FROM letters('abc')) AS c, (SELECT widest(n) FROM numbers) AS d") == [
-        {"a": 8, "b": 1.5, "c": 3, "d": 3}]
+    assert bare.sql("SELECT twice(4) AS a, halves(3) AS b, (SELECT sum(place) FROM letters('abc')) AS c, widest(n) AS d, squares(n) AS e FROM numbers") == [
+        {"a": 8, "b": 1.5, "c": 3, "d": 3, "e": 30}]
     until("the sink's batch", lambda: "frozen sink: " in Path(bare.log_path).read_text())

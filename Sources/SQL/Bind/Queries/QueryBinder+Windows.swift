@@ -21,8 +21,10 @@ extension QueryBinder {
         plan: Plan, scope: Scope
     ) {
         let call = syntax.calls[0]
-        if let processor: any KeyedProcessor = PluginRegistry.processor(named: call.name) {
-            return try process(processor.signature, syntax, alias, location)
+        let processors: [PluginSignature] = try plugins(named: call.name, kind: .processor).map(\.signature)
+        if let processor: PluginSignature = processors.max(by: { $0.version < $1.version }) {
+            note(plugin: processor.key)
+            return try process(processor, syntax, alias, location)
         }
         if syntax.hasOrdinality { throw .unsupported("WITH ORDINALITY of a window", at: location) }
         let counts: ClosedRange<Int> =

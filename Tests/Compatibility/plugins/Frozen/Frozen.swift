@@ -62,6 +62,14 @@ struct Numbers: Source, Sink {
     }
 }
 
+struct Squares: ReversibleAccumulator {
+    var sum = 0
+
+    mutating func add(_ value: Int) { sum += value * value }
+    mutating func remove(_ value: Int) { sum -= value * value }
+    func result() throws -> Int { sum }
+}
+
 struct Values {
     var a: Bool, b: Int16, c: Int32, d: Int64, e: Float, f: ExactNumber, g: [UInt8], h: JSON, i: UniqueID
     var j: LocalTimestamp, k: Day, l: Duration, m: [String?]
@@ -80,6 +88,7 @@ public func plugin() -> UnsafeRawPointer {
         ColumnFunction("halves") { (numbers: Column<Double>) in numbers.map { $0 / 2 } }
         TableFunction("letters") { (text: String) in text.enumerated().map { (place: $0, letter: String($1)) } }
         TableFunction("no_values") { (_: Int?) in [Values]() }
+        AggregateFunction("squares", Squares.self)
         AggregateFunction("widest") { (numbers: [Int]) in (numbers.max() ?? 0) - (numbers.min() ?? 0) }
     }.export()
 }
