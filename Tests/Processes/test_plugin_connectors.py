@@ -7,8 +7,8 @@ from pathlib import Path
 import conformance
 import plugins
 import pytest
-from node import Refused
-from support import Bare, Cluster, until
+from node import Refused, binary, log_of
+from support import Bare, Cluster, succeed, until
 
 pytestmark = pytest.mark.seconds(60)
 
@@ -67,5 +67,6 @@ def test_the_sink_writes_each_row_once_and_finds_refused_ones(bare: Bare, folder
 
     bare.kill()
     del bare.environment["DATAPRISM_PLUGINS"]
+    assert "backup" in succeed(binary(), "backup", "create", folder / "backup", "--data", bare.data, "--log", log_of(bare.data), "--plugins", side.plugins)
     with pytest.raises(RuntimeError, match="--plugins"):
         bare.start()

@@ -30,10 +30,16 @@ struct BackupCommand: AsyncParsableCommand {
         var snapshots: String?
         @Option(help: ArgumentHelp("A node's --config.", valueName: "file")) var config: String?
         @Flag(help: "Print JSON lines instead of text.") var json = false
+        @OptionGroup var plugins: PluginFlags
 
+        /// It also loads the plug-ins, because the catalog may name their connectors.
         func settings() async throws -> NodeSettings {
-            try await NodeSettings.load(
-                NodeSettings.Flags(data: data, log: log, insecure: true, snapshots: snapshots, configuration: config))
+            let settings: NodeSettings = try await NodeSettings.load(
+                NodeSettings.Flags(
+                    data: data, log: log, insecure: true, plugins: plugins.plugins, snapshots: snapshots,
+                    configuration: config))
+            try PluginFlags.load(settings.plugins)
+            return settings
         }
     }
 
@@ -124,8 +130,10 @@ struct BackupCommand: AsyncParsableCommand {
 
         @OptionGroup var choice: Choice
         @Flag(help: "Print JSON lines instead of text.") var json = false
+        @OptionGroup var plugins: PluginFlags
 
         func run() async throws {
+            try plugins.load()
             try await reporting {
                 let reader = try await choice.reader()
                 if reader.backup.export != nil {

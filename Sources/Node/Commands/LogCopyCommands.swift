@@ -18,8 +18,10 @@ extension LogCommand {
 
         @OptionGroup var place: Place
         @OptionGroup var snapshots: SnapshotsFlag
+        @OptionGroup var plugins: PluginFlags
 
         func run() async throws {
+            try plugins.load()
             let found: LogVerification
             let directory = try place.directory()
             do throws(LogError) {
@@ -97,8 +99,10 @@ extension LogCommand {
         @Argument(help: "A new or empty directory.") var directory: String
         @OptionGroup var place: Place
         @OptionGroup var snapshots: SnapshotsFlag
+        @OptionGroup var plugins: PluginFlags
 
         func run() async throws {
+            try plugins.load()
             let findings = try await LogCommand.copy(from: place.directory(), to: directory, as: nil, place, snapshots)
             if let lack = findings.lack { throw CommandFailure("the copy is made, but \(lack)") }
             guard let failure = findings.failure else { return }
@@ -121,8 +125,10 @@ extension LogCommand {
         @OptionGroup var place: Place
         @OptionGroup var snapshots: SnapshotsFlag
         @Flag(help: "Only try the backup: on this log, sinks are off and snapshots are read-only.") var drill = false
+        @OptionGroup var plugins: PluginFlags
 
         func run() async throws {
+            try plugins.load()
             let findings = try await LogCommand.copy(
                 from: backup, to: place.directory(), as: drill ? .drill : .restored, place, snapshots)
             if let lack = findings.lack { complain("warning: \(lack)") }

@@ -72,6 +72,7 @@ extension SnapshotCommand {
         @Option(help: ArgumentHelp("With --offline: the nodes' --snapshots.", valueName: "place"))
         var snapshots: String?
         @Option(help: ArgumentHelp("With --offline: a node's --config.", valueName: "file")) var config: String?
+        @OptionGroup var plugins: PluginFlags
 
         func validate() throws {
             if offline, flags.url != nil { throw ValidationError("--offline asks no node; leave out --url") }
@@ -81,6 +82,7 @@ extension SnapshotCommand {
         }
 
         func run() async throws {
+            try plugins.load()
             let source = try ArchiveFile(file, O_RDONLY)
             let outcome = try await offline ? store(source) : send(source)
             if flags.json {

@@ -30,8 +30,10 @@ extension SnapshotCommand {
         var log: String?
         @Option(help: ArgumentHelp("The epoch of another snapshot than the newest.", valueName: "n")) var epoch: Epoch?
         @Flag(help: "Print JSON lines instead of text.") var json = false
+        @OptionGroup var plugins: PluginFlags
 
         func run() async throws {
+            try plugins.load()
             let settings = try await NodeSettings.load(NodeSettings.Flags(data: data, log: log, insecure: true))
             guard let directory = settings.log.directory else {
                 throw ConfigurationFailure(
