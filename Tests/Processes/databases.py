@@ -223,16 +223,17 @@ def check_columns(node: Node, db: Database) -> None:
     for name in "ac":
         same(node, db, f"SELECT * FROM {name} ORDER BY id")
         assert status(node, name)["restarts"] == restarts and not status(node, name)["error"]
+    counted = until("counted records", lambda: status(node, "a")["records"])
     # The default of the old rows is not in the database's log.
     node.sql("ALTER TABLE b ADD COLUMN size integer")
     same(node, db, "SELECT * FROM b ORDER BY id")
     if db.connector == "mysql":
         db("ALTER TABLE b CHANGE remark words text AFTER size", "INSERT INTO b VALUES (4, 10, 'four')")
         same(node, db, "SELECT id, words FROM b ORDER BY id", "SELECT id, note FROM b ORDER BY id")
-    # A source that names no columns gets it by itself. The task has never begun anew, so it has counted all records.
+    # A source that names no columns gets it by itself. A task that began anew would count from 0.
     db("ALTER TABLE c ADD COLUMN size int DEFAULT 3")
     until("the new column", lambda: rows(node, "SELECT * FROM c ORDER BY id") == db("SELECT * FROM c ORDER BY id") or finish(node))
-    assert status(node, "a")["records"] >= 2 and status(node, "a")["restarts"] == restarts
+    assert status(node, "a")["records"] >= counted and status(node, "a")["restarts"] == restarts
     db("DROP TABLE c", "INSERT INTO a VALUES (3, 'three')")
     says(node, "c", "has no table c")
     same(node, db, "SELECT * FROM a ORDER BY id")
@@ -261,7 +262,7 @@ def check_keys(node: Bare, db: Database) -> None:
     same(node, db, plain)
     node.sql("ALTER TABLE plain ALTER COLUMN n TYPE bigint")
     same(node, db, plain)
-    for table, columns, words in (("pears", "(name text)", "no table pears"), ("pairs", "(name text, nota text)", 'no column "nota", but day, note')):
+    for table, columns, words in (("pears", "(name text)", "no table pears"), ("pairs", "(name text, nota text)", "no column .*nota.*, but day, note")):
         with pytest.raises(Refused, match=words):
             node.sql(f"CREATE SOURCE wrong {columns} WITH (connection = 'shop', table = '{table}')")
     db("UPDATE pairs SET name = 'other' WHERE name = 'it''s 3'", "DELETE FROM pairs WHERE name = 'it''s 4'")

@@ -9,7 +9,7 @@ struct KafkaAccess: Sendable {
     private let properties: [String: String]
     private let reach: Reach
     /// Statements of earlier releases may reach any broker. They have no connection.
-    private let isLimited: Bool
+    var isLimited: Bool
 
     static let brokers = ConnectorOption(
         "brokers", .text, "The brokers of the Kafka cluster, separated by commas.",

@@ -9,7 +9,9 @@ extension KafkaConnector {
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
         let asker: KafkaConsumer
         do {
-            asker = try await KafkaConsumer(KafkaAccess(probe.options, reach).settings())
+            var access: KafkaAccess = try KafkaAccess(probe.options, reach)
+            if case .connection = probe.subject { access.isLimited = true }
+            asker = try await KafkaConsumer(access.settings())
         } catch {
             throw ConnectorError("\(error)")
         }
