@@ -171,9 +171,10 @@ def test_a_whole_release_by_keyboard_and_a_reader_cannot_switch(bare, browser):
         expect(tab.page.get_by_role("dialog")).to_contain_text(f"{label}: release 1?")
         tab.press(label)
 
-    confirm("Switch")
     expect(tab.button("Switch anyway")).to_be_visible()
-    assert total() == 21
+    with tab.page.expect_response(re.compile("releases/switch")) as refused:
+        confirm("Switch")
+    assert (refused.value.status, total()) == (409, 21)
     confirm("Switch anyway")
     until("the new version", lambda: total() == 42)
     confirm("Roll back")
@@ -261,7 +262,7 @@ def test_it_says_why_and_what_if_and_steers_a_cluster(cluster, browser, folder):
     a, b = cluster.start(2)
     a.sql(f"""CREATE TABLE orders (id bigint); CREATE TABLE other (id bigint); CREATE MATERIALIZED VIEW ids AS SELECT id FROM orders;
         CREATE MATERIALIZED VIEW apart AS TABLE other;
-        CREATE SINK archive FROM ids WITH (connector = 'file', path = '{folder}/archive', freshness = '1 second')""")
+        CREATE SINK archive FROM ids WITH (connector = 'file', path = '{folder}', freshness = '1 second')""")
     tab = tab_of(browser, b).open("connectors")
     tab.press("Pause")
     expect(tab.card("Sinks")).to_contain_text("paused")

@@ -29,8 +29,14 @@ FROM dataprism.relations JOIN dataprism.privileges USING (schema, name)`, {signa
   return all;
 }
 
+/**
+ * Whether the node keeps its rows up to date with operators.
+ * @param {Relation} relation
+ */
+export const isMaintained = relation => ['materialized view', 'expectation'].includes(relation.kind);
+
 /** A row for each relation. */
-export const figuresSQL = `SELECT schema, name, r.kind, coalesce(nullif(s.state, 'passive'), k.state, v.state) AS state,
+export const figuresSQL = `SELECT schema, name, r.kind, coalesce(a.state, e.state, nullif(s.state, 'passive'), k.state, v.state) AS state,
        t.rows_in, t.rows_out, t.lag, v.rows, v.memory, f.broken,
        extract(epoch FROM f.freshness) AS freshness, extract(epoch FROM f.promise) AS promise,
        coalesce(s.connector, k.connector) AS connector, coalesce(v.error, s.error, k.error) AS error
@@ -38,6 +44,8 @@ FROM dataprism.relations r
 LEFT JOIN dataprism.views v USING (schema, name)
 LEFT JOIN dataprism.sources s USING (schema, name)
 LEFT JOIN dataprism.sinks k USING (schema, name)
+LEFT JOIN dataprism.expectations e USING (schema, name)
+LEFT JOIN (SELECT schema, name, min(state) AS state FROM dataprism.alerts GROUP BY 1, 2) a USING (schema, name)
 LEFT JOIN dataprism.rates t USING (schema, name)
 LEFT JOIN dataprism.freshness f USING (schema, name)`;
 

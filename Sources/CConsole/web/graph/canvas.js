@@ -35,7 +35,7 @@ function layOut(dagre, members) {
 function figuresLine(relation, row) {
   if (relation.kind === 'view') return h('span', '', 'computed when it is read');
   return [
-    h('span', {title: 'Rows that come in'}, h('b', '', rate(row.rows_in))),
+    h('span', {title: 'Rows that come in'}, h('b', '', rate(relation.kind === 'table' ? row.rows_out : row.rows_in))),
     h('span', {title: 'Records that wait'}, 'lag ', h('b', '', compact(row.lag))),
     row.freshness != null && h('span', {title: 'Freshness'}, h('b', '', seconds(row.freshness)), ' old'),
   ];
@@ -93,8 +93,9 @@ export function makeCanvas(dagre, onChoice) {
       port.scrollTo(0, graph.node(members[0].id).y * zoom - port.clientHeight / 2);
     }
     const lineage = chosen && new Set([chosen, ...reach(chosen, 'inputs').keys(), ...reach(chosen, 'readers').keys()]);
-    const isDim = (/** @type {Relation} */ relation) =>
-      (outcomes.size ? relation !== chosen && !outcomes.has(fullName(relation)) : lineage !== null && !lineage.has(relation));
+    /** @param {Relation} relation @returns {boolean} */
+    const isHit = relation => relation === chosen || outcomes.has(fullName(relation)) || (relation.kind === 'view' && relation.inputs.some(isHit));
+    const isDim = (/** @type {Relation} */ relation) => (outcomes.size ? !isHit(relation) : lineage !== null && !lineage.has(relation));
     patch(lines, members.flatMap(reader => reader.inputs.filter(input => members.includes(input)).map(input => {
       const [from, to, row] = [graph.node(input.id), graph.node(reader.id), figures.get(input.id) || {}];
       const between = graph.edge(input.id, reader.id).points.slice(1, -1);

@@ -18,7 +18,7 @@ const order = (label, path, question, effect, style = 'small') => button(label, 
 
 /** @param {Row} node */
 function actions({name, draining, state, coordinator}) {
-  if (name == null) return whatIfButton('What if it stops?', 'this node', 'LOG', {style: 'small'});
+  if (name == null) return whatIfButton('What if it stops?', 'this node', 'NODE', {style: 'small'});
   const path = `nodes/${encodeURIComponent(name)}`;
   return [
     whatIfButton('What if it stops?', `node ${name}`, `NODE ${literal(name)}`, {style: 'small'}),

@@ -1,7 +1,7 @@
 // The first page: how the pipeline is doing, and its graph.
 
 import {sql} from '../core/api.js';
-import {figuresSQL, loadRelations, session, stateOf} from '../core/catalog.js';
+import {figuresSQL, isMaintained, loadRelations, session, stateOf} from '../core/catalog.js';
 import {h, patch, put} from '../core/dom.js';
 import {bytes, capital, compact, count, rate, seconds} from '../core/format.js';
 import {loadLayout} from '../core/libraries.js';
@@ -22,7 +22,7 @@ FROM dataprism.status`;
 
 const causesSQL = `SELECT DISTINCT ON (cause, subject) *, count(*) OVER (PARTITION BY cause, subject) - 1 AS others
 FROM dataprism.causes WHERE rank = 1 AND problem = 'late'
-ORDER BY cause, subject, share DESC NULLS LAST, schema, name LIMIT 20`;
+ORDER BY cause, subject, name = subject DESC, share DESC NULLS LAST, schema, name LIMIT 20`;
 
 /** @param {AbortSignal} signal */
 function status(signal) {
@@ -32,8 +32,8 @@ function status(signal) {
     return [
       {label: 'Records', value: rate(row.records_per_second), note: `epoch ${count(row.epoch)}`},
       {label: 'Append to answer', value: seconds(row.p50), note: `99% within ${seconds(row.p99)}`},
-      {label: 'Memory of views', value: bytes(row.views_memory), note: `of ${bytes(row.views_memory_limit)}`},
-      {label: 'Memory of the node', value: bytes(row.memory), note: location.host},
+      {label: 'Views’ memory', value: bytes(row.views_memory), note: `of ${bytes(row.views_memory_limit)}`},
+      {label: 'Node’s memory', value: bytes(row.memory), note: location.host},
     ];
   }), warnings];
 }
@@ -84,7 +84,7 @@ export async function page(root, signal, [schema, name]) {
   function choose(relation) {
     chosen = relation ? relation.id : '';
     const life = nextChoice();
-    const text = relation && ['materialized view', 'sink'].includes(relation.kind) && `EXPLAIN WHY ${sqlName(relation)}`;
+    const text = relation && (isMaintained(relation) || relation.kind === 'sink') && `EXPLAIN WHY ${sqlName(relation)}`;
     put(why, text && [h('header', '', h('h3', '', 'Why'), sqlButton('Why', () => [text])),
       live(life, text, 3, rows => rows.slice(0, 2).map(row => cause(row)))]);
     draw();

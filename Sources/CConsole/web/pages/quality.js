@@ -2,7 +2,7 @@
 
 import {h, put} from '../core/dom.js';
 import {capital, count, interval, time} from '../core/format.js';
-import {quoted} from '../core/names.js';
+import {idOf, sqlName} from '../core/names.js';
 import {button} from '../ui/buttons.js';
 import {code, openInEditor} from '../ui/code.js';
 import {openDialog} from '../ui/dialog.js';
@@ -22,10 +22,10 @@ const newButton = kind => button(`New ${kind}`, () => openInEditor(examples[kind
 const definition = row => row.statement && button('Definition', () => openDialog(row.name, '', code(row.statement)), {style: 'small'});
 
 /** @type {Column} */
-const name = {title: 'Name', cell: row => [h('b', '', row.name), row.error && h('p', 'wrong-text', capital(row.error))], style: 'prose'};
+const name = {title: 'Name', cell: row => [relationLink(row), row.error && h('p', 'wrong-text', capital(row.error))], style: 'prose'};
 
 /** @param {Row | null} values */
-const pairs = values => Object.entries(values || {}).map(([key, value]) =>
+const pairs = values => Object.entries(values || {}).filter(([key]) => !['alertname', 'severity'].includes(key)).map(([key, value]) =>
   h('code', 'pair', `${key} = ${typeof value === 'string' ? value : JSON.stringify(value)}`));
 
 /** @type {Record<string, string>} */
@@ -41,7 +41,7 @@ export function page(root, signal) {
         name, {title: 'State', cell: row => badge(row.state)}, {title: 'Severity', cell: row => row.severity || '–'},
         {title: 'About', cell: row => [pairs(row.labels), pairs(row.annotations)], style: 'prose'}, {title: 'Since', cell: row => time(row.since)},
         {title: 'Actions', cell: definition, style: 'actions'},
-      ], row => row.name) : empty('alert', 'No alerts', 'An alert is a query. It fires for each row, through any sink.')),
+      ], idOf) : empty('alert', 'No alerts', 'An alert is a query. It fires for each row, through any sink.')),
     }),
     panel(signal, {
       title: 'Expectations', actions: newButton('expectation'), sql: "SELECT * FROM dataprism.expectations ORDER BY state = 'met', name",
@@ -51,9 +51,9 @@ export function page(root, signal) {
         {title: 'Violations', cell: row => count(row.violations), style: 'number'},
         {title: 'Actions', style: 'actions', cell: row => [
           row.violations > 0 && button('Show rows', () =>
-            openInEditor(`SELECT * FROM ${row.name.split('.').map(quoted).join('.')} LIMIT 100`, true), {style: 'small'}),
+            openInEditor(`SELECT * FROM ${sqlName({schema: row.schema, name: row.name})} LIMIT 100`, true), {style: 'small'}),
           definition(row)]},
-      ], row => row.name) : empty('expectation', 'No expectations', 'An expectation counts bad rows, keeps them out, or holds the views behind them.')),
+      ], idOf) : empty('expectation', 'No expectations', 'An expectation counts bad rows, keeps them out, or holds the views behind them.')),
     }),
     h('div', 'columns',
       panel(signal, {

@@ -1,6 +1,7 @@
 // How a relation is computed, and what each of its operators has cost.
 
 import {sql} from '../core/api.js';
+import {isMaintained} from '../core/catalog.js';
 import {h} from '../core/dom.js';
 import {bytes, count, seconds} from '../core/format.js';
 import {isNamed, sqlName} from '../core/names.js';
@@ -44,7 +45,7 @@ export async function plan(relation, signal) {
   const all = `SELECT * FROM ${sqlName(relation)}`;
   return [
     panel(signal, {title: 'Plan of its query', seconds: Infinity, render: asText, sql: `EXPLAIN ${queryOf(definition) || all}`}),
-    relation.kind === 'materialized view'
+    isMaintained(relation)
       && panel(signal, {title: 'Operators that keep it up to date', seconds: 5, render: operators, sql: `EXPLAIN ANALYZE ${all} LIMIT 0`}),
   ];
 }

@@ -1,7 +1,7 @@
 // One relation: its figures, SQL, rows, plan and history.
 
 import {query, sql} from '../core/api.js';
-import {figuresSQL, loadRelations, stateOf} from '../core/catalog.js';
+import {figuresSQL, isMaintained, loadRelations, stateOf} from '../core/catalog.js';
 import {h, patch, put} from '../core/dom.js';
 import {bytes, capital, compact, count, date, rate, seconds, time} from '../core/format.js';
 import {address, fullName, idOf, isNamed, literal, quoted, sqlName} from '../core/names.js';
@@ -38,7 +38,7 @@ function overview(relation, signal) {
       ];
     }),
     trouble,
-    ['materialized view', 'sink'].includes(relation.kind) && panel(signal, {
+    (isMaintained(relation) || relation.kind === 'sink') && panel(signal, {
       title: 'Why is it late or large?', sql: `EXPLAIN WHY ${sqlName(relation)}`,
       render: rows => h('div', 'findings', rows.map(row => cause(row))),
     }),

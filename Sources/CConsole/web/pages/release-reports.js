@@ -35,7 +35,7 @@ export const planCard = plan => card('Plan', null,
   plan.relations.length ? h('div', 'findings', plan.relations.map(planned)) : empty('check', 'No relation would change'),
   h('footer', 'muted', plan.others.map((/** @type {string} */ other) => h('p', '', capital(other))),
     h('p', '', plan.rules.length ? `The gate will ask: ${plan.rules.join('; ')}` : 'The gate has no rules.'),
-    h('p', '', `It leaves ${plural(plan.leftAlone.length, 'relation')} alone.`)));
+    plan.leftAlone.length > 0 && h('p', '', `It leaves ${plural(plan.leftAlone.length, 'relation')} alone.`)));
 
 /** @param {Row} relation */
 function samples({columns, samples: all}) {

@@ -53,7 +53,7 @@ function openRelease(release, report) {
       isNew ? action('Discard', 'discard', 'The staged version is dropped.')
         : action('Finish', 'finish', 'The version that does not serve is dropped. There is no way back to it.'),
       !isBuilding && button('Compare', async () => put(report, differenceCard(await ask('diff'))), {refusal: refusal()}),
-      state === 'blocked' && action('Switch anyway', 'switch', 'The new version serves, although the gate is against it.', 'danger', '&force=true'),
+      state === 'blocked' && action('Switch anyway', 'switch', 'The new version serves, although the gate is against it.', '', '&force=true'),
       state === 'switched' ? action('Roll back', 'rollback', 'The old version serves again. It has all records that came meanwhile.', 'primary')
         : !isBuilding && action('Switch', 'switch', 'If the gate agrees, all views, sinks and subscribers move to the new version.', 'primary')));
 }

@@ -2,7 +2,7 @@
 
 import {session} from '../core/catalog.js';
 import {h, put} from '../core/dom.js';
-import {capital, interval} from '../core/format.js';
+import {capital, interval, plural} from '../core/format.js';
 import {literal} from '../core/names.js';
 import {turns} from '../core/poll.js';
 import {button} from './buttons.js';
@@ -30,18 +30,27 @@ const aspects = [
 ];
 
 /** @param {Row[]} rows */
+const subjects = rows => rows.slice(0, 40).map(row => row.subject).join(', ') + (rows.length > 40 ? ` and ${rows.length - 40} more` : '');
+
+/** @param {Row[]} rows @returns {Row[][]} those with the same fate */
+function grouped(rows) {
+  const fate = (/** @type {Row} */ row) => [row.outcome, row.after, row.detail].join();
+  return [...new Set(rows.map(fate))].map(one => rows.filter(row => fate(row) === one));
+}
+
+/** @param {Row[]} rows */
 function impact(rows) {
   const unharmed = rows.filter(row => row.outcome === 'goes on');
-  const line = (/** @type {Row} */ row) => h('div', 'finding',
-    h('div', 'lead', badge(row.outcome), h('strong', '', row.subject),
+  const line = (/** @type {Row[]} */ [row, ...alike]) => h('div', 'finding',
+    h('div', 'lead', badge(row.outcome), h('strong', '', alike.length ? plural(alike.length + 1, 'relation') : row.subject),
       row.after && h('span', 'when', `${row.aspect === 'catch-up' ? '' : 'after '}${interval(row.after)}`)),
-    h('p', 'muted', capital(row.detail || '')));
+    alike.length > 0 && h('p', '', subjects([row, ...alike])), h('p', 'muted', capital(row.detail || '')));
   return [
     aspects.map(([title, kinds]) => {
       const found = rows.filter(row => kinds.includes(row.aspect) && row.outcome !== 'goes on');
-      return found.length > 0 && h('section', '', h('h3', '', title), found.map(line));
+      return found.length > 0 && h('section', '', h('h3', '', title), (kinds.includes('view') ? grouped(found) : found.map(row => [row])).map(line));
     }),
-    unharmed.length > 0 && h('section', '', h('h3', '', 'What goes on'), h('p', 'muted', unharmed.map(row => row.subject).join(', '))),
+    unharmed.length > 0 && h('section', '', h('h3', '', 'What goes on'), h('p', 'muted', subjects(unharmed))),
   ];
 }
 

@@ -92,11 +92,15 @@ export function select(options, chosen, onChoice) {
 export const tabs = (links, current) => h('nav', {class: 'tabs', 'aria-label': 'Parts of this page'},
   links.map(([label, href]) => h('a', {href, 'aria-current': label === current ? 'page' : null}, label)));
 
+/** @param {Child} value */
+const dimmed = value => (value === '–' ? h('span', 'muted unknown', value) : value);
+
 /** @template Item @param {Item[]} items @param {Column<Item>[]} columns @param {(item: Item) => string} [key] */
 export function table(items, columns, key) {
   const title = (/** @type {Column<Item>} */ column) => (column.style === 'actions' ? h('span', 'unseen', column.title) : column.title);
   return h('div', 'scroll', h('table', '',
     h('thead', '', h('tr', '', columns.map(column => h('th', {class: column.style, scope: 'col'}, title(column))))),
     h('tbody', '', items.map(item =>
-      h('tr', {'data-key': key && key(item)}, columns.map(column => h('td', {class: column.style}, column.cell(item))))))));
+      h('tr', {'data-key': key && key(item)}, columns.map(column =>
+        h('td', {class: column.style, 'data-title': column.title}, dimmed(column.cell(item)))))))));
 }
