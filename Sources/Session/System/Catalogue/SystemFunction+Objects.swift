@@ -145,7 +145,7 @@ extension SystemFunction {
         + [
             "triggerdef", "ruledef", "partkeydef", "partition_constraintdef", "statisticsobjdef",
             "statisticsobjdef_columns",
-            "functiondef", "function_sqlbody",
+            "function_sqlbody",
         ].map { constant("pg_get_\($0)(oid, bool?) text", .null) }
         + [
             constant("shobj_description(oid, name) text", .null), constant("pg_stat_get_numscans(oid) int8", .null),
