@@ -73,7 +73,7 @@ def test_violations_are_counted_shown_and_mended(node):
     assert list(node.sql("SHOW CREATE priced")[0].values())[-1] == "CREATE EXPECTATION priced ON sales CHECK (price > 0);"
     node.sql("CREATE OR REPLACE EXPECTATION priced ON sales CHECK (price > 1)")
     assert rows(node, "SELECT id FROM priced") == [(2,), (4,), (9,)]
-    assert rows(node, "SELECT kind FROM dataprism.relations WHERE name = 'priced'") == [("expectation",)]
+    assert rows(node, "SELECT kind FROM dataprism.relations WHERE name = 'priced' AND schema = 'public'") == [("expectation",)]
     for text, part in {
         "CREATE EXPECTATION priced ON sales CHECK (true)": "already exists",
         "CREATE EXPECTATION e ON sales CHECK (cost > 0)": "cost",
@@ -92,12 +92,12 @@ def test_violations_are_counted_shown_and_mended(node):
 
 def test_excluded_rows_stay_out_of_views_and_sinks(node, folder):
     # In a file, it may come after the views.
-    node.deploy(KEYED + TOTAL + sink(folder) + sink(folder, "all", "orders")
+    node.deploy(KEYED + TOTAL + sink(folder) + sink(folder, "every", "orders")
                 + "CREATE VIEW shares AS SELECT id FROM orders WHERE 100 / amount > 1;" + POSITIVE.format("EXCLUDE"))
     token = push(node, (1, 5), (2, 0), (3, -7), (4, 20), (6, None))
     assert (rows(node, "TABLE total", token), rows(node, "TABLE shares")) == ([(0, 20), (1, 5)], [(1,), (4,)])
     assert (rows(node, "TABLE positive"), len(node.sql("TABLE orders"))) == ([(2, 0), (3, -7)], 5)
-    until("the good rows", lambda: [row["id"] for row in folded(in_files(folder, "all"), "id")] == [1, 4, 6])
+    until("the good rows", lambda: [row["id"] for row in folded(in_files(folder, "every"), "id")] == [1, 4, 6])
     assert rows(node, "TABLE total", push(node, (3, 7))) == [(0, 20), (1, 12)]
 
     node.sql("CREATE EXPECTATION small ON orders CHECK (amount < 10) ON VIOLATION EXCLUDE")
@@ -118,7 +118,7 @@ def test_views_are_held_at_their_last_good_epoch(node, folder, table):
     assert read(node, after=push(node, (3, -1000), (4, 1), (5, -1000))) == (good, True)
     assert read(node, "SELECT sum FROM total WHERE part = 1", push(node, (7, 2))) == ([(5,)], True)
     assert read(node, "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE total; COMMIT") == (good, True)
-    status, headers, body = node.request("GET", "/views/total?part=1")
+    status, headers, body = node.request("GET", "/views/total/1")
     assert (status, headers["dataprism-stale"], json.loads(body)["sum"]) == (200, "total", 5)
     assert read(node, "TABLE free", node.append("other", [{"n": 1}])["token"]) == ([(1,)], False)
     assert rows(node, "SELECT state, violations, holds FROM dataprism.expectations") == [("holding", 2, "out, total")]

@@ -50,16 +50,16 @@ struct AlertmanagerFormat: RecordFormat {
                 bytes += name.utf8
                 if column.isNull(row) { bytes += "{}".utf8 } else { JSONFormat.append(column, row: row, to: &bytes) }
             }
-            bytes += #","startsAt":"#.utf8
-            JSONFormat.append(own[2], row: row, to: &bytes)
-            bytes += #","endsAt":"#.utf8
             // Without an end, Alertmanager would resolve it after some minutes.
-            if let end: Column = own[3...].first(where: { !$0.isNull(row) }) {
-                JSONFormat.append(end, row: row, to: &bytes)
-            } else {
-                bytes += #""2200-01-01T00:00:00Z""#.utf8
-            }
-            bytes.append(UInt8(ascii: "}"))
+            let end: String = time(own[3], row) ?? time(own[4], row) ?? "2200-01-01T00:00:00Z"
+            if let start: String = time(own[2], row) { bytes += #","startsAt":"\#(start)""#.utf8 }
+            bytes += #","endsAt":"\#(end)"}"#.utf8
+        }
+
+        /// As in RFC 3339.
+        private func time(_ column: Column, _ row: Int) -> String? {
+            guard case .timestamptz(let time) = column.datum(at: row) else { return nil }
+            return String(TextFormat.string(.timestamp(time)).map { $0 == " " ? "T" : $0 }) + "Z"
         }
     }
 
