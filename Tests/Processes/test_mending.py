@@ -287,7 +287,9 @@ def test_fields_without_a_column_outlast_updates_and_corrections(bare):
 
 
 @pytest.mark.parametrize("count", [3000, pytest.param(1_000_000, marks=pytest.mark.long)])
-def test_an_amendment_holds_only_its_rows_twice(bare, db, count):
+def test_an_amendment_holds_only_its_rows_twice(bare, count):
+    bare.environment = bare.environment | {"DATAPRISM_LOG_LEVEL": "info"}
+    db = connect(bare.start())
     db.execute("CREATE TABLE t (k int, v int); CREATE MATERIALIZED VIEW v AS SELECT k, v, repeat(md5(v::text), 16) AS text FROM t")
     db.execute(f"CREATE INDEX ON v (v); INSERT INTO t SELECT n % 100, n FROM generate_series(1, {count}) n")
     queries = ["SELECT count(*), sum(v) FROM v", "SELECT k FROM v WHERE v = 107", "SELECT k FROM v WHERE v = 108"]
@@ -303,6 +305,7 @@ def test_an_amendment_holds_only_its_rows_twice(bare, db, count):
     db.execute("INSERT INTO t VALUES (7, 107)")
     expected = [rows(db, query.replace("FROM v", "FROM t")) for query in queries]
     assert [rows(db, query) for query in queries] == expected
+    db.close()
     bare.command("snapshot", "create")
     bare.kill()
     with connect(bare.start()) as again:

@@ -91,6 +91,7 @@ internal import Log
         let deployments: [Deployment] = request.operations.deployments
         // Drops are also accepted during a replay, because the dropped relation may be what makes it long.
         if !deployments.isEmpty { try checkReady() }
+        await awaitSwitch(before: request.operations)
         try checkVersion(request.after)
         try await keepHistory(through: request.operations)
         var change: ControlRecord.Change = record(of: request)
@@ -133,6 +134,15 @@ internal import Log
             makesSnapshots ? newest?.has(sink) == true : active[sink.id] != nil
         }
         if let reason { throw CoordinationError(.refused, reason) }
+    }
+
+    /// The old versions of an amendment must stay until the new ones have taken their state.
+    private func awaitSwitch(before operations: [CatalogOperation]) async {
+        guard operations.dropped.contains(where: { state.catalog[$0]?.standby?.role == .previous }) else { return }
+        let end: ContinuousClock.Instant = .now + .seconds(30)
+        while generation.runsEpochs, generation.isSwitching, .now < end {
+            do { try await Task.sleep(for: .milliseconds(5)) } catch { return }
+        }
     }
 
     /// Dismissed dead letters go with the next epoch that begins.

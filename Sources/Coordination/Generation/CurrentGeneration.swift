@@ -67,6 +67,9 @@ internal import Synchronization
         driver.slices.last?.version == version ? driver.slices.last?.report : nil
     }
 
+    /// Whether names are on their way to other versions.
+    var isSwitching: Bool { driver.switching.values.contains { $0.versions != nil } }
+
     /// Whether dead letters were dismissed that queries may still see.
     var hasDismissals: Bool { driver.hasDismissals(control.state) }
 

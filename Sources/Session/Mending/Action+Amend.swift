@@ -138,7 +138,7 @@ extension Action.Context {
         }
     }
 
-    private static func changedMeanwhile(_ what: String) -> SessionError {
+    static func changedMeanwhile(_ what: String) -> SessionError {
         SessionError(
             .node(.conflict), .serializationFailure, "could not serialize access: \(what) was changed meanwhile",
             hint: "Run the statement again.")

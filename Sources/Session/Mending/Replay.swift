@@ -31,11 +31,12 @@ struct Replay: OwnStatement {
         let wishes: [SlicePlan.Wish]? = try binder.wishes(for: view, where: condition, from: from, to: to)
         let plan: SlicePlan = SlicePlan(replaying: view, wishes ?? [], binder.catalog)
         let reasons: [String] = wishes == nil ? ["\"\(view.name)\" has no column of time"] : plan.reasons
+        let readers: [RelationID]? = binder.catalog.readers(ofServing: view.id)
         var action: Action = Action(name: "REPLAY", needs: [.steer(view.id)], isReadOnly: false) { context in
             var row: [Datum] = [.text("whole")] + Array(repeating: .null, count: Self.columns.count - 1)
             var notes: [String] = reasons.map { "The replay was widened: \($0)." }
             if let splice: Splice = plan.splice {
-                let made: SpliceReport = try await Self.run(splice, of: view, plan.narrowed, context, &notes)
+                let made: SpliceReport = try await Self.run(splice, of: view, plan.narrowed, readers, context, &notes)
                 let counts: [Int64] = [
                     made.recordsRead, made.records, Int64(made.entriesBuilt), Int64(made.entries), made.rowsRemoved,
                     made.rowsAdded,
@@ -59,13 +60,34 @@ struct Replay: OwnStatement {
         return .action(action)
     }
 
+    /// Runs `step` on the newest catalog, as long as the view has the readers that the replay was planned for.
+    private static func planned<Value>(
+        _ view: Relation, _ readers: [RelationID]?, _ context: Action.Context,
+        _ step: (Catalog, Int64) async throws -> Value
+    ) async throws -> Value {
+        while true {
+            let (catalog, version): (Catalog, Int64) = await context.coordinator.catalog()
+            guard catalog.readers(ofServing: view.id) == readers else {
+                throw Action.Context.changedMeanwhile("\"\(view.name)\" or what reads it")
+            }
+            do { return try await step(catalog, version) } catch {
+                guard (error as? CoordinationError)?.code == .conflict else { throw error }
+            }
+            try await Task.sleep(for: .milliseconds(20))
+        }
+    }
+
     /// The list of releases has it, so that no other one runs meanwhile.
-    private static func begin(_ view: Relation, _ views: [RelationID], _ context: Action.Context) async throws
-        -> Release
+    private static func begin(
+        _ view: Relation, _ views: [RelationID], _ context: Action.Context, _ catalog: Catalog, _ version: Int64
+    )
+        async throws -> Release
     {
-        try await context.waitForAutomaticReleases()
-        let catalog: Catalog = await context.coordinator.catalog().0
-        if let open: Release = catalog.releases.open, !open.isAutomatic { throw Releaser.busy(with: open) }
+        if let open: Release = catalog.releases.open {
+            // One that switches by itself is soon over.
+            guard open.isAutomatic else { throw Releaser.busy(with: open) }
+            throw CoordinationError(.conflict, "release \(open.number) comes first")
+        }
         var release: Release = Release(
             number: catalog.releases.nextNumber, source: "REPLAY \(view.name)", staged: try await context.releaser.act()
         )
@@ -73,16 +95,18 @@ struct Replay: OwnStatement {
         release.members = views.compactMap { catalog[$0] }.map {
             Release.Member(.rebuilt, old: nil, new: Release.Version($0, kind: "MATERIALIZED VIEW", statement: ""))
         }
-        // After any other change, the statement is planned again.
-        try await context.coordinator.change([.release(release)], after: context.version)
+        try await context.coordinator.change([.release(release)], after: version)
         try await context.coordinator.readControlLog()
         return release
     }
 
     private static func run(
-        _ splice: Splice, of view: Relation, _ views: [RelationID], _ context: Action.Context, _ notes: inout [String]
+        _ splice: Splice, of view: Relation, _ views: [RelationID], _ readers: [RelationID]?, _ context: Action.Context,
+        _ notes: inout [String]
     ) async throws -> SpliceReport {
-        var release: Release = try await begin(view, views, context)
+        var release: Release = try await planned(view, readers, context) {
+            try await begin(view, views, context, $0, $1)
+        }
         let watch: Task<Void, Never> = Task {
             while true {
                 do { try await Task.sleep(for: .seconds(2)) } catch { return }
@@ -94,7 +118,7 @@ struct Replay: OwnStatement {
         defer { watch.cancel() }
         // The driver goes on with it, whether this task is cancelled or not.
         let outcome: Result<SpliceReport, any Error> = await Task {
-            try await context.coordinator.replay(splice, after: await context.coordinator.catalog().version)
+            try await planned(view, readers, context) { try await context.coordinator.replay(splice, after: $1) }
         }.result
         if case .failure(let error) = outcome {
             (release.state, release.note) = (.discarded, (error as? CoordinationError)?.message)
@@ -114,6 +138,13 @@ struct Replay: OwnStatement {
             notes.append("No snapshot has the replayed state yet, so a restart may undo it: \(error.message).")
         }
         return report
+    }
+}
+
+extension Catalog {
+    /// What reads a view and serves. nil unless the view serves itself.
+    fileprivate func readers(ofServing id: RelationID) -> [RelationID]? {
+        self[id] == nil || self[id]?.standby != nil ? nil : dependents(of: id).filter { $0.standby == nil }.map(\.id)
     }
 }
 
