@@ -75,8 +75,9 @@ struct Pipeline: Sendable {
             return "  \"\(line.name)\" is deployed as\n\(indent(old, "-"))\n  the file has\n\(indent(new, "+"))"
         }
         guard !differences.isEmpty else { return }
+        let notes: String = forecast.notes.map { "\n  note: \($0)" }.joined()
         throw CommandFailure(
-            "the data directory runs another pipeline:\n\(differences.joined(separator: "\n"))\n  hint: use --replace to release these changes; to run the deployed pipeline as it is, use dataprism node, or cluster up without a file"
+            "the data directory runs another pipeline:\n\(differences.joined(separator: "\n"))\(notes)\n  hint: use --replace to release these changes; to run the deployed pipeline as it is, use dataprism node, or cluster up without a file"
         )
     }
 

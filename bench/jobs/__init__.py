@@ -10,6 +10,7 @@ from . import (
     clients,
     databases,
     flat,
+    functions,
     others,
     processors,
     pushes,
@@ -26,7 +27,7 @@ from .job import Job
 
 OVER_FILES = {"shop": shop, "flat": flat, "tpch": tpch, "others": others}
 SERVED = {"cases": cases, "pushes": pushes, "views": views, "sharing": sharing, "postgres": clients, "subscribers": subscribers, "switches": switches, "buses": buses, "apis": apis,
-          "databases": databases, "processors": processors}
+          "databases": databases, "processors": processors, "functions": functions}
 GROUPS = [*OVER_FILES, *SERVED]
 
 
