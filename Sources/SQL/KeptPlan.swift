@@ -112,6 +112,8 @@ extension ParsedStatement {
     /// The highest number after a `$`.
     package var parameterCount: Int {
         guard map.original.contains(UInt8(ascii: "$")) else { return 0 }
+        // Those of a function are its own.
+        if case .own(let own) = syntax, own is CreateFunction || own is ReplaceFunction { return 0 }
         let tokens: [Token] = Lexer.tokens(map.original)
         return zip(tokens, tokens.dropFirst()).reduce(0) { count, pair in
             guard pair.0.isSymbol("$") else { return count }

@@ -56,6 +56,8 @@ CREATE FUNCTION who(id int) RETURNS text LANGUAGE sql STRICT AS 'SELECT coalesce
 CREATE FUNCTION shadowed(id int) RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM orders WHERE id = id'
 SELECT total('ada'), total('zed'), largest('ada'), largest('zed'), who(NULL), who(9), shadowed(1)
 SELECT id, total(customer), largest(customer), who(id + 1), who(nullif(id, 2)), total(who(id)) FROM orders ORDER BY id
+SELECT total(who(min(id))), total((SELECT max(customer) FROM orders p WHERE p.id < min(o.id))) FROM orders o GROUP BY customer ORDER BY 1, 2
+SELECT id FROM orders WHERE total(who(id)) > 100 ORDER BY 1
 SELECT who(min(id)), total(customer) FROM orders GROUP BY customer ORDER BY 1
 SELECT id FROM orders o WHERE EXISTS (SELECT FROM orders p WHERE p.id <> o.id AND total(p.customer) = total(o.customer)) ORDER BY 1
 CREATE FUNCTION share(who text) RETURNS numeric RETURN round(total(who) / (SELECT sum(amount) FROM orders), 3)
@@ -241,8 +243,9 @@ def test_rights_and_limits(bare: Bare) -> None:
         with pytest.raises(Refused) as refusal:
             bare.sql(text)
         assert message in refusal.value.body.decode(), text
+    bare.sql("CREATE USER ada")
     admin = User.keeper(bare)
-    admin.sql("CREATE USER ada PASSWORD 'a long password'; CREATE USER bob PASSWORD 'a long password'")
+    admin.sql("CREATE USER bob")
     admin.sql("GRANT SELECT ON open, shown TO ada, bob; GRANT CREATE ON SCHEMA public TO ada")
     ada, bob = admin.token("FOR ada"), admin.token("FOR bob")
     assert ada.sql("SELECT loud('a'), * FROM shown") == [{"loud": "A", "peek": "x"}]

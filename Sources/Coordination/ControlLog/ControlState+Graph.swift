@@ -1,5 +1,6 @@
 internal import Actors
 package import Dataflow
+internal import Log
 
 /// Who reads what.
 extension ControlState {
@@ -120,5 +121,27 @@ extension Catalog {
     /// Whether it is a new version that has never served.
     func isInOpenRelease(_ id: RelationID) -> Bool {
         releases.open?.members.contains { $0.new?.id == id } == true && self[id]?.standby != nil
+    }
+}
+
+extension ControlState {
+    /// Why these relations need records below an offset. nil if they do not.
+    func need(of partition: TopicPartition, below offset: Int64, by readers: [RelationID]) -> String? {
+        guard !readers.isEmpty else { return nil }
+        let names = readers.map { "\"\(catalog.name(of: $0))\"" }.joined(separator: ", ")
+        guard let oldest = snapshots.first else {
+            return "\(names) would need its records for a replay, because there is no snapshot"
+        }
+        for snapshot in snapshots {
+            for name in readers {
+                if let relation = catalog[name], !snapshot.has(relation) {
+                    return
+                        "\"\(relation.name)\" would need its records: the snapshot of epoch \(snapshot.epoch) does not have it; make snapshots until that one is no longer kept"
+                }
+            }
+        }
+        let covered = Frontier(token: oldest.frontier)?[partition] ?? 0
+        guard offset > covered else { return nil }
+        return "the oldest snapshot, of epoch \(oldest.epoch), has only the records of \(partition) below \(covered)"
     }
 }

@@ -177,6 +177,9 @@ extension QueryBinder {
     private func subquery(of body: FunctionBody, _ arguments: [Expression], _ location: Int, _ caller: ExpressionBinder)
         throws(Failure) -> Expression
     {
+        guard caller.readsOtherRows else {
+            throw .unsupported("a function that has a query in \(caller.clause)", at: nil)
+        }
         guard arguments.slots(.window).isEmpty, arguments.slots(.set).isEmpty else {
             throw .unsupported(
                 "a window function or a set as the argument of a function that has a query", at: nil,

@@ -127,25 +127,24 @@ extension QueryBinder {
         let name: NameSyntax = Self.name(of: call)
         func bound(in relation: Relation) -> [Relation] {
             let ids: [RelationID] =
-                relation.bindings?.filter { $0.key.hasPrefix(name.text + "(") }.map(\.value).sorted()
-                ?? relation.dependencies.filter { $0.label.hasPrefix(name.text + "(") }
+                relation.bindings?.filter { $0.key.hasPrefix(call.name + "(") }.map(\.value).sorted()
+                ?? relation.dependencies.filter { $0.label.hasPrefix(call.name + "(") }
             return ids.compactMap { catalog[$0] }.filter { $0.function != nil }
         }
         var found: [Relation] = innermostView.map(bound) ?? catalog.functions(name)
-        // A new version is compiled with the search path `public`, and calls the successors of what the old one did.
-        if found.isEmpty, innermostView == nil, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }) {
-            found = bound(in: old).prefix(1).flatMap { former in
-                catalog.functions(
-                    named: name.name, in: former.standby == nil ? former.schemaName : former.function?.schema ?? "")
+        // A version that only follows calls the successors of what the old one did, whatever the search path is now.
+        if innermostView == nil, catalog.keepsPlugins, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }) {
+            let heirs: [Relation] = bound(in: old).compactMap { former in
+                guard former.standby != nil, let head: FunctionHead = former.function else { return former }
+                return catalog[named: Namespace.fullName(head.signature, in: head.schema)]
             }
+            if !heirs.isEmpty, heirs.count == bound(in: old).count { found = heirs }
         }
         return found.isEmpty || ExpressionBinder.isSpecial(call.name, catalog) ? [] : found
     }
 
     fileprivate func note(_ function: Relation, calledAs call: CallSyntax) {
-        var name: NameSyntax = Self.name(of: call)
-        name.name = function.localName
-        note(function.id, as: name.text)
+        note(function.id, as: call.name + function.localName.drop { $0 != "(" })
     }
 
     /// The left side's rows, each with the rows that a function in SQL returns for it. nil if it is another function.

@@ -67,6 +67,10 @@ extension StatementParser {
         let nearest = missed.filter { ($0.error.location ?? .max) == furthest }
         let forms = nearest.map(\.form).joined(separator: " or ")
         // PostgreSQL may also have understood a statement that we refuse. The place of that error is 0, or none.
+        // It does not look into the body of a function.
+        if postgres.code != .syntaxError, [CreateFunction.form, ReplaceFunction.form].contains(nearest[0].form) {
+            return nearest[0].error
+        }
         let isUnderstood = postgres.code != .syntaxError || (postgres.location ?? .max) > furthest
         var error = isUnderstood ? postgres : nearest[0].error
         if error.hint == nil, isUnderstood ? error.location == 0 : error.message.hasPrefix("syntax error") {

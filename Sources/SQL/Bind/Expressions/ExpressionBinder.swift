@@ -33,6 +33,8 @@ final class ExpressionBinder {
     var groupingArguments: [(expression: Expression, location: Int)] = []
     /// If the columns are the parameters of a function, the arguments that stand for them.
     var values: [Expression]?
+    /// Whether its expressions may need other rows: those of sub-queries, or of outer queries.
+    var readsOtherRows: Bool = true
     /// Binds sub-queries. nil if none are allowed.
     let queries: QueryBinder?
     /// The query around this one.
@@ -85,6 +87,7 @@ final class ExpressionBinder {
         case .string(let text): return .unknown(text, at: location)
         case .parameter(let number) where queries?.isInFunction == true:
             do { return try named(FunctionBody.numbered, "$\(number)", location) } catch {
+                if error.code == .featureNotSupported { throw error }
                 throw Failure(.undefinedParameter, "there is no parameter $\(number)", at: location)
             }
         case .parameter(let number): return try Parameters.bound(number, at: location)
@@ -133,9 +136,15 @@ final class ExpressionBinder {
         } catch {
             let isMine = error.code == .ambiguousColumn || qualifier.map(scope.has) ?? false
             guard let outer, !isMine else { throw error }
-            do throws(Failure) { return try outer.column(qualifier, name, location) } catch let further {
+            let found: Bound
+            do throws(Failure) { found = try outer.column(qualifier, name, location) } catch let further {
                 throw further.code == .ambiguousColumn ? further : error
             }
+            guard readsOtherRows || found.expression.isConstant else {
+                throw .unsupported(
+                    "a value of an outer query in \(clause)", at: location, hint: "It must be a constant.")
+            }
+            return found
         }
         return Bound(expression: reference(index, at: location), location: location)
     }

@@ -18,7 +18,7 @@ extension QueryBinder {
                 at: location, hint: usage)
         }
         let (input, columns, _) = try windowInput(call.arguments[0], of: "processor \(call.name)")
-        let binder: ExpressionBinder = ExpressionBinder(scope: Scope(columns: columns), clause: "a processor")
+        let binder: ExpressionBinder = rowBinder(columns, clause: "a processor")
         var (values, shown): ([Expression], [Scope.Column]) = ([], [])
         for argument in call.arguments[1...keyCount + 1] {
             let value: Expression = try binder.value(argument)

@@ -42,7 +42,7 @@ extension QueryBinder {
                 hint: Self.usage[call.name])
         }
         let (input, columns, name) = try windowInput(call.arguments[0])
-        let binder = ExpressionBinder(scope: Scope(columns: columns), clause: "a window")
+        let binder = rowBinder(columns, clause: "a window")
         let timeIndex = call.name == "session" ? call.arguments.count - 2 : 1
         let time = try binder.bind(call.arguments[timeIndex])
         guard let type = time.type, ClockTypes.all.contains(type) else {
@@ -125,6 +125,13 @@ extension QueryBinder {
     }
 
     // MARK: Arguments
+
+    /// For expressions over one row. They may call all functions.
+    func rowBinder(_ columns: [Scope.Column], clause: String) -> ExpressionBinder {
+        let binder: ExpressionBinder = ExpressionBinder(scope: Scope(columns: columns), clause: clause, queries: self)
+        binder.readsOtherRows = false
+        return binder
+    }
 
     func windowInput(_ syntax: ExpressionSyntax, of caller: String = "a window") throws(Failure) -> (
         plan: Plan, columns: [Scope.Column], name: String?

@@ -131,7 +131,7 @@ extension ExpressionBinder {
     private func nested(_ query: QuerySyntax, at location: Int) throws(Failure) -> (
         query: BoundQuery, frame: OuterFrame
     ) {
-        guard let queries else { throw .unsupported("a sub-query in \(clause)", at: location) }
+        guard let queries, readsOtherRows else { throw .unsupported("a sub-query in \(clause)", at: location) }
         let frame = OuterFrame(self)
         var bound = try queries.inside(frame) { () throws(Failure) in try queries.bind(query, isTop: false) }
         bound.plan = bound.plan.unsorted
@@ -162,7 +162,7 @@ extension ExpressionBinder {
 
     /// `ARRAY(SELECT …)`: the values of all rows in the query's order. Without rows, the array is empty.
     func arraySubquery(_ query: QuerySyntax, _ location: Int) throws(Failure) -> Expression {
-        guard let queries else { throw .unsupported("a sub-query in \(clause)", at: location) }
+        guard let queries, readsOtherRows else { throw .unsupported("a sub-query in \(clause)", at: location) }
         let frame = OuterFrame(self)
         let bound = try queries.inside(frame) { () throws(Failure) in
             try queries.bind(query, isTop: false, keepsOrder: true)

@@ -40,7 +40,15 @@ struct SubqueryPlacement {
             for number in expression.subqueries where values[number] == nil && !except.contains(number) {
                 placement.guards = expressions.guards(of: number)
                 placement.base = .filtered(base ?? plan, uses[number].plan.mayFailOfOuterValues ? placement.guards : [])
-                values[number] = try placement.value(&result, uses[number])
+                var (use, own): (SubqueryUse, SubqueryPlacement) = (uses[number], placement)
+                // The argument of a function in SQL may have a sub-query itself, which is added first.
+                if !use.correlations.slots(.subquery).isEmpty {
+                    (result, use.correlations) = try place(result, try translated(use.correlations))
+                    own = SubqueryPlacement(uses: uses) { (expression) throws(Failure) in expression }
+                    own.guards = placement.guards
+                    own.base = .filtered(result, use.plan.mayFailOfOuterValues ? own.guards : [])
+                }
+                values[number] = try own.value(&result, use)
             }
         }
         guard !values.isEmpty else { return (plan, expressions) }
