@@ -54,6 +54,7 @@ def test_scalar_and_table_functions(bare: Bare, folder: Path) -> None:
     # It would trap in the rows that do not get as far.
     assert ask(bare, """SELECT CASE WHEN n <> 0 THEN quotient(6, n) END AS a, n = 0 OR quotient(6, n) > 3 AS b, coalesce(nullif(1 - n, 0), quotient(6, n)) AS c
                         FROM generate_series(0, 1) n""") == [(None, True, 1), (6, True, 6)]
+    assert ask(bare, "SELECT CASE WHEN false THEN quotient(1, 0) END") == [(None,)]
     assert bare.sql("SELECT * FROM words('a bcd efgh') WHERE place_id > 0") == [{"place_id": 1, "text": "bcd", "is_long": None}, {"place_id": 2, "text": "efgh", "is_long": True}]
     assert ask(bare, "SELECT countdown(n) FROM (VALUES (3), (NULL)) v(n)") == [(3,), (2,), (1,), (2,), (1,)]
     for text, message in [("SELECT greeting('', NULL)", "greeting: the name is empty"), ("SELECT as_json('{')", "as_json: invalid input"),

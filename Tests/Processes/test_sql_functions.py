@@ -139,6 +139,9 @@ RESET search_path
 SELECT f(1), other.f(1), * FROM w
 CREATE OR REPLACE FUNCTION other.f(a int) RETURNS int RETURN -a - 1
 SELECT * FROM w
+ALTER SCHEMA other RENAME TO another
+CREATE OR REPLACE FUNCTION another.f(a int) RETURNS int RETURN -a - 2
+SELECT * FROM w
 BEGIN
 CREATE OR REPLACE FUNCTION g(a int) RETURNS int RETURN 7
 CREATE FUNCTION h() RETURNS int RETURN g(1)
@@ -149,7 +152,7 @@ SELECT * FROM v
 DROP FUNCTION g
 DROP FUNCTION f(text)
 DROP FUNCTION IF EXISTS f(text), nowhere
-DROP SCHEMA other
+DROP SCHEMA another
 COMMENT ON FUNCTION g(int) IS 'Ten times.'
 SELECT obj_description('g'::regproc, 'pg_proc'), pg_get_function_arguments('g(int)'::regprocedure)
 SELECT table_name FROM information_schema.tables WHERE table_schema = 'public' ORDER BY 1
@@ -225,7 +228,8 @@ def test_replacing_one_is_a_release(node: Single, folder: Path) -> None:
     node.sql("CREATE OR REPLACE FUNCTION net(amount int) RETURNS int RETURN amount * 2")
     until("the newest rows", lambda: totals() == [60, 60])
     # Functions follow the tables that they read.
-    node.sql("ALTER TABLE sales ADD COLUMN note text")
+    node.sql("ALTER TABLE sales RENAME TO sold")
+    node.sql("ALTER TABLE sold ADD COLUMN note text")
     until("the same rows", lambda: totals() == [60, 60] and node.sql("SELECT total FROM counted('1 day')") == [{"total": 60}])
 
 

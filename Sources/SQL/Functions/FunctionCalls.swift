@@ -134,13 +134,25 @@ extension QueryBinder {
         var found: [Relation] = innermostView.map(bound) ?? catalog.functions(name)
         // A version that only follows calls the successors of what the old one did, whatever the search path is now.
         if innermostView == nil, catalog.keepsPlugins, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }) {
-            let heirs: [Relation] = bound(in: old).compactMap { former in
-                guard former.standby != nil, let head: FunctionHead = former.function else { return former }
-                return catalog[named: Namespace.fullName(head.signature, in: head.schema)]
-            }
+            let heirs: [Relation] = bound(in: old).compactMap(heir)
             if !heirs.isEmpty, heirs.count == bound(in: old).count { found = heirs }
         }
         return found.isEmpty || ExpressionBinder.isSpecial(call.name, catalog) ? [] : found
+    }
+
+    /// What serves under the name of a relation that a release has set aside, or else the relation itself.
+    private func heir(of former: Relation) -> Relation? {
+        guard former.standby != nil else { return former }
+        guard var name: NameSyntax = CreateText(former.statement)?.name else { return nil }
+        name.qualifier = name.qualifier ?? former.function?.schema
+        return catalog.relation(name.name, in: name.qualifier)
+    }
+
+    /// While a function follows its inputs, what a name in its body stands for. The relation may have been renamed.
+    func inputOfFollower(named name: NameSyntax) -> Relation? {
+        guard catalog.keepsPlugins, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }), old.function != nil
+        else { return nil }
+        return old.bindings?[name.text].flatMap { catalog[$0] }.flatMap(heir)
     }
 
     fileprivate func note(_ function: Relation, calledAs call: CallSyntax) {

@@ -102,7 +102,9 @@ struct CreateFunction: OwnStatement {
             // The name of a relation stands for its rows.
             let name: NameSyntax = try NameSyntax(
                 parts: type.name.split(separator: ".").map(String.init), location: type.location)
-            guard error.code == .undefinedObject, !type.isArray, let rows: Relation = binder.catalog[name] else {
+            guard error.code == .undefinedObject, !type.isArray,
+                let rows: Relation = binder.inputOfFollower(named: name) ?? binder.catalog[name]
+            else {
                 throw error
             }
             _ = try binder.relation(name)

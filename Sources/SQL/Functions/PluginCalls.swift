@@ -10,6 +10,8 @@ extension QueryBinder {
         let bound: [PluginSignature] = (view.plugins ?? []).compactMap(PluginSignature.init).filter {
             $0.kind == kind && ($0.name == name || "\($0.name)@\($0.version)" == name)
         }
+        // A view that follows may get a new call, from an expectation.
+        if bound.isEmpty, innermostView == nil { return PluginRegistry.candidates(named: name, kind: kind) }
         var entries: [PluginRegistry.Entry] = []
         // If it calls several versions, it names the older ones.
         for own in bound where !bound.contains(where: { $0.arguments == own.arguments && $0.version > own.version }) {

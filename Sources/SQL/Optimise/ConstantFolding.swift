@@ -8,8 +8,11 @@ enum ConstantFolding {
     static func fold(_ expression: Expression) -> Expression {
         switch expression {
         case .column, .slot, .literal: return expression
-        case .call(_, let arguments, _):
-            guard arguments.allSatisfy({ $0.literalValue != nil }) else { return expression }
+        case .call(let key, let arguments, _):
+            // A plug-in may trap, so it runs only for rows that need it, and where a trap is put down to its view.
+            guard arguments.allSatisfy({ $0.literalValue != nil }), !key.hasPrefix(PluginSignature.keyPrefix) else {
+                return expression
+            }
             return evaluate(expression) ?? expression
         case .not(let operand):
             if case .literal(.boolean(let value), _) = operand { return .literal(.boolean(!value), type: .boolean) }

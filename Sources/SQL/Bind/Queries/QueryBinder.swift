@@ -331,7 +331,7 @@ final class QueryBinder {
 
     /// In an inlined view, a name stands for what it did when the view was created.
     private func relation(named name: NameSyntax) -> Relation? {
-        guard let view: Relation = views.last else { return catalog[name] }
+        guard let view: Relation = views.last else { return inputOfFollower(named: name) ?? catalog[name] }
         let whole: RelationID? = name.qualifier.flatMap { view.bindings?["\($0).\(name.name)"] }
         let id: RelationID = whole ?? view.bindings?[name.text] ?? RelationID(name.text)
         if view.dependencies.contains(id) { return catalog[id] }
