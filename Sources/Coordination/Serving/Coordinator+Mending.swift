@@ -15,10 +15,25 @@ extension Coordinator {
     package func replayProgress(of view: RelationID) -> Progress? { served.buildProgress(EpochDriver.replay(of: view)) }
 
     /// Closes dead letters. Returns once they are no longer listed.
-    package func dismiss(_ amendment: Amendment, of table: RelationID, after version: Int64)
-        async throws(CoordinationError)
-    {
-        try await change([.dismiss(table, amendment)], after: version)
+    ///
+    /// - Throws: `conflict` if the table has changed, or has got another version.
+    package func dismiss(_ amendment: Amendment, of table: Relation) async throws(CoordinationError) {
+        let staged: Int? = control.state.catalog.releases.open?.number
+        while true {
+            let state: ControlState = control.state
+            guard state.catalog[table.id]?.kind == table.kind, state.catalog[table.id]?.standby == nil,
+                [staged, nil].contains(state.catalog.releases.open?.number)
+            else {
+                throw CoordinationError(.conflict, "\"\(table.name)\" was changed meanwhile; run the statement again")
+            }
+            do throws(CoordinationError) {
+                try await change([.dismiss(table.id, amendment)], after: state.catalogVersion)
+                return
+            } catch {
+                guard error.code == .conflict else { throw error }
+                try await control.readOn()
+            }
+        }
     }
 
     /// The dead letters of a sink, also those that are closed.

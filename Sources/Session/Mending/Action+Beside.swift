@@ -24,7 +24,12 @@ extension Action.Context {
         .map { OtherVersion(of: $0, catalog, loses: catalog.readsDeletedRecords) }
         for other in others where other.release.isOpen {
             var obstacle: String? = other.obstacle
-            if try await node.progress(of: other.release) != nil { obstacle = "it is being built" }
+            // Whoever has staged it may be waiting, unless an earlier amendment has had it built again.
+            if catalog.releases.all.last?.number == other.release.number,
+                try await node.progress(of: other.release) != nil
+            {
+                obstacle = "it is being built"
+            }
             var rest: Catalog = catalog
             for operation in catalog.ending(other.release) { rest.apply(operation) }
             if obstacle == nil, case .failure(let error) = await Self.restoring(other, rest, node) {

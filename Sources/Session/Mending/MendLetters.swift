@@ -100,7 +100,7 @@ private struct Letters {
                 hint: "Wait until that release is over, or discard it.")
         }
         let amendment: Amendment = try context.numbered(Amendment(.dismiss, void: void), of: table).0
-        try await context.coordinator.dismiss(amendment, of: table.id, after: context.version)
+        try await context.coordinator.dismiss(amendment, of: table)
         return (void.count, nil)
     }
 

@@ -67,9 +67,9 @@ extension KeyedCopy {
         while await coordinator.takesReleases {
             do throws(CoordinationError) {
                 try await coordinator.readControlLog()
-                let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
+                let catalog: Catalog = await coordinator.catalog().0
                 guard let copy: Relation = catalog.ordered.last(where: { $0.schema?.topic == topic }) else { return }
-                return try await coordinator.dismiss(origin, of: copy.id, after: version)
+                return try await coordinator.dismiss(origin, of: copy)
             } catch {
                 guard error.code == .conflict else { throw SessionError(error) }
             }
