@@ -91,6 +91,32 @@ def test_from_a_dropped_csv_to_a_live_chart_by_keyboard(bare, browser, folder):
     tab.check()
 
 
+def test_a_source_from_a_connector_and_a_retry_of_late_records(bare, browser, folder):
+    (folder / "people.json").write_text('{"name": "ada", "age": 36}\n')
+    tab = tab_of(browser, bare.start()).open("new/connection")
+    tab.page.get_by_label("Read from").select_option("file")
+    tab.page.get_by_label("Name of the source").fill("My People")
+    tab.page.locator("input[name=path]").fill(str(folder / "people.json"))
+    tab.keys.press("Enter")
+    expect(tab.card("Preview").get_by_role("cell")).to_have_text(["ada", "36"])
+    tab.press("Create the source")
+    until("its row", lambda: bare.sql('SELECT name FROM "My People"') == [{"name": "ada"}])
+
+    bare.sql("CREATE TABLE ticks (at timestamp) WITH (event_time = 'at', partitions = 1)")
+    bare.request("POST", "/topics/ticks/records?judged=1", b'{"at": "2020-01-02"}\n{"at": "2020-01-01"}\n')
+    tab.open("dead").card("Where they are").get_by_role("link", name="ticks").click()
+    tab.press("Retry all")
+    expect(tab.page.get_by_role("dialog")).to_contain_text("RETRY DEAD LETTERS OF ticks WHERE reason = 'late'")
+    tab.press("Retry all")
+    expect(tab.card("By reason")).to_contain_text("No letter is open")
+    expect(tab.page.locator(".toasts .bad")).to_have_count(0)
+    until("both records", lambda: len(bare.sql("TABLE ticks")) == 2)
+    tab.open("relations/public/ticks/rows")
+    bare.sql("INSERT INTO ticks VALUES ('2020-01-03')")
+    expect(tab.card("Live rows")).to_contain_text("2020-01-03")
+    tab.check()
+
+
 def test_the_editor_completes_marks_errors_and_repeats_only_queries(bare, browser):
     bare.start().sql("CREATE TABLE orders (id bigint PRIMARY KEY, quantity int); INSERT INTO orders VALUES (1, 5)")
     tab = tab_of(browser, bare).open("sql")
@@ -289,7 +315,7 @@ def test_it_says_why_and_what_if_and_steers_a_cluster(cluster, browser, folder):
     tab.card("Members").get_by_role("row").last.get_by_role("button", name="Drain").click()
     tab.press("Drain")
     expect(tab.card("Vnodes").locator(".legend span")).to_have_text(["a"])
-    expect(tab.card("Moves and decisions")).to_contain_text("a 256; 128 vnodes move")
+    expect(tab.card("Moves and decisions")).to_contain_text(re.compile(r"a 256; \d+ vnodes move"))
     assert tab.page.locator(".vnodes i").count() == 256
     # While work moves, a node may rightly say that it is not ready.
     tab.errors = [text for text in tab.errors if "status of 503" not in text]

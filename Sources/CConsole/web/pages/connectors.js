@@ -47,6 +47,7 @@ const common = [
 
 /** @param {string} name */
 const listSQL = name => `SELECT * FROM dataprism.${name} JOIN dataprism.privileges USING (schema, name)
+WHERE (schema, name) NOT IN (SELECT schema, name FROM dataprism.relations WHERE kind = 'alert')
 ORDER BY error IS NULL, schema, name`;
 
 /** @type {Page} */

@@ -3,8 +3,9 @@
 import {post} from '../core/api.js';
 import {session} from '../core/catalog.js';
 import {h, put} from '../core/dom.js';
-import {bytes, capital, count, interval, percent, time} from '../core/format.js';
+import {bytes, count, interval, percent, time} from '../core/format.js';
 import {literal} from '../core/names.js';
+import {refresh} from '../core/poll.js';
 import {whatIfButton} from '../ui/answers.js';
 import {button, done} from '../ui/buttons.js';
 import {confirm} from '../ui/dialog.js';
@@ -45,6 +46,17 @@ function vnodes(rows) {
 export function page(root, signal) {
   const title = ['Nodes', 'Who does the work, and what has moved.'];
   if (!session.may_operate) return put(root, heading(title[0], title[1]), needsRole('operator'));
+  let last = '';
+  /**
+   * The decisions take a reading of the whole control log, so they are fetched only if the members have changed.
+   * @param {Row[]} members
+   */
+  function noted(members) {
+    const now = members.map(row => [row.name, row.state, row.vnodes, row.coordinator, row.draining]).join();
+    if (last && last !== now) refresh();
+    last = now;
+    return members;
+  }
   return put(root,
     heading(title[0], title[1], order('Rebalance', 'rebalance', 'Rebalance?', 'All nodes get equal shares of the vnodes.', '')),
     tiles(signal, 'SELECT * FROM dataprism.capacity', row => [
@@ -53,7 +65,7 @@ export function page(root, signal) {
       {label: 'Memory', value: percent(row.memory_share), note: 'of what views may use'},
       {label: 'Nodes needed', value: count(row.nodes_needed), note: row.reason},
     ]),
-    panel(signal, {title: 'Members', sql: 'SELECT * FROM dataprism.nodes ORDER BY name', render: rows => table(rows, [
+    panel(signal, {title: 'Members', sql: 'SELECT * FROM dataprism.nodes ORDER BY name', render: rows => table(noted(rows), [
       {title: 'Node', cell: row => [h('b', '', row.name || 'this node'), row.name && row.is_this && muted(' (this one)')]},
       {title: 'State', cell: row => [h('span', 'actions', badge(row.state === 'alive' && !row.ready ? 'starting' : row.state),
         row.coordinator && badge('coordinator'), row.draining && badge('draining')), row.error && h('p', 'muted', row.error)]},
@@ -69,14 +81,14 @@ export function page(root, signal) {
       ])}),
       panel(signal, {title: 'Vnodes', sql: 'SELECT * FROM dataprism.vnodes ORDER BY vnode', seconds: 5, render: vnodes})),
     panel(signal, {
-      title: 'Moves and decisions', seconds: 15,
+      title: 'Moves and decisions', seconds: Infinity,
       sql: `SELECT * FROM dataprism.decisions
 WHERE kind IN ('assign', 'join', 'leave', 'remove', 'lead', 'drain', 'undrain', 'rebalance') AND refusal IS NULL
 ORDER BY number DESC LIMIT 20`,
       render: rows => (rows.length ? table(rows, [
         {title: 'Time', cell: row => time(row.time)}, {title: 'Kind', cell: row => badge(row.kind)},
         {title: 'What', cell: row => (['join', 'lead'].includes(row.kind) ? `${row.who}, ${row.what}` : row.what), style: 'prose'},
-        {title: 'Why', cell: row => muted(capital(row.why)), style: 'prose'},
+        {title: 'Why', cell: row => muted(row.why), style: 'prose'},
       ]) : empty('node', 'Nothing has moved', 'Vnodes move when a node joins, leaves or is drained.')),
     }),
     panel(signal, {

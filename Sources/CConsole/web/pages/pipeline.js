@@ -31,7 +31,7 @@ function status(signal) {
     patch(warnings, session.may_operate && row.warnings.map((/** @type {string} */ text) => notice('warn', capital(text))));
     return [
       {label: 'Records', value: rate(row.records_per_second), note: `epoch ${count(row.epoch)}`},
-      {label: 'Append to answer', value: seconds(row.p50), note: `99% within ${seconds(row.p99)}`},
+      {label: 'Append to answer', value: seconds(row.p50), note: row.p99 == null ? 'no records lately' : `99% within ${seconds(row.p99)}`},
       {label: 'Views’ memory', value: bytes(row.views_memory), note: `of ${bytes(row.views_memory_limit)}`},
       {label: 'Node’s memory', value: bytes(row.memory), note: location.host},
     ];

@@ -75,11 +75,15 @@ FROM dataprism.rates WHERE ${isNamed(relation)}`, {signal}) : [];
 function liveRows(relation, signal, title, display) {
   if (!relation.may_read) return unreadable();
   const [state, trouble] = [h('span', 'muted'), h('div', '', loading())];
-  let text = '';
+  let [text, plainUntil] = ['', 0];
   poll(signal, 1, async () => {
-    text = await rowsSQL(relation, signal);
+    if (performance.now() >= plainUntil) text = await rowsSQL(relation, signal);
     let answer = await query(text, signal);
-    if (!answer.rows.length && text.includes('_append_time')) answer = await query(text = `SELECT * FROM ${sqlName(relation)} LIMIT 200`, signal);
+    if (!answer.rows.length && text.includes('_append_time')) {
+      // The records of a virtual table have other times.
+      [text, plainUntil] = [`SELECT * FROM ${sqlName(relation)} LIMIT 200`, performance.now() + 30000];
+      answer = await query(text, signal);
+    }
     display.show(answer);
     patch(state, h('i', 'dot live'), answer.rows.length === 200 && (text.includes('_append_time') ? 'The newest ' : 'The first '), summary(answer));
     patch(trouble);

@@ -44,7 +44,7 @@ function impact(rows) {
   const line = (/** @type {Row[]} */ [row, ...alike]) => h('div', 'finding',
     h('div', 'lead', badge(row.outcome), h('strong', '', alike.length ? plural(alike.length + 1, 'relation') : row.subject),
       row.after && h('span', 'when', `${row.aspect === 'catch-up' ? '' : 'after '}${interval(row.after)}`)),
-    alike.length > 0 && h('p', '', subjects([row, ...alike])), h('p', 'muted', capital(row.detail || '')));
+    alike.length > 0 && h('p', '', subjects([row, ...alike])), h('p', 'muted', capital(row.detail || '').replace(/^It /, alike.length ? 'Each ' : 'It ')));
   return [
     aspects.map(([title, kinds]) => {
       const found = rows.filter(row => kinds.includes(row.aspect) && row.outcome !== 'goes on');
