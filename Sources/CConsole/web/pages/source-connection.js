@@ -39,7 +39,8 @@ export async function connectionForm(signal, steps) {
     const own = options.filter(row => row.connector === origin.connector && !(origin.name && row.of_connection));
     const isMain = (/** @type {Row} */ row) => row.required || usual.includes(row.option);
     const grid = (/** @type {Row[]} */ rows) => h('div', 'fields', rows.map(row => optionField(row, row.help)));
-    put(fields, grid(own.filter(isMain).sort((one, other) => other.required - one.required)), h('details', '', h('summary', '', 'More options'), grid(own.filter(row => !isMain(row)))));
+    put(fields, grid(own.filter(isMain).sort((one, other) => other.required - one.required)),
+      h('details', '', h('summary', '', 'More options'), grid(own.filter(row => !isMain(row)))));
     put(steps);
   }
 
