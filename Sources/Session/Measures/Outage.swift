@@ -156,7 +156,8 @@ struct Outage {
                 return inputs.first?.moves == true ? inputs.last ?? touched : frozen ?? touched
             }
         case .join(let join) where frozen != nil && inputs.contains(where: \.moves):
-            guard join.kind == .inner || join.kind == .semi, join.leftExpiry != nil, join.rightExpiry != nil else {
+            let hasExpiries: Bool = join.leftExpiry != nil && join.rightExpiry != nil
+            guard join.kind == .inner || join.kind == .semi, hasExpiries || isByTime(join, node, live: inputs[0].moves ? 0 : 1) else {
                 return .partly("New rows of its other inputs are joined with the old rows of the stopped one.")
             }
             return .frozen("Its join is by time, so new rows of the other side soon find no partners.")
@@ -169,6 +170,54 @@ struct Outage {
             return .frozen("Its other inputs get no records now. It changes only if they do.")
         }
         return inputs.first { $0.isTouched && $0.moves } ?? .partly("Only the rows of its other inputs go on.")
+    }
+
+    /// Whether a row of the `live` input finds partners only up to the event time that the other one has reached.
+    private func isByTime(_ join: OperatorKind.Join, _ node: GraphNode, live: Int) -> Bool {
+        let width: Int = survey.wiring.nodes[node.inputs[0]]?.types.count ?? 0
+        /// The input whose event time it is. nil if it is none.
+        func side(of columns: Set<Int>) -> Int? {
+            guard columns.count == 1, let column: Int = columns.first else { return nil }
+            let side: Int = column < width ? 0 : 1
+            return isEventTime(column - side * width, of: node.inputs[side]) ? side : nil
+        }
+        if zip(join.leftKeys, join.rightKeys).contains(where: { side(of: [$0]) != nil && side(of: [width + $1]) != nil }) {
+            return true
+        }
+        var open: [Expression] = join.condition.map { [$0] } ?? []
+        while let part: Expression = open.popLast() {
+            if case .and(let parts) = part { open += parts }
+            guard case .call(let key, let operands, _) = part, operands.count == 2, let first: Character = key.first,
+                ["<", "<=", ">", ">="].contains(key.functionName)
+            else { continue }
+            let (less, more): (Int, Int) = first == "<" ? (0, 1) : (1, 0)
+            if side(of: operands[less].columns) == live, side(of: operands[more].columns) == 1 - live { return true }
+        }
+        return false
+    }
+
+    /// Whether a column is a table's event time, or a time that is computed from that alone.
+    private func isEventTime(_ column: Int, of id: OperatorID) -> Bool {
+        var (column, next): (Int, GraphNode?) = (column, survey.wiring.nodes[id])
+        while let node: GraphNode = next, node.types.indices.contains(column),
+            [.timestamp, .timestamptz, .date].contains(node.types[column])
+        {
+            next = node.inputs.first.flatMap { survey.wiring.nodes[$0] }
+            switch node.kind {
+            case .source(let table): return survey.catalog[table]?.schema?.eventTime?.column == column
+            case .project(let expressions):
+                guard expressions[column].columns.count == 1, let read: Int = expressions[column].columns.first else { return false }
+                column = read
+            case .aggregate(let aggregate):
+                guard column < aggregate.groupBy.count else { return false }
+                column = aggregate.groupBy[column]
+            case .join, .asOf:
+                guard let width: Int = next?.types.count, column >= width else { break }
+                (column, next) = (column - width, node.inputs.last.flatMap { survey.wiring.nodes[$0] })
+            default: break
+            }
+        }
+        return false
     }
 
     private var fates: [(Relation, Effect)] {
