@@ -10,6 +10,7 @@ package final class WorkerPool: Sendable {
     package let local: Range<Int>
     private let executors: [WorkerExecutor]
     private let processors: [Processor]
+    private let samplers: [WorkerSampler]
     package let fabric: ExchangeFabric
     private let collector: StepCollector
     package let service: ReadService
@@ -35,6 +36,7 @@ package final class WorkerPool: Sendable {
                 memory: memory,
                 former: former.map { FormerWorkers.Place(all: $0, number: index - local.lowerBound, answers: answers) })
         }
+        samplers = processors.map(WorkerSampler.init)
         self.executors = executors
         self.fabric = fabric
         self.collector = collector
@@ -184,16 +186,23 @@ package final class WorkerPool: Sendable {
         return sum
     }
 
-    /// What each operator of the main lane has done and keeps, summed over the workers and in order of id. With
-    /// `aside`, those of the other lanes.
-    package func statistics(aside: Bool = false) async -> [OperatorStatistics] {
+    /// What each operator of the main lane has done and keeps, summed over the workers and in order of id.
+    package func statistics() async -> [OperatorStatistics] {
         var sums: [OperatorID: OperatorStatistics] = [:]
         for processor in processors {
-            for part in await processor.statistics(aside: aside) {
+            for part in await processor.statistics() {
                 if sums[part.id] == nil { sums[part.id] = part } else { sums[part.id]? += part }
             }
         }
         return sums.values.sorted { $0.id < $1.id }
+    }
+
+    /// A sample of each worker. It takes half a second at most. Call it from one task at a time.
+    package func samples() async -> [WorkerSample] {
+        await withTaskGroup(of: WorkerSample.self) { group in
+            for sampler in samplers { group.addTask { await sampler.sample() } }
+            return await group.reduce(into: []) { $0.append($1) }
+        }
     }
 
     /// For each worker, how many nanoseconds its thread has worked, and how many bytes wait on its incoming edges.

@@ -203,6 +203,7 @@ enum GoldenCalls {
             ) { try await $0.change(change) },
             try asking("status", [], status) { try await $0.status() },
             try asking("report", [], report) { try await $0.report() },
+            try asking("sample", [generation], facts) { try await $0.sample(Self.generation) },
             try asking("measures", [argument(Measures.Wanted(history: ["v"]), isStruct: true)], Measures()) {
                 try await $0.measures(Measures.Wanted(history: ["v"]))
             },

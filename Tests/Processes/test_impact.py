@@ -71,12 +71,10 @@ def test_random_pipelines_freeze_as_foretold(bare: Bare, folder: Path, count: in
             with open(folder / f"{table}.ndjson", "a") as file:
                 file.write(json.dumps({"k": 1, "ts": f"{START + timedelta(minutes=minute):%F %T}"}) + "\n")
 
-    def records(tables: list[str]) -> list[int]:
-        return [row["records"] for row in bare.sql("TABLE dataprism.sources") if row["name"] in tables]
-
     def go_on(tables: list[str], minutes: int) -> None:
-        wanted = traffic.count + minutes
-        until("more records", lambda: min(records(tables)) >= wanted)
+        wanted = f"{START + timedelta(minutes=traffic.count + minutes):%F %T}+00"
+        query = f"SELECT name FROM dataprism.sources WHERE watermark >= '{wanted}'"
+        until("later watermarks", lambda: {row["name"] for row in bare.sql(query)} >= set(tables))
 
     def are_fed() -> bool:
         return len(bare.sql("SELECT 1 FROM dataprism.rates WHERE kind = 'table' AND rows_in > 0")) == len(TABLES)
@@ -84,7 +82,8 @@ def test_random_pipelines_freeze_as_foretold(bare: Bare, folder: Path, count: in
     write(0)
     bare.start().sql("".join(
         f"""CREATE SOURCE {table} (k int, ts timestamp) WITH (connector = 'file', path = '{folder}/{table}.ndjson', follow = 'true',
-            storage = 'stored', partitions = 1, event_time = 'ts', lateness = '1 second', skew = 'none');""" for table in TABLES)
+            storage = 'stored', partitions = 1, event_time = 'ts', lateness = '1 second', idle_timeout = '1 second',
+            skew = 'none');""" for table in TABLES)
         + "".join(f"CREATE VIEW {x}_{y} AS TABLE {x} UNION ALL TABLE {y};" for x in TABLES for y in TABLES if x < y))
     seen = set()
     with Traffic(lambda number: write(number + 1), each_second=5) as traffic:

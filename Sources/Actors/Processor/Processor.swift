@@ -410,9 +410,19 @@ package actor Processor {
         return lane.sinks.mapValues { SinkTotals(rows: $0.rowCount, checksum: $0.checksum) }
     }
 
-    /// Of the main lane, or of all others.
-    package func statistics(aside: Bool = false) -> [OperatorStatistics] {
-        lanes.filter { ($0.id != .main) == aside }.flatMap { $0.worker.statistics() }
+    package func statistics() -> [OperatorStatistics] {
+        lanes.first { $0.id == .main }?.worker.statistics() ?? []
+    }
+
+    func sample() -> WorkerSample {
+        var sample: WorkerSample = WorkerSample(operators: statistics())
+        sample.aside = lanes.filter { $0.id != .main }.flatMap { $0.worker.statistics() }
+        guard let set: ShardSet = lanes.first(where: { $0.id == .main })?.shards else { return sample }
+        sample.views = set.views.mapValues { $0.assumeIsolated { $0.size } }
+        sample.tables = set.tables.mapValues { $0.assumeIsolated { $0.size } }
+        let any: ViewShard? = (set.views.first ?? set.deadLetters.first ?? set.sinks.first)?.value
+        sample.backlogs = any?.assumeIsolated { $0.backlogs(of: set) } ?? [:]
+        return sample
     }
 
     /// What all lanes keep.

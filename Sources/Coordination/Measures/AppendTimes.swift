@@ -81,6 +81,11 @@ struct AppendTimes {
         }
     }
 
+    /// When the first records of a stored topic's last epoch were appended.
+    func newest(of topic: ControlState.Topic) -> Int64? {
+        topic.plan.origin.isStored ? topic.partitions.compactMap { starts[$0]?.last?.time }.max() : nil
+    }
+
     mutating func keep(only topics: Set<String>) {
         starts = starts.filter { topics.contains($0.key.topic) }
         bytesRead = bytesRead.filter { topics.contains($0.key) }

@@ -15,6 +15,8 @@ struct Gauges {
         var connectors: [RelationID: ConnectorStatus]
         var paces: [RelationID: SinkReach]
         var isAlone: Bool
+        /// The views that were too slow for the main lane.
+        var setAside: Set<RelationID>
     }
 
     /// As of the last sample, and without ages.
@@ -68,6 +70,7 @@ struct Gauges {
         for (place, new) in sample.facts.enumerated() { if let new { facts[place] = new } }
         var all: MemberFacts = MemberFacts()
         for part in facts { all.merge(part) }
+        measures.isInBatch = facts.contains { $0.isOld == true }
         measures.isRecovering = !sample.epochs.isCaughtUp
         (measures.flows, measures.connectors) = ([:], sample.connectors)
         takeOperators(all, sample)
@@ -77,8 +80,12 @@ struct Gauges {
         measures.skew = Skew(measures, wiring, owners: sample.placement.owners, records: records)
         // Records that are not processed at all say nothing about their cost.
         let covered: Double = totals.covered > 0 ? totals.covered : .infinity
+        let due: Set<OperatorID> = Set(sample.setAside.flatMap { wiring.own[$0] ?? [] })
+        let work: Double = measures.operators.reduce(0) {
+            $0 + ($1.value.place == .main || due.contains($1.key) ? $1.value.busy : 0)
+        }
         measures.capacity = Measures.Capacity(
-            measures, arrival: max(1, totals.appended / covered),
+            measures, work: work, arrival: max(1, totals.appended / covered),
             pressure: max(1, (totals.appended + totals.lag / Self.catchUpTime) / covered))
         (time, wasReplaying) = (sample.time, measures.isRecovering)
     }

@@ -140,8 +140,8 @@ package struct Measures: Sendable, Hashable, Codable {
     package var logRoom: Int?
     /// Whether the cluster starts or recovers.
     package var isRecovering: Bool = false
-    /// For how long a worker has not said what it does. nil if all do.
-    package var unanswered: Int64?
+    /// Whether a worker is in a long batch. Its time is counted, and its rows are not yet.
+    package var isInBatch: Bool = false
 
     package init() {}
 

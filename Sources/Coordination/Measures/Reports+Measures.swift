@@ -19,8 +19,6 @@ struct AgeMemory {
     var sources: [RelationID: (worked: Int64, failed: Int64?)] = [:]
     /// How many calls of the log are under way.
     var calls: Int = 0
-    /// Since when a sample waits for the workers.
-    var asked: Int64?
 }
 
 /// Samples the pipeline, and tells how far behind its relations are.
@@ -51,15 +49,14 @@ extension Reports {
     private func sample(_ part: Part) async -> Int64 {
         let (connectors, paces) = (await connectorsByID(), await sinks.reaches())
         noteSources(connectors)
-        ageMemory.asked = now
-        let facts: [MemberFacts?] = await part.group.factsOfEach()
-        ageMemory.asked = nil
+        let facts: [MemberFacts?] = await part.group.samples()
         let ends: [TopicPartition: Int64] = await presentEnds()
         guard generation.part?.generation == part.generation else { return 0 }
         let began: Int64 = now
         let sample: Gauges.Sample = Gauges.Sample(
             time: began, placement: part.placement, facts: facts, ends: ends, epochs: epochs, connectors: connectors,
-            paces: paces, isAlone: context.cluster == nil)
+            paces: paces, isAlone: context.cluster == nil,
+            setAside: Set((served.serving?.stale ?? [:]).keys).subtracting(state.idle))
         gauges.take(sample, bytesRead: served.appendTimes.bytesRead, state)
         let work: Int64 = now - began
         if gauges.isPointDue {
@@ -97,7 +94,6 @@ extension Reports {
             found.logRoom = Int(clamping: UInt128(disk.f_bavail) * UInt128(disk.f_frsize))
         }
         found.isRecovering = !generation.leads || !epochs.isCaughtUp
-        found.unanswered = ageMemory.asked.map { now - $0 }
         found.anomalies = anomalies(connectors)
         found.operators = wanted.operators ? found.operators.filter { $1.busy > 0 || $1.entries > 0 } : [:]
         for id in wanted.history { found.history[id] = gauges.history[id] }
@@ -191,7 +187,8 @@ extension Reports {
                 flow.outside = max(flow.outside ?? 0, behind)
             }
             flow.failure = epochs.stoppedSources[topic.frontierName]?.message ?? connectors.idle[id]
-            flow.lastRecord = gauges.watches[id]?.lastRecord.map { $0 + clock - now }
+            flow.lastRecord =
+                gauges.watches[id]?.lastRecord.map { $0 + clock - now } ?? served.appendTimes.newest(of: topic)
             flow.patience = gauges.watches[id]?.patience
             let latency = served.appendTimes.latency(of: topic.frontierName, now: clock)
             (flow.latency, flow.slowest, periods[id]) = (latency?.last, latency?.longest, latency?.period)
@@ -220,6 +217,11 @@ extension Reports {
                 own = age(id) ?? (isKept || flow.failure != nil || status.isFailing ? status.lag : nil)
                 flow.latency = reaches[id]?.delay.map { $0 + (flow.latency ?? 0) }
             }
+            if relation.kind != .sink, let lacked = places[id] {
+                let firsts: Set<AgeMemory.Place> = Set(lacked.map(\.0))
+                flow.lag = firsts.reduce(0) { $0 + (ends[$1.partition] ?? $1.offset) - $1.offset }
+            }
+            if !isKept || flow.heldBy != nil { flow.latency = nil }
             flow.freshness = own.map { max($0, flow.uncovered ?? 0, outside) }
             found.flows[id] = flow
         }
@@ -295,6 +297,23 @@ extension Reports {
         }
         await bell.wait(atMost: Self.logPatience)
         return answer.value.withLock { $0 }
+    }
+}
+
+extension WorkerGroup {
+    /// In the order of the members. nil for one that does not answer.
+    fileprivate func samples() async -> [MemberFacts?] {
+        await withTaskGroup(of: (Int, MemberFacts?).self) { group in
+            for (place, member) in members.enumerated() {
+                group.addTask {
+                    guard let own: LocalMember = member as? LocalMember else {
+                        return (place, await (member as? RemoteMember)?.sample())
+                    }
+                    return (place, await own.sample())
+                }
+            }
+            return await group.reduce(into: members.map { _ in nil }) { $0[$1.0] = $1.1 }
+        }
     }
 }
 

@@ -66,11 +66,12 @@ extension Measures.Capacity {
     /// Workers and memory should be used up to this share, so that there is room for peaks.
     private static let target: Double = 0.7
 
+    /// - Parameter work: the processors that operators keep busy.
+    /// - Parameter arrival: how many times as many records come as are processed.
     /// - Parameter pressure: how many times as many records as now must be processed, to keep up and to catch up.
-    init?(_ measures: Measures, arrival: Double, pressure: Double) {
+    init?(_ measures: Measures, work: Double, arrival: Double, pressure: Double) {
         let (count, workers): (Double, Double) = (Double(measures.nodes.count), Double(measures.workers.count))
         guard workers > 0 else { return nil }
-        let work: Double = measures.operators.values.reduce(0) { $0 + ($1.place == .main ? $1.busy : 0) }
         let room: Double = measures.nodes.reduce(0) { $0 + Double($1.room?.views ?? 0) }
         demand = work * arrival
         memoryShare = room > 0 ? measures.nodes.reduce(0) { $0 + Double($1.memory) } / room : 0

@@ -174,7 +174,20 @@ package actor LocalMember: Member {
         facts.sinks = await pool.sinkTotals()
         facts.workers = pool.load
         for part in await pool.statistics() { facts.operators[part.id] = part }
-        if !aside.isEmpty { facts.aside = Dictionary(await pool.statistics(aside: true).map { ($0.id, $0) }) { $1 } }
+        return facts
+    }
+
+    /// For rates. It does not wait for workers that are in a long batch, so some figures may be old.
+    func sample() async -> MemberFacts {
+        var facts: MemberFacts = MemberFacts()
+        for sample in await pool.samples() {
+            for (id, size) in sample.views { facts.views[id, default: ViewShard.Size()] += size }
+            facts.add(tables: sample.tables)
+            facts.add(backlogs: sample.backlogs)
+            facts.add(sample.operators, aside: sample.aside)
+            if sample.isOld { facts.isOld = true }
+        }
+        (facts.members, facts.workers) = (1, pool.load)
         facts.room = MemberFacts.Room(
             views: Int(clamping: Int128(memory.views) + Int128(StateDisk.shared.diskMax ?? 0)),
             backlogsInMemory: StateDisk.backlog.memoryMax, backlogsOnDisk: StateDisk.backlog.diskMax)

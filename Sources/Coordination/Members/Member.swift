@@ -41,10 +41,14 @@ package struct MemberFacts: Sendable, Hashable, Codable {
     package var members = 0
     /// What each operator has done and keeps, by id.
     package var operators: [OperatorID: OperatorStatistics] = [:]
-    /// The same for the lanes in which relations are built. nil if there are none.
+
+    // Only in a sample.
+    /// The operators of the lanes in which relations are built. nil if there are none.
     package var aside: [OperatorID: OperatorStatistics]?
-    /// Of a single member. nil from an earlier build.
+    /// Of a single member.
     package var room: Room?
+    /// Whether a worker is in a long batch, so that only its time is up to date. nil for no.
+    package var isOld: Bool?
 
     package init() {}
 
@@ -69,15 +73,16 @@ package struct MemberFacts: Sendable, Hashable, Codable {
         add(backlogs: other.backlogs ?? [:])
         workers += other.workers
         members += other.members
-        if let more: [OperatorID: OperatorStatistics] = other.aside {
-            aside = (aside ?? [:]).merging(more) { sum, part in
-                var sum: OperatorStatistics = sum
-                sum += part
-                return sum
-            }
+        add(other.operators.values, aside: (other.aside ?? [:]).values)
+    }
+
+    mutating func add(_ main: some Sequence<OperatorStatistics>, aside others: some Sequence<OperatorStatistics>) {
+        for part in main {
+            if operators[part.id] == nil { operators[part.id] = part } else { operators[part.id]? += part }
         }
-        for (id, part) in other.operators {
-            if operators[id] == nil { operators[id] = part } else { operators[id]? += part }
+        for part in others {
+            if aside == nil { aside = [:] }
+            if aside?[part.id] == nil { aside?[part.id] = part } else { aside?[part.id]? += part }
         }
     }
 }

@@ -56,6 +56,7 @@ package distributed actor MemberPort {
         await table.method("member.replay", of: Self.self) { _ = try await $0.replay(Splice(), after: 0) }
         await table.method("member.status", of: Self.self) { _ = try await $0.status() }
         await table.method("member.report", of: Self.self) { _ = try await $0.report() }
+        await table.method("member.sample", of: Self.self) { _ = try await $0.sample(0) }
         await table.method("member.measures", of: Self.self) { _ = try await $0.measures(Measures.Wanted()) }
         await table.method("member.understands", of: Self.self) { _ = try await $0.understands("") }
         await table.method("member.write", of: Self.self) { _ = try await $0.write(.isOpen(holder: 0)) }
@@ -103,6 +104,11 @@ package distributed actor MemberPort {
 
     package distributed func facts(_ generation: Generation) async throws -> MemberFacts {
         try await current.part(generation).member.facts()
+    }
+
+    /// See ``LocalMember/sample()``.
+    package distributed func sample(_ generation: Generation) async throws -> MemberFacts {
+        try await part(generation).member.sample()
     }
 
     /// Decides a change of the catalog. This node must be the driver.

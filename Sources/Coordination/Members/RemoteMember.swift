@@ -91,6 +91,15 @@ struct RemoteMember: Member {
         }
     }
 
+    /// nil if it does not answer. One of an earlier build gives its facts.
+    func sample() async -> MemberFacts? {
+        do throws(CoordinationError) {
+            return try await call(within: .seconds(2)) { try await $0.sample(generation) }
+        } catch {
+            do throws(CoordinationError) { return try await facts() } catch { return nil }
+        }
+    }
+
     func facts() async throws(CoordinationError) -> MemberFacts {
         try await call(within: .seconds(2)) { try await $0.facts(generation) }
     }

@@ -62,26 +62,21 @@ struct WorkerGroup: Sendable {
     /// The facts of the members that answer.
     func facts() async -> MemberFacts {
         var facts = MemberFacts()
-        for case let found? in await factsOfEach() { facts.merge(found) }
-        facts.workers.sort { $0.worker < $1.worker }
-        return facts
-    }
-
-    /// In the order of the members. nil for one that does not answer.
-    func factsOfEach() async -> [MemberFacts?] {
-        await withTaskGroup(of: (Int, MemberFacts?).self) { group in
-            for (place, member) in members.enumerated() {
+        await withTaskGroup(of: MemberFacts?.self) { group in
+            for member in members {
                 group.addTask {
                     do throws(CoordinationError) {
-                        return (place, try await member.facts())
+                        return try await member.facts()
                     } catch {
                         // Operators ask for the status mostly when a member is gone. So it reports what is known.
-                        return (place, nil)
+                        return nil
                     }
                 }
             }
-            return await group.reduce(into: members.map { _ in nil }) { $0[$1.0] = $1.1 }
+            for await found in group { if let found { facts.merge(found) } }
         }
+        facts.workers.sort { $0.worker < $1.worker }
+        return facts
     }
 
     private func each<Result: Sendable>(

@@ -107,7 +107,9 @@ struct PlanCommand: AsyncParsableCommand {
                 for row in rows where row["aspect"] == aspect {
                     let time: String? = row["after"].map { OptionType.microseconds($0).map { Figure.time($0) } ?? $0 }
                     let link: String = row["outcome"] == "takes" ? "about" : row["outcome"] == "holds" ? "for" : "after"
-                    print("  \(row.shown("subject")): \(row.shown("outcome"))\(time.map { " \(link) \($0)" } ?? "")")
+                    print(
+                        "  \(row.shown("subject")): \(row.shown("outcome"))\(time.map { $0 == Figure.time(0) ? (link == "about" ? " no time" : " at once") : " \(link) \($0)" } ?? "")"
+                    )
                     print("    \(row.shown("detail"))")
                 }
             }

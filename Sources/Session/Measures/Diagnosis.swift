@@ -115,7 +115,9 @@ struct Diagnosis {
     private mutating func slow(_ id: OperatorID, _ load: Measures.Load, of total: Double) -> Cause {
         let subject: String = describe(id, load)
         var finding: String = "\(subject.capitalised) takes \(Figure.percent(load.busy / total)) of the work"
-        if load.rowsIn > 0 { finding += ", \(Figure.number(load.busy * 1e6 / load.rowsIn)) µs for each row" }
+        if load.rowsIn > 0, !measures.isInBatch {
+            finding += ", \(Figure.number(load.busy * 1e6 / load.rowsIn)) µs for each row"
+        }
         if load.rowsOut > 10 * load.rowsIn, load.rowsIn > 0 {
             finding += ", and makes \(Figure.number(load.rowsOut / load.rowsIn)) rows of each"
         }
@@ -170,8 +172,9 @@ struct Diagnosis {
         let longest: Int64 = measures.flows.values.map { max($0.uncovered ?? 0, $0.slowest ?? 0) }.max() ?? 0
         // The workers explain a delay only if they were at work for a good part of it.
         guard (busy.max() ?? 0) >= 0.25 * min(1, Double(longest) / 10e6) else {
-            return found.isEmpty ? [waiting()] : found
+            return found.isEmpty ? [Self.waiting] : found
         }
+        if measures.isInBatch, work < 0.3 * busy.reduce(0, +) { return found + [Self.inBatch] }
         var operators: [Cause] = []
         for (id, load) in costliest(of: main).prefix(3) where load.busy >= 0.25 * work {
             operators.append(slow(id, load, of: work))
@@ -191,18 +194,14 @@ struct Diagnosis {
         ]
     }
 
-    private func waiting() -> Cause {
-        guard let time: Int64 = measures.unanswered, time > Self.lateMin / 2 else {
-            return Cause(
-                kind: .log, subject: "the log",
-                finding: "The workers are mostly idle: they wait for the log, or for other nodes.",
-                advice: "Look at the log's disk or brokers, and at the network.")
-        }
-        return Cause(
-            kind: .worker, subject: "a worker",
-            finding: "A worker has been at one batch of rows for \(Figure.time(time)).",
-            advice: "Ask again when it is done, to learn which operator it was.")
-    }
+    private static let inBatch: Cause = Cause(
+        kind: .worker, subject: "a worker", finding: "A worker is in the middle of one long piece of work.",
+        advice: "Ask again when it is done, to learn what it was.")
+
+    private static let waiting: Cause = Cause(
+        kind: .log, subject: "the log",
+        finding: "The workers are mostly idle: they wait for the log, or for other nodes.",
+        advice: "Look at the log's disk or brokers, and at the network.")
 
     private func otherWork(_ work: Double) -> Cause {
         let busy: Double = measures.workers.reduce(0) { $0 + $1.busy }
@@ -362,16 +361,18 @@ struct Diagnosis {
             guard
                 let last = survey.watched(by: node).map({ ($0, survey.flow($0).watermark) }).min(by: {
                     $0.1 ?? .min < $1.1 ?? .min
-                }),
-                let first: Int64 = below.compactMap({ survey.flow($0).watermark }).max()
+                })
             else { return nil }
+            let first: Int64 = below.compactMap { survey.flow($0).watermark }.max() ?? 0
             let gap: Double? = last.1.map { (Double(first) - Double($0)) / 1e6 }
             guard gap ?? .infinity > Double(relation.freshness ?? 60_000_000) / 1e6 else { return nil }
             let place: String = gap.map { "is \(Figure.time(seconds: $0)) behind the other inputs" } ?? "has not begun"
             return Cause(
                 kind: .source, subject: survey.name(last.0),
                 finding: "\(waiting) rows wait for the watermark of \(survey.quoted(last.0)), which \(place).",
-                advice: "Only records with later event times move it.")
+                advice:
+                    "Only records with later event times move it. With followed files or named senders, it moves once in each idle_timeout."
+            )
         }
     }
 

@@ -157,7 +157,9 @@ struct Outage {
             }
         case .join(let join) where frozen != nil && inputs.contains(where: \.moves):
             let hasExpiries: Bool = join.leftExpiry != nil && join.rightExpiry != nil
-            guard join.kind == .inner || join.kind == .semi, hasExpiries || isByTime(join, node, live: inputs[0].moves ? 0 : 1) else {
+            guard join.kind == .inner || join.kind == .semi,
+                hasExpiries || isByTime(join, node, live: inputs[0].moves ? 0 : 1)
+            else {
                 return .partly("New rows of its other inputs are joined with the old rows of the stopped one.")
             }
             return .frozen("Its join is by time, so new rows of the other side soon find no partners.")
@@ -181,14 +183,15 @@ struct Outage {
             let side: Int = column < width ? 0 : 1
             return isEventTime(column - side * width, of: node.inputs[side]) ? side : nil
         }
-        if zip(join.leftKeys, join.rightKeys).contains(where: { side(of: [$0]) != nil && side(of: [width + $1]) != nil }) {
+        if zip(join.leftKeys, join.rightKeys).contains(where: { side(of: [$0]) != nil && side(of: [width + $1]) != nil }
+        ) {
             return true
         }
         var open: [Expression] = join.condition.map { [$0] } ?? []
         while let part: Expression = open.popLast() {
             if case .and(let parts) = part { open += parts }
             guard case .call(let key, let operands, _) = part, operands.count == 2, let first: Character = key.first,
-                ["<", "<=", ">", ">="].contains(key.functionName)
+                ["<", "<=", ">", ">="].contains(key.prefix { $0 != "(" })
             else { continue }
             let (less, more): (Int, Int) = first == "<" ? (0, 1) : (1, 0)
             if side(of: operands[less].columns) == live, side(of: operands[more].columns) == 1 - live { return true }
@@ -206,7 +209,9 @@ struct Outage {
             switch node.kind {
             case .source(let table): return survey.catalog[table]?.schema?.eventTime?.column == column
             case .project(let expressions):
-                guard expressions[column].columns.count == 1, let read: Int = expressions[column].columns.first else { return false }
+                guard expressions[column].columns.count == 1, let read: Int = expressions[column].columns.first else {
+                    return false
+                }
                 column = read
             case .aggregate(let aggregate):
                 guard column < aggregate.groupBy.count else { return false }

@@ -1,0 +1,47 @@
+package import Dataflow
+internal import Synchronization
+
+/// What one worker keeps and has done.
+package struct WorkerSample: Sendable {
+    package var views: [RelationID: ViewShard.Size] = [:]
+    package var backlogs: [RelationID: ViewShard.Size] = [:]
+    package var tables: [RelationID: ViewShard.Size] = [:]
+    /// Of the main lane, and of the others. An operator may come twice.
+    package var operators: [OperatorStatistics] = []
+    package var aside: [OperatorStatistics] = []
+    /// Whether the figures are old, because the worker is in the middle of a long batch.
+    package var isOld: Bool = false
+}
+
+/// Asks a worker for a sample, and does not wait for one that is in a long batch.
+final class WorkerSampler: Sendable {
+    private let processor: Processor
+    private let state: Mutex<(last: WorkerSample, waiter: Doorbell?)> = Mutex((WorkerSample(), nil))
+
+    private static let patience: Duration = .milliseconds(500)
+
+    init(_ processor: Processor) { self.processor = processor }
+
+    /// If the worker does not answer, its last sample.
+    func sample() async -> WorkerSample {
+        let bell: Doorbell = Doorbell()
+        let isFirst: Bool = state.withLock { state in
+            defer { state.waiter = bell }
+            return state.waiter == nil
+        }
+        if isFirst { Task { take(await processor.sample()) } }
+        await bell.wait(atMost: Self.patience)
+        let (last, isOld): (WorkerSample, Bool) = state.withLock { ($0.last, $0.waiter != nil) }
+        var sample: WorkerSample = last
+        sample.isOld = isOld
+        return sample
+    }
+
+    private func take(_ sample: WorkerSample) {
+        let waiter: Doorbell? = state.withLock { state in
+            state.last = sample
+            return state.waiter.take()
+        }
+        waiter?.ring()
+    }
+}
