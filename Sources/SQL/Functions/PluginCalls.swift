@@ -53,7 +53,7 @@ extension ExpressionBinder {
         try checkPlain(call, location)
         do throws(Failure) {
             let (entry, arguments): (PluginRegistry.Entry, [Expression]) = try plugin(call, .scalar, location)
-            return ConstantFolding.fold(.call(entry.signature.key, arguments, type: entry.signature.results[0].type))
+            return .call(entry.signature.key, arguments, type: entry.signature.results[0].type)
         } catch {
             guard error.location == location, FunctionRegistry.functionNames.contains(call.name) else { throw error }
             return nil
