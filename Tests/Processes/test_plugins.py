@@ -223,7 +223,7 @@ def test_functions_that_break_the_rules(bare: Bare, folder: Path) -> None:
         CREATE MATERIALIZED VIEW last AS SELECT latest(n) AS n FROM numbers;
         CREATE MATERIALIZED VIEW scored AS SELECT score(n) AS n FROM numbers;"""
     bare.start().sql(pipeline)
-    bare.sql("INSERT INTO numbers VALUES (1), (2)")
+    assert ask(bare, "TABLE tickets", bare.append("numbers", [{"n": 1}, {"n": 2}])["token"]) == [(2,)]
     found = {row["view"]: (row["result"], row["note"]) for row in bare.sql("VERIFY")}
     assert found["scored"] == ("equal", None)
     assert found["tickets"] == ("differs", "the function ticket(bigint) version 1 is not pure: it gave two results for the same arguments")

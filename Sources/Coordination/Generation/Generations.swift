@@ -20,6 +20,8 @@ internal import Synchronization
     let changes: CatalogChanges
     let retention: Retention
     private var board = NoticeBoard([])
+    /// For nodes that have joined since, and get no work.
+    private var lateBoard: NoticeBoard?
     /// The offset after the last epoch record.
     var epochsEnd: Int64 = 0
     /// The snapshot that this node cannot get at, and why. Then it can take part in no generation.
@@ -161,6 +163,7 @@ internal import Synchronization
                 await board.run()
                 return .background
             }
+            if part.leads, context.cluster != nil { group.addTask { await self.tellNodesWithoutPlugins(part) } }
             if current.runsEpochs {
                 group.addTask {
                     await self.retention.run()
@@ -284,6 +287,28 @@ internal import Synchronization
         }
     }
 
+    /// A node that lacks a plug-in joins without a new generation. It must hear of epochs too, to answer its clients.
+    private func tellNodesWithoutPlugins(_ part: Part) async -> Outcome {
+        var (told, sender): ([NodeID], Task<Void, Never>?) = ([], nil)
+        while !Task.isCancelled {
+            let late: [NodeID] = state.cluster.lives.filter {
+                !state.pluginsLacked(by: $0).isEmpty && !board.tells($0.node)
+            }
+            .map(\.node)
+            if late != told {
+                let next: NoticeBoard = NoticeBoard(
+                    onlookers(part).filter { late.contains($0.node) }, of: state.cluster)
+                if let notice: CommitNotice = board.last { next.post(notice) }
+                sender?.cancel()
+                (told, lateBoard, sender) = (late, next, Task { await next.run() })
+            }
+            await Doorbell().wait(atMost: .milliseconds(250))
+        }
+        sender?.cancel()
+        lateBoard = nil
+        return .background
+    }
+
     private func end(_ part: Part) async {
         current.endWork()
         await part.member.close("generation \(part.generation) is over")
@@ -299,6 +324,7 @@ internal import Synchronization
             served.serve(Serving(notice, frontier: current.progress.committed.frontier, in: part.group))
         }
         board.post(notice)
+        lateBoard?.post(notice)
     }
 
     /// Accepts the news of what is committed from the driver of the newest generation.

@@ -14,6 +14,10 @@ final class NoticeBoard: Sendable {
 
     var isEmpty: Bool { readers.isEmpty }
 
+    var last: CommitNotice? { latest.withLock { $0 } }
+
+    func tells(_ node: NodeID) -> Bool { readers.contains { $0.member.node == node } }
+
     func post(_ notice: CommitNotice) {
         latest.withLock { $0 = notice }
         for reader in readers { reader.bell.ring() }
