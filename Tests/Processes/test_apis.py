@@ -192,6 +192,7 @@ def test_answers_in_other_formats(bare):
     for form in forms:
         common = f"connector = 'api', url = '{server.url}/{form}/{{parameter}}', parameters = 'x', format = '{form}', {OFTEN}, paging = 'offset'"
         bare.sql(f"CREATE SOURCE all_{form} (id bigint, note text, shop text, PRIMARY KEY (id, shop)) WITH ({common}, mode = 'state', parameter_column = 'shop')")
+        has(bare, f"all_{form}", [1, 2, 3])
         columns = "(id bigint, note text)" if form == "debezium" else ""
         bare.sql(f"CREATE SOURCE new_{form} {columns} WITH ({common}, cursor_field = 'id', cursor_parameter = 'after', id_field = 'id')")
     for _ in range(2):

@@ -11,7 +11,7 @@ import conformance
 import databases
 import pytest
 from databases import Database, capture, copied, database, rows, same, says, status
-from node import Refused, free_port
+from node import Node, Refused, free_port
 from support import Bare, Cluster, until
 
 
@@ -76,6 +76,32 @@ def test_one_of_three_tables_gets_a_column(bare: Bare, pg: Database) -> None:
 @pytest.mark.seconds(30)
 def test_a_release_waits_for_the_columns_that_it_adds(bare: Bare, pg: Database) -> None:
     databases.check_releases(bare, pg)
+
+
+@pytest.mark.seconds(20)
+def test_new_columns_leave_the_pipeline_file_and_sinks_as_they_are(folder: Path) -> None:
+    with database("postgres") as pg:
+        for name in ("written", "t"):
+            pg(f"CREATE TABLE {name} (id int PRIMARY KEY, note text)", f"INSERT INTO {name} VALUES (1, 'one')")
+        (folder / "shop.sql").write_text(f"""CREATE CONNECTION shop WITH (connector = 'postgres', {conformance.listed(pg.options())});
+            CREATE SOURCE written WITH (connection = 'shop', table = 'written');
+            CREATE SOURCE t WITH (connection = 'shop', table = 't');
+            CREATE MATERIALIZED VIEW notes AS SELECT note FROM t;
+            CREATE SINK s FROM written WITH (connector = 'blackhole');
+            CREATE SINK n FROM notes WITH (connector = 'blackhole');""")
+        node = Node(str(folder / "data"), str(folder / "shop.sql"))
+        try:
+            copied(node.start(), "written", "t")
+            pg("ALTER TABLE written ADD COLUMN size int DEFAULT 1")
+            says(node, "written", "has a new column")
+            for column in ("size", '"Other one"'):
+                pg(f"ALTER TABLE t ADD COLUMN {column} int DEFAULT 2")
+                same(node, pg, "SELECT * FROM t")
+            node.kill()
+            same(node.start(), pg, "SELECT * FROM t")
+            same(node, pg, "SELECT id, note FROM written", "SELECT * FROM written")
+        finally:
+            node.stop()
 
 
 def test_keys_truncates_and_polling(bare: Bare, pg: Database) -> None:
