@@ -200,6 +200,16 @@ def check_releases(node: Node, db: Database) -> None:
             assert rows(node, f"SELECT sum(a), count(a) FROM {name}") == [(300, 300)]
             node.sql(f"ALTER TABLE {name} DROP COLUMN a")
 
+    for number, (key, column) in enumerate((("id", "c"), ("k", "d"))):
+        node.sql(f"""APPLY RELEASE $$ CREATE SOURCE captured ({key} int PRIMARY KEY, {column} bigint)
+            WITH (connection = 'shop', table = 't', chunk_rows = 20) $$ WITH (file = 'captured')""")
+        db("UPDATE t SET b = b + 1 WHERE id < 9", f"DELETE FROM t WHERE id = {number + 1}")
+        for name in ("captured", "previous.captured"):
+            same(node, db, "SELECT id, b FROM t ORDER BY id", f"SELECT * FROM {name} ORDER BY 1")
+    finish(node)
+    db("UPDATE t SET b = 7 WHERE id < 9", "DELETE FROM t WHERE id = 3")
+    same(node, db, "SELECT id, b FROM t ORDER BY id", "SELECT * FROM captured ORDER BY 1")
+
     node.sql("APPLY RELEASE $$ CREATE TABLE other (n int) $$ WITH (file = 'captured')")
     node.sql("DROP SOURCE polled CASCADE")
     with pytest.raises(Refused, match=r"previous\.captured, which release \d+ keeps for its rollback"):

@@ -168,6 +168,7 @@ def test_a_404_behind_the_last_page_ends_the_round(bare):
     fails(bare, "absent", "404")
 
 
+@pytest.mark.seconds(30)
 def test_answers_in_other_formats(bare):
     state = [{"id": 1, "note": "a, b"}, {"id": 2, "note": None}, {"id": 3, "note": "c"}]
     schema = {"type": "record", "name": "r", "fields": [{"name": "id", "type": "long"}, {"name": "note", "type": ["null", "string"]}]}

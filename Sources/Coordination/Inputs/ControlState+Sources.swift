@@ -29,6 +29,18 @@ extension ControlState {
             }
             table.columns += other.columns.filter { !known.contains($0.name) }
         }
+        guard connectors.copiesTables(table), var lineage = table.lineage,
+            topic.tables.contains(where: { $0.schema.id == lineage.predecessor })
+        else { return table }
+        // The kept version knows only the former names, and this one knows both.
+        for (former, name) in lineage.renamed where lineage.fields.aliases.removeValue(forKey: former) != nil {
+            for place in table.columns.indices where table.columns[place].name == name {
+                table.columns[place].name = former
+            }
+            lineage.fields.aliases = lineage.fields.aliases.mapValues { $0 == name ? former : $0 }
+            lineage.retired.removeAll { $0 == former }
+        }
+        table.lineage = lineage
         return table
     }
 
