@@ -118,7 +118,7 @@ def test_views_are_held_at_their_last_good_epoch(node, folder, table):
     assert read(node, after=push(node, (3, -1000), (4, 1), (5, -1000))) == (good, True)
     assert read(node, "SELECT sum FROM total WHERE part = 1", push(node, (7, 2))) == ([(5,)], True)
     assert read(node, "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE total; COMMIT") == (good, True)
-    status, headers, body = node.request("GET", "/views/total/1")
+    status, headers, body = node.request("GET", "/views/total?where=part%3D1")
     assert (status, headers["dataprism-stale"], json.loads(body)["sum"]) == (200, "total", 5)
     assert read(node, "TABLE free", node.append("other", [{"n": 1}])["token"]) == ([(1,)], False)
     assert rows(node, "SELECT state, violations, holds FROM dataprism.expectations") == [("holding", 2, "out, total")]
