@@ -82,10 +82,13 @@ def test_violations_are_counted_shown_and_mended(node):
         "CREATE EXPECTATION e ON VIOLATION EXCLUDE AS TABLE sales": "EXCLUDE with a query",
         "CREATE EXPECTATION e ON payments AS TABLE sales": "does not name",
         "CREATE EXPECTATION e WITH (grace = '1 minute') AS TABLE sales": "since",
+        "CREATE EXPECTATION e ON sales CHECK (_append_time <= now()) ON VIOLATION EXCLUDE": "EXCLUDE with now()",
         "CREATE EXPECTATION e AS TABLE dataprism.views": "not supported",
         "DROP MATERIALIZED VIEW priced": "DROP EXPECTATION", "DROP EXPECTATION total": "not an expectation",
     }.items():
         assert part in refusal(node, text), text
+    node.sql("CREATE OR REPLACE EXPECTATION priced ON sales CHECK (_append_time > now() - interval '1 second')")
+    until("old rows", lambda: len(node.sql("TABLE priced")) == 5)
     node.sql("DROP EXPECTATION IF EXISTS priced, nothing; CREATE EXPECTATION IF NOT EXISTS small ON sales CHECK (false)")
     assert [name for name, _, _ in states(node)] == ["hasty", "ordered", "patient", "small"]
 

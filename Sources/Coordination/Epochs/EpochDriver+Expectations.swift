@@ -94,10 +94,11 @@ extension EpochDriver {
             let isKnown: Bool = activeSince[id] ?? .max <= committed.epoch && slices.partial?.views[id] == nil
             let own: ViewHold? = holding.holds.first { $0.expectation == id }
             // A new version goes on with the hold of the old one, since a mending may have left violations.
-            let known: ViewHold? = own ?? (holds + holding.holds).first { $0.expectation == twin }
-            // One that has stopped lets nothing through. A former version may have given its state away.
+            let isNew: Bool = !holding.checked.contains(id)
+            let known: ViewHold? = own ?? (holds + holding.holds).first { isNew && $0.expectation == twin }
+            // One that has stopped lets nothing through. In a switch, the former version may have given its state away.
             let isHeld: Bool =
-                isKnown ? violated.contains(id) || isFormer && own != nil : known != nil || holding.checked.contains(id)
+                isKnown ? violated.contains(id) || isFormer && own != nil && !switching.isEmpty : known != nil || !isNew
             if isKnown { holding.checked.insert(id) }
             guard isHeld else { continue }
             let since: CommitNotice.Stale =
@@ -118,6 +119,7 @@ extension EpochDriver {
 
     /// Where records are deleted, a held epoch can only be computed from an older snapshot. New ones would push that out.
     func holdsSnapshots(_ fold: ControlState) -> Bool {
-        !holding.holds.isEmpty && (fold.hasCutTables || fold.catalog.ordered.contains { $0.schema?.retention != nil })
+        holding.holds.contains { fold.catalog[$0.expectation]?.standby == nil }
+            && (fold.hasCutTables || fold.catalog.ordered.contains { $0.schema?.retention != nil })
     }
 }

@@ -24,8 +24,7 @@ struct CreateExpectation: OwnStatement {
             let condition: ExpressionSyntax = try parser.expression()
             check = try Self.text(of: tokens[..<parser.rest.startIndex], on: targets[0], parser.text)
             try parser.expect(")")
-            let isBroken: ExpressionSyntax.Kind = .isTruth(condition, false, negated: false)
-            query = QuerySyntax(targets[0], where: ExpressionSyntax(kind: isBroken, location: condition.location))
+            query = QuerySyntax(targets[0], where: Self.opposite(of: condition))
         }
         let location: Int = parser.location
         if parser.take("ON VIOLATION") {
@@ -44,6 +43,18 @@ struct CreateExpectation: OwnStatement {
         }
         let rows: QuerySyntax = if let query { query } else { try parser.query() }
         view = CreateViewSyntax(name: name, ifNotExists: ifNotExists, columns: [], query: rows, isMaterialized: true)
+    }
+
+    /// True where the condition is false. A comparison stays one, so that it may have `now()`.
+    private static func opposite(of condition: ExpressionSyntax) -> ExpressionSyntax {
+        var result: ExpressionSyntax = condition
+        result.kind = .isTruth(condition, false, negated: false)
+        if case .binary(let symbol, let left, let right) = condition.kind,
+            let other: String = ["<": ">=", "<=": ">", ">": "<=", ">=": "<"][symbol]
+        {
+            result.kind = .binary(other, left, right)
+        }
+        return result
     }
 
     private static func seesAction(_ parser: StatementParser) -> Bool {
@@ -77,6 +88,11 @@ struct CreateExpectation: OwnStatement {
             view.query = try withGrace(view.query, binder.catalog)
             view.seesAllRows = check != nil
             var made: (Deployment, Lowering) = try ViewBinder.bind(view, binder.text, catalog: binder.catalog)
+            if action == .exclude, let check, let target: Relation = binder.catalog[targets[0]],
+                try QueryBinder(catalog: binder.catalog, mode: .maintained).readsClock(check, on: target)
+            {
+                throw .unsupported("EXCLUDE with now()", at: nil, hint: "Compare with the row's _append_time instead.")
+            }
             made.0.relation.expectation = Expectation(
                 action: action, targets: try targets(among: made.0.relation.dependencies, binder), check: check)
             return made

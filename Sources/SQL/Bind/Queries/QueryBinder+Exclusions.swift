@@ -26,6 +26,10 @@ extension QueryBinder {
         return .filtered(plan, conditions)
     }
 
+    func readsClock(_ check: String, on relation: Relation) throws(Failure) -> Bool {
+        try condition(check, over: try rows(of: relation, at: -1).columns).readsClock
+    }
+
     private func condition(_ text: String, over columns: [Scope.Column]) throws(Failure) -> Expression {
         guard case .query(let query) = try StatementParser.stored("SELECT WHERE \(text)"),
             case .select(let select) = query.body, let syntax: ExpressionSyntax = select.condition
