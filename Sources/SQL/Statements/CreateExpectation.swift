@@ -175,6 +175,17 @@ struct DropExpectation: OwnStatement {
     }
 }
 
+extension StatementSyntax {
+    /// nil unless it creates a view or an expectation.
+    var view: CreateViewSyntax? {
+        switch self {
+        case .createView(let view): view
+        case .own(let expectation as CreateExpectation): expectation.view
+        default: nil
+        }
+    }
+}
+
 extension OptionSyntax {
     /// Its value in microseconds.
     func length() throws(Failure) -> Int64 {

@@ -151,9 +151,7 @@ struct Definition {
     }
 
     private func viewSyntax() throws(Failure) -> CreateViewSyntax {
-        let syntax: StatementSyntax = try StatementParser.stored(relation.statement)
-        if case .own(let expectation as CreateExpectation) = syntax { return expectation.view }
-        guard case .createView(let view) = syntax else {
+        guard let view: CreateViewSyntax = try StatementParser.stored(relation.statement).view else {
             throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
         }
         return view

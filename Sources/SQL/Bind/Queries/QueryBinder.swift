@@ -406,7 +406,7 @@ final class QueryBinder {
         plan: Plan, columns: [Scope.Column]
     ) {
         let query: BoundQuery = try inlining(relation, at: location) { () throws(Failure) in
-            guard case .createView(let view) = try StatementParser.stored(relation.statement) else {
+            guard let view: CreateViewSyntax = try StatementParser.stored(relation.statement).view else {
                 throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
             }
             return try bind(view.query, isTop: true)
