@@ -111,6 +111,11 @@ def test_excluded_rows_stay_out_of_views_and_sinks(node, folder):
     node.sql("DROP EXPECTATION small")
     assert rows(node, "TABLE total") == [(0, 20), (1, 12)]
     until("the difference", lambda: written(folder) == [(0, 20), (1, 12)])
+    node.sql("BEGIN; CREATE EXPECTATION small ON orders CHECK (price < 10) ON VIOLATION EXCLUDE; COMMIT")
+    assert rows(node, "SELECT id FROM shares") == [(1,), (3,)]
+    node.sql("BEGIN; DROP EXPECTATION small; COMMIT")
+    assert rows(node, "TABLE total") == [(0, 20), (1, 12)]
+    assert node.sql("BEGIN; CREATE EXPECTATION large ON orders CHECK (price > 5); SELECT id FROM large; ROLLBACK") == [{"id": 1}]
 
 
 @pytest.mark.parametrize("table", [KEYED, PLAIN], ids=["upserts", "amendments"])

@@ -30,10 +30,7 @@ package struct ReleaseExchange {
         try check(pairs, toNew: toNew, created: Set(creating?.map(\.relation.id) ?? []))
         for other in catalog.releases.all where other.isKept && other.number != release.number {
             // The versions from before the transaction serve until it has taken effect.
-            let heirs: [RelationID?] = other.members.flatMap { member in
-                [member.new?.id, member.old?.id.flatMap { catalog[$0]?.standby?.serving }]
-            }
-            if creating != nil, heirs.contains(where: { $0.flatMap { catalog[$0] }?.sequence == 0 }) { continue }
+            if creating != nil, catalog.isUncommitted(other) { continue }
             add(catalog.ending(other))
         }
         let role: Standby.Role = toNew ? .previous : .staged
@@ -223,6 +220,14 @@ extension Catalog {
         namespaces.keys.sorted().filter { isForStandby(schema: $0) && relations(in: $0).isEmpty }.map {
             .dropSchema($0)
         }
+    }
+
+    /// Whether an open transaction has made some of the versions that follow its old ones.
+    package func isUncommitted(_ release: Release) -> Bool {
+        let heirs: [RelationID?] = release.members.flatMap { member in
+            [member.new?.id, member.old?.id.flatMap { self[$0]?.standby?.serving }]
+        }
+        return heirs.contains { $0.flatMap { self[$0] }?.sequence == 0 }
     }
 
     /// The change that drops the version of a release that does not serve.

@@ -37,11 +37,18 @@ extension SQLSession {
         try await checkRows(for: draft, catalog)
         if let transaction, !transaction.isImplicit || !transaction.work.isEmpty {
             let releaser: Releaser = Releaser(platform)
-            let plan: ReleasePlan = try await releaser.compile(draft, catalog)
+            // The change drops the former versions of other releases, so the new ones must not share their operators.
+            var (rest, ending): (Catalog, [CatalogOperation]) = (catalog, [])
+            for other in catalog.releases.all where other.isKept && !other.isOpen && !catalog.isUncommitted(other) {
+                let operations: [CatalogOperation] = rest.ending(other)
+                for operation in operations { rest.apply(operation) }
+                ending += operations
+            }
+            let plan: ReleasePlan = try await releaser.compile(draft, rest)
             guard !plan.isEmpty else { return .nothing(notice: "nothing changes, skipping") }
             if let open: Release = catalog.releases.open { throw Releaser.busy(with: open) }
             try Releaser.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
-            do throws(SQLError) { return .change(try plan.atOnce(), tag: draft.tag) } catch {
+            do throws(SQLError) { return .change(try ending + plan.atOnce(), tag: draft.tag) } catch {
                 throw SessionError(error)
             }
         }
