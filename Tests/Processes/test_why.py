@@ -80,6 +80,15 @@ def test_a_hot_key_is_named_on_any_node_to_those_who_may_read_it(cluster: Cluste
         assert not any(word in told for word in ("whale", "md5", "customer", "node a", "node b"))
 
 
+def test_an_operator_is_named_in_the_middle_of_a_long_batch(bare: Bare) -> None:
+    costly = " || ".join(slow(f"(id + {number})::text", 5000) for number in range(400))
+    bare.start().sql(f"CREATE TABLE t (id int); CREATE MATERIALIZED VIEW v AS SELECT max({costly}) FROM t")
+    bare.append("t", [{"id": 100_000 + id} for id in range(2000)])
+    named(bare, "v", "operator", fits=lambda row: "md5" in row["subject"])
+    assert bare.sql("SELECT freshness > '1 second' AS waits, latency FROM dataprism.freshness") == [{"waits": True, "latency": None}]
+    bare.kill()
+
+
 @TIMED
 def test_too_few_partitions(bare: Bare, limit: float | None) -> None:
     bare.start().sql(f"CREATE TABLE t (id int) WITH (partitions = 1); CREATE MATERIALIZED VIEW v {LATE} AS SELECT max({slow('id::text')}) FROM t")

@@ -36,6 +36,7 @@ package actor Processor {
     private weak var spare: SpareMemory?
     /// Tells the same to a restore, which takes no calls until it is done.
     nonisolated let isEnding = Atomic(false)
+    nonisolated let sign: WorkSign = WorkSign()
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
@@ -217,6 +218,7 @@ package actor Processor {
         precondition(!lanes.contains { $0.id == id }, "lane \(id.rawValue) is open")
         let lane = Lane(id: id, index: index, fabric: fabric)
         if id == .main { lane.former = former }
+        lane.worker.sign = sign
         lane.worker.pause = { [unowned self, turn] in
             if turn.isOver { self.assumeIsolated { $0.interrupt(id) } }
         }

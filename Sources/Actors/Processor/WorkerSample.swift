@@ -22,7 +22,7 @@ final class WorkerSampler: Sendable {
 
     init(_ processor: Processor) { self.processor = processor }
 
-    /// If the worker does not answer, its last sample.
+    /// If the worker does not answer, its last sample, with the time of the operator that is at work.
     func sample() async -> WorkerSample {
         let bell: Doorbell = Doorbell()
         let isFirst: Bool = state.withLock { state in
@@ -33,7 +33,15 @@ final class WorkerSampler: Sendable {
         await bell.wait(atMost: Self.patience)
         let (last, isOld): (WorkerSample, Bool) = state.withLock { ($0.last, $0.waiter != nil) }
         var sample: WorkerSample = last
-        sample.isOld = isOld
+        guard isOld, let more: OperatorStatistics = processor.sign.uncounted(at: MonotonicClock.nanoseconds) else {
+            return sample
+        }
+        sample.isOld = true
+        if sample.aside.contains(where: { $0.id == more.id }) {
+            sample.aside.append(more)
+        } else {
+            sample.operators.append(more)
+        }
         return sample
     }
 

@@ -1,3 +1,5 @@
+internal import Synchronization
+
 /// How many of a table's rows were looked at, and how many of these had NULL in each column.
 package struct NullCounts: Sendable, Codable, Hashable {
     package var rows: Int64 = 0
@@ -64,5 +66,29 @@ extension Worker {
         guard let node: Node = nodes[source] else { return }
         node.nanoseconds += nanoseconds
         if let whole { node.meter?.nulls?.note(whole, width: width) }
+    }
+}
+
+/// Shows other threads which operator a worker's thread is in. One batch may keep it there for minutes.
+package final class WorkSign: Sendable {
+    /// -1 for none.
+    private let id: Atomic<Int> = Atomic(-1)
+    private let since: Atomic<Int64> = Atomic(0)
+
+    package init() {}
+
+    @inline(__always)
+    func show(_ working: (node: Worker.Node, since: Int64)?) {
+        since.store(working?.since ?? 0, ordering: .relaxed)
+        id.store(working?.node.spec.id.rawValue ?? -1, ordering: .relaxed)
+    }
+
+    /// The time that the operator at work has taken and not counted yet. nil if none is.
+    package func uncounted(at now: Int64) -> OperatorStatistics? {
+        let (id, since): (Int, Int64) = (id.load(ordering: .relaxed), since.load(ordering: .relaxed))
+        guard id >= 0, since > 0, now > since else { return nil }
+        return OperatorStatistics(
+            id: OperatorID(id), kind: "", owner: "", rowsIn: 0, rowsOut: 0, stateEntries: 0, stateBytes: 0,
+            nanoseconds: now - since)
     }
 }

@@ -46,7 +46,10 @@ package final class Worker {
     /// Read around each batch, if there is one, to tell where time goes; it decides nothing of what operators give.
     package var clock: (() -> Int64)?
     /// The node that works now, and since when.
-    var working: (node: Node, since: Int64)?
+    var working: (node: Node, since: Int64)? {
+        didSet { sign?.show(working) }
+    }
+    package var sign: WorkSign?
     private var unfinished = 0
     private var sourcesFinished = true
 
