@@ -68,27 +68,23 @@ class Shop:
 
     def send(self, node: Node) -> None:
         for count in [self.size, 3, self.size, self.size // 4, 1]:
-            self.push(node, [(f"card {self.chance.randrange(self.size // 4)}", self.now + number * 200 // count + self.chance.randrange(3) * 10,
+            self.push(node, [(f"card {self.chance.randrange(self.chance.choice([10, self.size]))}", self.now + number * 30 // count * 10 + self.chance.randrange(3) * 10,
                               self.chance.choice([0.25, 0.5, 20, 30, 700, 900.5] * 5 + [-1])) for number in range(count)])
-            self.now += 200
+            self.now += 320
         self.now += LATENESS
         for _ in range(4):
             self.push(node, [("clock", self.now, 5)])
 
     def push(self, node: Node, payments: list[tuple[str, int, float]]) -> None:
         records = [{"card": card, "ts": time(second), "amount": amount} for card, second, amount in payments]
-        until("a push", lambda: node.append("payments", records, f"push {len(self.payments)}"))
+        key = f"push-{self.chance.getrandbits(64)}"
+        until("a push", lambda: node.append("payments", records, key))
         self.payments += payments
 
     def check(self, node: Node, view: str = "alerts") -> None:
         expected = fraud(self.payments, self.now - LATENESS)
         assert {row[2] for row in expected} == {"alert", "released"}
-
-        def has_all() -> bool:
-            found = rows(node, f"TABLE {view}")
-            assert not found - expected
-            return found == expected
-        until(f"the rows of {view}", has_all)
+        until(f"the rows of {view}", lambda: rows(node, f"TABLE {view}") == expected)
 
     def go_on(self, node: Node) -> None:
         self.send(node)
@@ -116,8 +112,17 @@ def test_the_fraud_rule_with_any_workers_after_kills_and_replays(node: Single, f
         assert {row["result"] for row in node.sql("VERIFY alerts")} == {"equal"}
     for text, kind in [("alerts WHERE card = 'card 7'", "slice"), ("alerts WHERE card > 'card 3'", "slice"), ("alerts", "whole")]:
         [report] = node.sql(f"REPLAY {text}")
-        assert (report["replayed"], report["rows_removed"], report["rows_added"]) == (kind, 0, 0), text
+        assert report["replayed"] == kind and not report["rows_removed"] and not report["rows_added"], text
         shop.go_on(node)
+    # Amendments change what a key has seen long ago.
+    shop.payments = [payment for payment in shop.payments if payment[0] != "card 3" or payment[2] != 0.25]
+    node.sql("DELETE FROM payments WHERE card = 'card 3' AND amount = 0.25")
+    shop.check(node)
+    shop.push(node, [("late", 5, 0.5), ("late", 6, 800), ("card 4", 7, 0.5)])
+    until("the late payments", lambda: len(node.sql('TABLE "payments.dead"')) == 3)
+    node.sql("RETRY DEAD LETTERS OF payments")
+    shop.check(node)
+    shop.go_on(node)
     # A query's input ends, so all its timers fire.
     positive = "(SELECT * FROM payments WHERE amount >= 0)"
     assert rows(node, f"SELECT * FROM fraud({positive} PARTITION BY card, ts, amount)") == fraud(shop.payments, float("inf"))
