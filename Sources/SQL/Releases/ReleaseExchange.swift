@@ -224,7 +224,8 @@ extension Catalog {
 
     /// Whether an open transaction has made some of the versions that follow its old ones.
     package func isUncommitted(_ release: Release) -> Bool {
-        let heirs: [RelationID?] = release.members.flatMap { member in
+        // The first relation of a log has the sequence 0, too.
+        let heirs: [RelationID?] = release.members.filter { $0.change != .renamed }.flatMap { member in
             [member.new?.id, member.old?.id.flatMap { self[$0]?.standby?.serving }]
         }
         return heirs.contains { $0.flatMap { self[$0] }?.sequence == 0 }

@@ -77,7 +77,7 @@ extension OwnState {
 extension SystemContext {
     /// The expectations and alerts that serve, and that the client may see.
     fileprivate var watched: [Relation] {
-        catalog.shown.filter { ($0.expectation != nil || $0.alert != nil) && $0.standby == nil && $0.sequence > 0 }
+        catalog.shown.filter { ($0.expectation != nil || $0.alert != nil) && $0.standby == nil }
     }
 
     fileprivate func showsState(of relation: Relation) -> Bool {
