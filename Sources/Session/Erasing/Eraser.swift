@@ -170,6 +170,8 @@ extension Sessions {
                     next.note =
                         (error as? SessionError)?.message ?? (error as? CoordinationError)?.message ?? "\(error)"
                 }
+                // The client waits for a while, because readers of snapshots are mostly soon done.
+                if next.note != nil, WallClock.microseconds - release.staged.time < 14_000_000 { continue }
                 if next.note == nil {
                     (next.state, next.erasure) = (.erased, nil)
                     next.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
