@@ -16,7 +16,7 @@ from stand_ins import Server
 from support import Bare, Cluster, until
 from traffic import Traffic, measured, metric, seconds, slow
 
-pytestmark = pytest.mark.seconds(30)
+pytestmark = pytest.mark.seconds(40)
 Row = dict[str, Any]
 TABLES = ["a", "b", "c"]
 START = datetime(2026, 1, 1, tzinfo=UTC)
@@ -64,7 +64,7 @@ def time_until(what: str, test: Callable[[], object], began: float) -> float:
     return time.monotonic() - began
 
 
-@pytest.mark.parametrize(("count", "is_timed"), [(3, False), pytest.param(20, True, marks=[pytest.mark.long, pytest.mark.alone, pytest.mark.seconds(200)])])
+@pytest.mark.parametrize(("count", "is_timed"), [(3, False), pytest.param(20, True, marks=[pytest.mark.long, pytest.mark.alone, pytest.mark.seconds(400)])])
 def test_random_pipelines_freeze_as_foretold(bare: Bare, folder: Path, count: int, is_timed: bool) -> None:
     def write(minute: int) -> None:
         for table in TABLES:

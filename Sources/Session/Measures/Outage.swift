@@ -157,9 +157,9 @@ struct Outage {
             }
         case .join(let join) where frozen != nil && inputs.contains(where: \.moves):
             let hasExpiries: Bool = join.leftExpiry != nil && join.rightExpiry != nil
-            guard join.kind == .inner || join.kind == .semi,
-                hasExpiries || isByTime(join, node, live: inputs[0].moves ? 0 : 1)
-            else {
+            let live: Int = inputs[0].moves ? 0 : 1
+            let showsUnmatched: Bool = join.kind == .full || live == 0 && (join.kind == .left || join.kind == .anti)
+            guard !showsUnmatched, hasExpiries || isByTime(join, node, live: live) else {
                 return .partly("New rows of its other inputs are joined with the old rows of the stopped one.")
             }
             return .frozen("Its join is by time, so new rows of the other side soon find no partners.")
