@@ -37,6 +37,9 @@ class Tab:
         self.page.on("console", lambda line: line.type == "error" and self.errors.append(line.text))
         self.page.on("pageerror", lambda error: self.errors.append(str(error)))
         self.page.on("request", lambda request: self.requests.append(request.url))
+        self.page.on("response", lambda answer: answer.status >= 400 and print(answer.status, answer.url, answer.request.post_data_buffer))
+        # From now on, so that no dialog of the system opens before a test listens.
+        self.page.on("filechooser", lambda chooser: None)
 
     def open(self, path: str = "") -> "Tab":
         self.page.goto(f"{self.url}/#/{path}")
@@ -87,5 +90,7 @@ class Tab:
     def check(self, *statuses: int) -> None:
         """The browser logs each answer with an error's status. There must be just these, no other error, and no foreign request."""
         found = [int(match[1]) if (match := re.search(r"responded with a status of (\d+)", text)) else text for text in self.errors]
-        assert found == list(statuses)
-        assert {urlsplit(url).netloc for url in self.requests} == {urlsplit(self.url).netloc}
+        # A node may rightly say that it is not ready, such as while work moves.
+        assert [entry for entry in found if entry != 503] == list(statuses), self.errors
+        hosts = {urlsplit(url).netloc for url in self.requests}
+        assert hosts == {urlsplit(self.url).netloc}, hosts

@@ -317,6 +317,4 @@ def test_it_says_why_and_what_if_and_steers_a_cluster(cluster, browser, folder):
     expect(tab.card("Vnodes").locator(".legend span")).to_have_text(["a"])
     expect(tab.card("Moves and decisions")).to_contain_text(re.compile(r"a 256; \d+ vnodes move"))
     assert tab.page.locator(".vnodes i").count() == 256
-    # While work moves, a node may rightly say that it is not ready.
-    tab.errors = [text for text in tab.errors if "status of 503" not in text]
     tab.check()

@@ -65,6 +65,8 @@ export const notice = (kind, ...text) =>
  */
 export function problem(error) {
   if (error instanceof Refusal) return notice('bad', capital(error.message), error.body.hint && h('p', '', error.body.hint));
+  // The user has left the page.
+  if (error instanceof DOMException && error.name === 'AbortError') return notice('warn', 'Cancelled.');
   window.reportError(error);
   return notice('bad', String(error));
 }
