@@ -22,7 +22,8 @@ def test_estimates_come_from_the_new_logic_after_a_restart_too(bare):
     bare.sql("TABLE sums", after=bare.append("t", [{"id": n, "g": n % 7, "v": n} for n in range(30000)])["token"])
     assert bare.request("POST", "/admin/v1/snapshots/create", timeout=120)[0] == 200
     bare.kill()
-    until("the rows", lambda node=bare.start(): node.sql("TABLE sums"))
+    bare.start()
+    until("the rows", lambda: bare.sql("TABLE sums"))
     new = text("id", "CREATE MATERIALIZED VIEW few AS SELECT g, count(*) AS n FROM t GROUP BY g;")
 
     def measured():
@@ -82,7 +83,8 @@ def test_a_sink_takes_back_keys_that_no_longer_fit(bare, folder):
     bare.sql("ROLLBACK RELEASE")
     is_written(1)
     bare.kill()
-    until("the node", lambda node=bare.start(): node.sql("TABLE sums"))
+    bare.start()
+    until("the node", lambda: bare.sql("TABLE sums"))
     bare.sql("INSERT INTO t VALUES (2, 1)")
     is_written(1, 2)
     assert None not in [row["k"] for row in in_files(folder, "files")]
