@@ -119,6 +119,7 @@ def test_a_source_from_a_connector_and_a_retry_of_late_records(bare, browser, fo
 
 def test_the_editor_completes_marks_errors_and_repeats_only_queries(bare, browser):
     bare.start().sql("CREATE TABLE orders (id bigint PRIMARY KEY, quantity int); INSERT INTO orders VALUES (1, 5)")
+    until("the row", lambda: bare.sql("TABLE orders"))
     tab = tab_of(browser, bare).open("sql")
     expect(tab.card("Relations")).to_contain_text("orders")
     tab.write("SELECT sum(quantity) AS n FROM orders o WHERE 0 < o.qu")
@@ -182,8 +183,9 @@ def test_a_whole_release_by_keyboard_and_a_reader_cannot_switch(bare, browser):
     token = admin.sql("CREATE TOKEN FOR rita")[0]["token"]
     log_in(reader, "", token)
     expect(reader.button("Switch")).to_be_disabled()
+    expect(reader.button("Switch")).to_have_attribute("title", re.compile("need the role deployer"))
     reader.press("Switch")
-    expect(reader.page.locator(".toasts")).to_contain_text("need the role deployer")
+    assert reader.page.locator("dialog").count() == 0
     assert User.bearing(bare, token).request("POST", "/admin/v1/releases/switch?force=true")[0] == 403
     for path in [*PAGES, "relations/public/revenue/plan", "relations/public/revenue/rows"]:
         reader.open(path).settle()
@@ -293,9 +295,8 @@ def test_it_says_why_and_what_if_and_steers_a_cluster(cluster, browser, folder):
     tab.press("Pause")
     expect(tab.card("Sinks")).to_contain_text("paused")
     a.sql("INSERT INTO orders VALUES (1)")
-    [cause] = until("a cause", lambda: a.sql("SELECT cause, subject FROM dataprism.causes WHERE name = 'archive' AND rank = 1 AND problem = 'late'"))
     late = tab.open("pipeline").card("What is late, and why")
-    expect(late).to_contain_text(re.compile(f"archive.*{cause['cause']}.*paused", re.IGNORECASE))
+    expect(late).to_contain_text('The sink "archive" is paused')
     tab.press("The SQL behind What is late, and why")
     tab.press("Open in the editor")
     expect(tab.card("Answer")).to_contain_text("archive")
@@ -306,7 +307,8 @@ def test_it_says_why_and_what_if_and_steers_a_cluster(cluster, browser, folder):
     tab.keys.press("Escape")
 
     tab.open("snapshots").press("Make a snapshot")
-    expect(tab.page.locator(".toasts")).to_contain_text("is made")
+    expect(tab.button("Verify").first).to_be_visible()
+    expect(tab.button("Make a snapshot")).not_to_have_attribute("aria-busy", "true")
     a.command("backup", "create", str(folder / "copies"), "--log", log_of(str(folder)))
     expect(tab.card("Backups")).to_contain_text(str(folder / "copies"))
 

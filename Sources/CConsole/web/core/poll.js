@@ -23,10 +23,15 @@ export function poll(signal, seconds, work, failed) {
     clearTimeout(timer);
     [isRunning, isDue] = [true, false];
     const began = performance.now();
-    await work().catch(error => signal.aborted || failed(error));
+    let pause = seconds;
+    await work().catch(error => {
+      // The node may be back soon.
+      if ([0, 503].includes(error.status)) pause = Math.min(pause, 3);
+      if (!signal.aborted) failed(error);
+    });
     isRunning = false;
     if (isDue) run();
-    else if (seconds < Infinity) timer = setTimeout(ask, Math.max(seconds * 1000, Math.min(restMax, restFactor * (performance.now() - began))));
+    else if (pause < Infinity) timer = setTimeout(ask, Math.max(pause * 1000, Math.min(restMax, restFactor * (performance.now() - began))));
   }
   function ask() {
     isDue = true;

@@ -18,7 +18,11 @@ export async function makeEditor(signal, {label, text = '', placeholder, onRun})
   });
   editor.on('inputRead', (_, {text: typed}) => /^[\w.]$/.test(typed.join('\n')) && complete(editor));
   // It can measure its letters only once it is on the page.
-  const sizes = new ResizeObserver(() => editor.refresh());
+  let width = 0;
+  const sizes = new ResizeObserver(() => {
+    if (element.clientWidth !== width) requestAnimationFrame(() => editor.refresh());
+    width = element.clientWidth;
+  });
   sizes.observe(element);
   signal.addEventListener('abort', () => sizes.disconnect());
 
