@@ -186,8 +186,8 @@ def test_a_node_without_the_function_gets_no_work(cluster: Cluster, folder: Path
     until("its own warning", lambda: "this node gets no work" in Path(b.log_path).read_text())
     token = until("a push", lambda: b.append("numbers", [{"n": 100}], "one"))["token"]
     until("rows through b", lambda: ask(b, "SELECT score FROM scored", token) == [(1000,)])
-    assert workers(a) == [("a",)]
-    assert ask(b, "SELECT version, nodes FROM dataprism.functions WHERE name = 'score'") == [(1, ["a"])]
+    assert until("the workers", lambda: workers(a)) == [("a",)]
+    assert until("the list", lambda: ask(b, "SELECT version, nodes FROM dataprism.functions WHERE name = 'score'")) == [(1, ["a"])]
     # Alone, it waits. It hands everything to a node that has the function.
     a.kill()
     until("the pause", lambda: "no node with work has score(bigint) version 1" in warnings(b))

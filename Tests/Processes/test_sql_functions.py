@@ -156,6 +156,7 @@ DROP SCHEMA another
 COMMENT ON FUNCTION g(int) IS 'Ten times.'
 SELECT obj_description('g'::regproc, 'pg_proc'), pg_get_function_arguments('g(int)'::regprocedure)
 SELECT table_name FROM information_schema.tables WHERE table_schema = 'public' ORDER BY 1
+SELECT routine_name, r.data_type, parameter_name, p.udt_name FROM information_schema.routines r JOIN information_schema.parameters p USING (specific_name) WHERE routine_schema = 'public' ORDER BY 1, 4
 DROP FUNCTION f(a int) CASCADE
 SELECT g(1)
 SELECT proname FROM pg_proc WHERE pronamespace = 'public'::regnamespace

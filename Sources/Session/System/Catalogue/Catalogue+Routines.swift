@@ -40,6 +40,31 @@ extension Catalogue {
 
     func routine(_ oid: Int) -> CatalogueRoutine? { CatalogueRoutine[oid: oid] ?? ownRoutines.first { $0.oid == oid } }
 
+    /// Its row of `information_schema.routines`.
+    func standardRow(_ routine: CatalogueRoutine) -> [any Cell] {
+        let source: String? = routine.function.flatMap { context.allows(.steer($0.id)) ? $0.function?.source : nil }
+        return [
+            Self.database, routine.schema, "\(routine.name)_\(routine.oid)", Self.database, routine.schema,
+            routine.name,
+            "FUNCTION", routine.result?.title ?? "record", Self.database, "pg_catalog",
+            routine.result?.name ?? "record",
+            routine.function == nil ? "EXTERNAL" : "SQL", source, Datum.null, routine.language.uppercased(),
+            routine.volatility == "i" ? "YES" : "NO", "INVOKER", Datum.null, Datum.null,
+        ]
+    }
+
+    /// Its rows of `information_schema.parameters`.
+    func standardParameters(_ routine: CatalogueRoutine) -> [[any Cell]] {
+        routine.arguments.enumerated().map { place, type in
+            let own: FunctionHead.Parameter? = routine.function?.function?.parameters[place]
+            return [
+                Self.database, routine.schema, "\(routine.name)_\(routine.oid)", place + 1, "IN", own?.name,
+                type?.title,
+                Self.database, "pg_catalog", type?.name, own?.standard,
+            ]
+        }
+    }
+
     /// It needs what SHOW CREATE needs. nil for a function that is not in SQL.
     func definition(of routine: CatalogueRoutine) -> String? {
         guard let function: Relation = routine.function, context.allows(.steer(function.id)) else { return nil }

@@ -97,7 +97,6 @@ extension SystemTable {
             """
         ) { _ in [[]] },
         standard("information_schema_catalog_name", "catalog_name=dataprism") { _ in [[]] },
-        // Users have no functions, triggers, domains or rights on columns.
         standard(
             "routines",
             """
@@ -105,13 +104,16 @@ extension SystemTable {
             routine_type varchar, data_type varchar, type_udt_catalog, type_udt_schema, type_udt_name, routine_body varchar,
             routine_definition varchar, external_name varchar, external_language varchar, is_deterministic varchar,
             security_type varchar, created timestamptz, last_altered timestamptz
-            """),
+            """
+        ) { seen in seen.ownRoutines.filter { $0.kind == "f" }.map(seen.standardRow) },
         standard(
             "parameters",
             """
             specific_catalog, specific_schema, specific_name, ordinal_position int4, parameter_mode varchar,
             parameter_name, data_type varchar, udt_catalog, udt_schema, udt_name, parameter_default varchar
-            """),
+            """
+        ) { seen in seen.ownRoutines.filter { $0.kind == "f" }.flatMap(seen.standardParameters) },
+        // Users have no triggers, domains or rights on columns.
         standard(
             "triggers",
             """
