@@ -175,9 +175,9 @@ def test_answers_in_other_formats(bare):
 
     def answer(request):
         form, given, file = request.path.split("/")[1], query(request), io.BytesIO()
-        if not state:
+        if not (now := list(state)):
             return 200, "<html>\nsorry\n</html>", {"Content-Type": "text/html"}
-        found = [row for row in state if row["id"] > int(given.get("after", 0))][int(given.get("offset", 0)):][:2]
+        found = [row for row in now if row["id"] > int(given.get("after", 0))][int(given.get("offset", 0)):][:2]
         if form == "avro":
             fastavro.writer(file, schema, found)
         elif form == "parquet":

@@ -84,7 +84,7 @@ def test_keys_truncates_and_polling(bare: Bare, my: Database) -> None:
 
 def test_what_the_log_does_not_tell_row_by_row(bare: Bare, my: Database) -> None:
     my("CREATE TABLE t (id int PRIMARY KEY, a int, b int)", f"INSERT INTO t SELECT n, 1, 2 FROM {my.series(1, 20)}")
-    capture(bare, "t", chunk_rows="6")
+    capture(bare, "t", "(id int PRIMARY KEY, a int, b int)", chunk_rows="6")
     query = "SELECT id, a, b FROM t ORDER BY id"
     copied(bare, "t")
     my("XA START 'x'", "UPDATE t SET a = 5", "XA END 'x'", "XA PREPARE 'x'", "XA ROLLBACK 'x'",

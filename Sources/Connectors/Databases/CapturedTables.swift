@@ -203,7 +203,10 @@ final class CapturedTables {
         }
         if let obstacle {
             // The next statement may rename these columns again.
-            if !renamed.isEmpty { table.state?.binding = binding }
+            if !renamed.isEmpty {
+                table.state?.binding = binding
+                table.state?.described = try stream.end()
+            }
             return stop(table, obstacle)
         }
 
