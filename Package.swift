@@ -1,4 +1,5 @@
 // swift-tools-version: 6.2
+import Foundation
 import PackageDescription
 
 /// The settings of every Swift target: Swift 6 mode, explicit existentials and import levels, no warnings.
@@ -260,9 +261,12 @@ let package = Package(
 )
 
 // A package that depends on this one sees only the kit, so it fetches and builds nothing else. SwiftPM reads the manifest
-// of a dependency at "/" while it resolves versions, and then in its folder of checkouts.
+// of a dependency at "/" while it resolves versions, and then in its folder of checkouts. The kit is also installed.
 let place = Context.packageDirectory.split(separator: "/")
-if place.isEmpty || place.dropLast().last == "checkouts" || place.suffix(3) == ["share", "dataprism", "kit"] {
+let isFetched =
+    place.dropLast().last == "checkouts"
+    && FileManager.default.fileExists(atPath: Context.packageDirectory + "/../../repositories")
+if place.isEmpty || isFetched || place.suffix(3) == ["share", "dataprism", "kit"] {
     package.products.removeAll { $0.name != "DataprismKit" }
     package.targets.removeAll { !["DataprismKit", "CPlugin"].contains($0.name) }
     package.dependencies = []
