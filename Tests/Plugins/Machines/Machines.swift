@@ -98,6 +98,7 @@ struct Fragile: Processor {
     }
 }
 
+/// The entry point.
 @_cdecl("dataprism_plugin")
 public func plugin() -> UnsafeRawPointer {
     Plugin("machines") {

@@ -75,6 +75,7 @@ struct Values {
     var j: LocalTimestamp, k: Day, l: Duration, m: [String?]
 }
 
+/// The entry point.
 @_cdecl("dataprism_plugin")
 public func plugin() -> UnsafeRawPointer {
     var harness = ProcessorHarness(Running())
