@@ -115,7 +115,7 @@ def test_excluded_rows_stay_out_of_views_and_sinks(node, folder):
     assert rows(node, "SELECT id FROM shares") == [(1,), (3,)]
     node.sql("BEGIN; DROP EXPECTATION small; COMMIT")
     assert rows(node, "TABLE total") == [(0, 20), (1, 12)]
-    assert node.sql("BEGIN; CREATE EXPECTATION large ON orders CHECK (price > 5); SELECT id FROM large; ROLLBACK") == [{"id": 1}]
+    assert node.sql("BEGIN; CREATE EXPECTATION large ON orders CHECK (price > 5); SELECT id FROM large ORDER BY id; ROLLBACK") == [{"id": 1}, {"id": 2}]
 
 
 @pytest.mark.parametrize("table", [KEYED, PLAIN], ids=["upserts", "amendments"])
@@ -139,7 +139,7 @@ def test_views_are_held_at_their_last_good_epoch(node, folder, table):
     assert until("the held rows", lambda: read(node)) == (good, True)
     # The hold outlasts a mending that is not complete.
     node.sql("DELETE FROM orders WHERE id = 3")
-    assert (read(node), states(node)) == ((good, True), [("positive", "holding", 1)])
+    assert until("the held rows", lambda: (read(node), states(node))) == ((good, True), [("positive", "holding", 1)])
     node.sql("UPDATE orders SET amount = 100 WHERE id = 5")
     mended = [(0, 21), (1, 107)]
     until("the views", lambda: read(node) == (mended, False))

@@ -3,11 +3,13 @@ internal import Session
 
 extension Metrics {
     /// The figures of `dataprism.expectations` and `dataprism.alerts`. They are left out while these cannot be read.
-    static func appendQuality(_ sessions: Sessions, to metrics: inout MetricsText) async {
+    static func appendQuality(_ sessions: Sessions, _ catalog: Catalog, to metrics: inout MetricsText) async {
+        let hasAny: Bool = catalog.ordered.contains { $0.expectation != nil || $0.alert != nil }
         var settings: SessionSettings = SessionSettings()
         (settings.statementLimit, settings.waitLimit) = (.seconds(2), .seconds(2))
         let name: String = "CASE schema WHEN 'public' THEN name ELSE schema || '.' || name END"
         func rows(_ query: String) async -> [[Datum]] {
+            guard hasAny else { return [] }
             do throws(SessionError) { return try await sessions.open(settings).rows(of: query) } catch { return [] }
         }
         func samples(_ rows: [[Datum]], _ label: String, _ column: Int) -> [(String, String)] {

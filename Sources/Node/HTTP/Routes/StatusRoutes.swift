@@ -59,7 +59,9 @@ struct StatusRoutes {
         var metrics = MetricsText()
         Metrics.append(await coordinator.nodeStatus(), to: &metrics)
         Metrics.append(Array(await coordinator.lastVerifications().values), to: &metrics)
-        if await coordinator.drives { await Metrics.appendQuality(sessions, to: &metrics) }
+        if await coordinator.drives {
+            await Metrics.appendQuality(sessions, await coordinator.catalog().0, to: &metrics)
+        }
         if await coordinator.drives {
             Metrics.append(await coordinator.measures(), await coordinator.catalog().0, to: &metrics)
         }
