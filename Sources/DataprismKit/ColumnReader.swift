@@ -61,12 +61,15 @@ public struct Column<Value: SQLValue>: RandomAccessCollection {
 
     init(_ reader: ColumnReader) { self.reader = reader }
 
+    /// Always 0.
     @inlinable
     public var startIndex: Int { 0 }
 
+    /// The number of rows.
     @inlinable
     public var endIndex: Int { reader.count }
 
+    /// The value of a row.
     @inlinable
     public subscript(row: Int) -> Value {
         precondition(row >= 0 && row < reader.count, "the column has no such row")

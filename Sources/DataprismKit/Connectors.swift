@@ -19,8 +19,10 @@ public protocol Connector: SendableMetatype {
 }
 
 extension Connector {
+    /// By default, there is none.
     public static var help: String? { nil }
 
+    /// By default, there are none.
     public static var options: [ConnectorOption] { [] }
 }
 
@@ -46,6 +48,7 @@ public protocol Source: Connector {
 }
 
 extension Source {
+    /// By default, it does nothing.
     public func acknowledge(_ split: String, upTo position: String) throws {}
 }
 
@@ -128,6 +131,7 @@ public struct ConnectorOption: Sendable {
 public struct ConnectorOptions: Sendable, ExpressibleByDictionaryLiteral {
     var values: [String: String]
 
+    /// The options with these names and values.
     public init(dictionaryLiteral values: (String, String)...) { self.values = Dictionary(values) { $1 } }
 
     /// nil if the option is not given, and has no default.
@@ -155,6 +159,7 @@ public enum ConnectorError: Error, Hashable, CustomStringConvertible {
     /// smaller batches. The sink's option `on_error` says what becomes of it.
     case refused(String)
 
+    /// The message.
     public var description: String {
         switch self {
         case .missing(let message), .final(let message), .refused(let message): message

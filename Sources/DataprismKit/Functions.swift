@@ -11,6 +11,7 @@ internal import CPlugin
 /// If an argument is NULL and its type is not optional, the result is NULL without a call. A thrown error makes the row a
 /// dead letter.
 public struct ScalarFunction: PluginItem {
+    /// What the node is told of it.
     public let definition: ItemDefinition
 
     /// - Parameters:
@@ -41,6 +42,7 @@ public struct ScalarFunction: PluginItem {
 /// A row's result must not depend on the other rows. If it throws, the node calls it with parts of the batch, until it
 /// has found the rows that are dead letters.
 public struct ColumnFunction: PluginItem {
+    /// What the node is told of it.
     public let definition: ItemDefinition
 
     /// The parameters are those of a ``ScalarFunction``. `body` returns one value for each row.
@@ -72,6 +74,7 @@ public struct ColumnFunction: PluginItem {
 ///
 /// A row is a struct or a tuple of ``SQLValue``s, or one such value. A property `sensorID` is the column `sensor_id`.
 public struct TableFunction: PluginItem {
+    /// What the node is told of it.
     public let definition: ItemDefinition
 
     /// The parameters are those of a ``ScalarFunction``.
@@ -110,6 +113,7 @@ public struct TableFunction: PluginItem {
 /// call's `ORDER BY`, and else in one that the log alone decides. So any pure function keeps the law. For large groups, write an
 /// ``Accumulator``. Rows with NULL for a type that is not optional are skipped. Without rows, the result is NULL.
 public struct AggregateFunction: PluginItem {
+    /// What the node is told of it.
     public let definition: ItemDefinition
 
     /// The parameters are those of a ``ScalarFunction``. `body` gets one array for each argument, all of one length.

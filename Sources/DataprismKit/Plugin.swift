@@ -155,6 +155,7 @@ struct Call {
 
 /// An error with a message. Any other error will do too: the dead letter has its description.
 public struct PluginError: Error, Hashable, CustomStringConvertible {
+    /// The message.
     public let description: String
 
     /// Say what is wrong with the row.

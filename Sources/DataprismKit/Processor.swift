@@ -56,10 +56,13 @@ public protocol Processor: PluginItem, Sendable {
 }
 
 extension Processor {
+    /// By default, it is 1.
     public static var version: Int { 1 }
 
+    /// By default, there is none.
     public static var help: String? { nil }
 
+    /// By default, nothing happens.
     @inlinable
     public func timerFired(state: inout State?, context: inout Context) throws {}
 }

@@ -61,6 +61,7 @@ public struct SQLType: Hashable, Sendable {
 }
 
 extension SQLValue {
+    /// The type of an array of these.
     public static var sqlArrayType: SQLType { SQLType(sqlType.name + "[]", .list(sqlType.layout)) }
 
     /// NULL elements are left out, unless the type is optional.
@@ -71,11 +72,13 @@ extension SQLValue {
         return places.compactMap { elements.isNull($0) ? nil : Self(elements, row: $0) }
     }
 
+    /// Adds an array as the column's next row.
     @inlinable
     public static func write(array: [Self], to column: ColumnWriter) {
         column.appendList { write(rows: array, to: $0) }
     }
 
+    /// Adds each value as a row.
     @inlinable
     public static func write(rows: [Self], to column: ColumnWriter) {
         for value in rows { value.write(to: column) }
@@ -86,12 +89,15 @@ extension SQLValue {
 public protocol PlainSQLValue: SQLValue, BitwiseCopyable {}
 
 extension PlainSQLValue {
+    /// Reads a row of a column.
     @inlinable
     public init(_ column: ColumnReader, row: Int) { self = column.load(row) }
 
+    /// Adds the value as the column's next row.
     @inlinable
     public func write(to column: ColumnWriter) { column.append(plain: self) }
 
+    /// Adds each value as a row.
     @inlinable
     public static func write(rows: [Self], to column: ColumnWriter) {
         rows.withUnsafeBytes { column.append(plain: $0, rows: rows.count) }
@@ -99,44 +105,56 @@ extension PlainSQLValue {
 }
 
 extension Int16: PlainSQLValue {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("smallint", .fixed(size: 2)) }
 }
 
 extension Int32: PlainSQLValue {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("integer", .fixed(size: 4)) }
 }
 
 extension Int64: PlainSQLValue {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("bigint", .fixed(size: 8)) }
 }
 
 extension Int: PlainSQLValue {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { Int64.sqlType }
 }
 
 extension Float: PlainSQLValue {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("real", .fixed(size: 4)) }
 }
 
 extension Double: PlainSQLValue {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("double precision", .fixed(size: 8)) }
 }
 
 extension Bool: SQLValue {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("boolean", .bits) }
 
+    /// Reads a row of a column.
     @inlinable
     public init(_ column: ColumnReader, row: Int) { self = column.bit(row) }
 
+    /// Adds the value as the column's next row.
     public func write(to column: ColumnWriter) { column.append(bit: self) }
 }
 
 extension String: SQLValue {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("text", .bytes) }
 
+    /// Reads a row of a column.
     @inlinable
     public init(_ column: ColumnReader, row: Int) { self.init(decoding: column.bytes(row), as: UTF8.self) }
 
+    /// Adds the value as the column's next row.
     public func write(to column: ColumnWriter) {
         var text: String = self
         text.withUTF8 { column.append(bytes: UnsafeRawBufferPointer($0)) }
@@ -144,36 +162,46 @@ extension String: SQLValue {
 }
 
 extension UInt8: SQLElement {
+    /// The type of an array of these.
     public static var sqlArrayType: SQLType { SQLType("bytea", .bytes) }
 
+    /// Reads a row that is an array of these.
     @inlinable
     public static func array(_ column: ColumnReader, row: Int) -> [UInt8] { [UInt8](column.bytes(row)) }
 
+    /// Adds an array as the column's next row.
     public static func write(array: [UInt8], to column: ColumnWriter) {
         array.withUnsafeBytes { column.append(bytes: $0) }
     }
 
+    /// Adds each value as a row.
     public static func write(rows: [UInt8], to column: ColumnWriter) {
         for byte in rows { write(array: [byte], to: column) }
     }
 }
 
 extension Array: SQLValue, SQLElement where Element: SQLElement {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { Element.sqlArrayType }
 
+    /// Reads a row of a column.
     @inlinable
     public init(_ column: ColumnReader, row: Int) { self = Element.array(column, row: row) }
 
+    /// Adds the value as the column's next row.
     @inlinable
     public func write(to column: ColumnWriter) { Element.write(array: self, to: column) }
 }
 
 extension Optional: SQLValue, SQLElement where Wrapped: SQLValue {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { Wrapped.sqlType.optional }
 
+    /// Reads a row of a column.
     @inlinable
     public init(_ column: ColumnReader, row: Int) { self = column.isNull(row) ? .none : Wrapped(column, row: row) }
 
+    /// Adds the value as the column's next row.
     @inlinable
     public func write(to column: ColumnWriter) {
         if let self { self.write(to: column) } else { column.appendNull() }

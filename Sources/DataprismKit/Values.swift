@@ -1,5 +1,6 @@
 /// A moment: SQL's `timestamptz`. Add and subtract `Duration`s: `time + .seconds(60)`.
 public struct Timestamp: PlainSQLValue, Hashable, Comparable, Codable, Sendable {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("timestamptz", .fixed(size: 8)) }
 
     /// Since 1970-01-01 00:00:00 UTC. `Int64.max` and `Int64.min` are SQL's infinities.
@@ -12,6 +13,7 @@ public struct Timestamp: PlainSQLValue, Hashable, Comparable, Codable, Sendable 
     /// The moment so many seconds after 1970 began.
     public init(seconds: Int64) { microseconds = Duration.seconds(seconds).wholeMicroseconds }
 
+    /// Whether the first is earlier.
     @inlinable
     public static func < (first: Timestamp, second: Timestamp) -> Bool { first.microseconds < second.microseconds }
 
@@ -31,6 +33,7 @@ public struct Timestamp: PlainSQLValue, Hashable, Comparable, Codable, Sendable 
 
 /// A date and a time of day without a zone: SQL's `timestamp`.
 public struct LocalTimestamp: PlainSQLValue, Hashable, Comparable, Codable, Sendable {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("timestamp", .fixed(size: 8)) }
 
     /// Since 1970-01-01 00:00:00.
@@ -39,6 +42,7 @@ public struct LocalTimestamp: PlainSQLValue, Hashable, Comparable, Codable, Send
     /// The time so many microseconds after 1970 began.
     public init(microseconds: Int64) { self.microseconds = microseconds }
 
+    /// Whether the first is earlier.
     public static func < (first: LocalTimestamp, second: LocalTimestamp) -> Bool {
         first.microseconds < second.microseconds
     }
@@ -46,6 +50,7 @@ public struct LocalTimestamp: PlainSQLValue, Hashable, Comparable, Codable, Send
 
 /// SQL's `date`.
 public struct Day: PlainSQLValue, Hashable, Comparable, Codable, Sendable {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("date", .fixed(size: 4)) }
 
     /// Days since 1970-01-01.
@@ -54,6 +59,7 @@ public struct Day: PlainSQLValue, Hashable, Comparable, Codable, Sendable {
     /// The day so many days after 1970-01-01.
     public init(number: Int32) { self.number = number }
 
+    /// Whether the first is earlier.
     public static func < (first: Day, second: Day) -> Bool { first.number < second.number }
 }
 
@@ -65,13 +71,16 @@ extension Duration: SQLValue {
         var nanoseconds: Int64
     }
 
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("interval", .fixed(size: 16)) }
 
+    /// Reads a row of a column.
     public init(_ column: ColumnReader, row: Int) {
         let parts: Parts = column.load(row)
         self = .seconds((Int64(parts.months) * 30 + Int64(parts.days)) * 86_400) + .nanoseconds(parts.nanoseconds)
     }
 
+    /// Adds the value as the column's next row.
     public func write(to column: ColumnWriter) {
         let (days, rest): (Int64, Int64) = wholeMicroseconds.quotientAndRemainder(dividingBy: 86_400_000_000)
         column.append(plain: Parts(months: 0, days: Int32(days), nanoseconds: rest * 1_000))
@@ -84,6 +93,7 @@ extension Duration: SQLValue {
 
 /// SQL's `uuid`.
 public struct UniqueID: SQLValue, Hashable, Codable, Sendable {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("uuid", .fixed(size: 16)) }
 
     /// Its 16 bytes as one number. The first byte is the most significant.
@@ -92,13 +102,16 @@ public struct UniqueID: SQLValue, Hashable, Codable, Sendable {
     /// The uuid with these bits.
     public init(number: UInt128) { self.number = number }
 
+    /// Reads a row of a column.
     public init(_ column: ColumnReader, row: Int) { number = UInt128(bigEndian: column.load(row)) }
 
+    /// Adds the value as the column's next row.
     public func write(to column: ColumnWriter) { column.append(plain: number.bigEndian) }
 }
 
 /// SQL's `numeric`, with all its digits. To calculate, take a `Double` instead: SQL converts the argument.
 public struct ExactNumber: SQLValue, Hashable, Codable, Sendable {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("numeric", .bytes) }
 
     /// Such as `12.50`. A result that is not a number is an error of its row.
@@ -107,13 +120,16 @@ public struct ExactNumber: SQLValue, Hashable, Codable, Sendable {
     /// The number with these digits.
     public init(_ text: String) { self.text = text }
 
+    /// Reads a row of a column.
     public init(_ column: ColumnReader, row: Int) { text = String(column, row: row) }
 
+    /// Adds the value as the column's next row.
     public func write(to column: ColumnWriter) { text.write(to: column) }
 }
 
 /// SQL's `jsonb`, as text.
 public struct JSON: SQLValue, Hashable, Codable, Sendable {
+    /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("jsonb", .bytes) }
 
     /// A result that is not JSON is an error of its row.
@@ -122,7 +138,9 @@ public struct JSON: SQLValue, Hashable, Codable, Sendable {
     /// The value that this text describes.
     public init(_ text: String) { self.text = text }
 
+    /// Reads a row of a column.
     public init(_ column: ColumnReader, row: Int) { text = String(column, row: row) }
 
+    /// Adds the value as the column's next row.
     public func write(to column: ColumnWriter) { text.write(to: column) }
 }
