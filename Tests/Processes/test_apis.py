@@ -7,6 +7,7 @@ import itertools
 import json
 import time
 import urllib.parse
+from types import SimpleNamespace
 
 import conformance
 import fastavro
@@ -188,10 +189,11 @@ def test_answers_in_other_formats(bare):
                                 "debezium": [json.dumps({"op": "c", "after": row}) + "\n" for row in found]}[form]).encode())
         return 200, file.getvalue()
 
+    answer(SimpleNamespace(path="/parquet"))  # The first call loads libraries.
     server, forms = Server(answer), ("csv", "json", "avro", "parquet", "debezium")
     bare.start()
     for form in forms:
-        common = f"connector = 'api', url = '{server.url}/{form}/{{parameter}}', parameters = 'x', format = '{form}', {OFTEN}, paging = 'offset'"
+        common = f"connector = 'api', url = '{server.url}/{form}/{{parameter}}', parameters = 'x', format = '{form}', interval = '300 milliseconds', paging = 'offset'"
         bare.sql(f"CREATE SOURCE all_{form} (id bigint, note text, shop text, PRIMARY KEY (id, shop)) WITH ({common}, mode = 'state', parameter_column = 'shop')")
         has(bare, f"all_{form}", [1, 2, 3])
         columns = "(id bigint, note text)" if form == "debezium" else ""
