@@ -142,8 +142,8 @@ def test_rates_their_history_and_unusual_tables(bare: Bare, folder: Path) -> Non
         kinds.update(note=None, bad=True, quiet=False)
         wanted = {("t", "nulls", "note"), ("t", "refusals", None), ("quiet", "silent", None)}
         until("three anomalies", lambda: anomalies() == wanted)
-        warnings = "\n".join(json.loads(bare.request("GET", "/status")[2])["warnings"])
-        assert '25 % of the new records of "t" are refused' in warnings and 'have NULL in "note"' in warnings
+        for warning in ('25 % of the new records of "t" are refused', 'have NULL in "note"'):
+            until(warning, lambda warning=warning: warning in "\n".join(json.loads(bare.request("GET", "/status")[2]).get("warnings", [])))
         assert metric(bare, 'source_anomaly{table="t",kind="nulls"}') == 1 and metric(bare, 'source_anomaly{table="loaded",kind="silent"}') == 0
         kinds.update(note="n", bad=False, quiet=True)
         until("their end", lambda: not anomalies())

@@ -81,7 +81,7 @@ def test_a_hot_key_is_named_on_any_node_to_those_who_may_read_it(cluster: Cluste
 
 
 def test_an_operator_is_named_in_the_middle_of_a_long_batch(bare: Bare) -> None:
-    costly = " || ".join(slow(f"(id + {number})::text", 5000) for number in range(400))
+    costly = " || ".join("concat(" + ", ".join(slow(f"(id + {part * 50 + number})::text", 5000) for number in range(50)) + ")" for part in range(6))
     bare.start().sql(f"CREATE TABLE t (id int); CREATE MATERIALIZED VIEW v AS SELECT max({costly}) FROM t")
     bare.append("t", [{"id": 100_000 + id} for id in range(2000)])
     named(bare, "v", "operator", fits=lambda row: "md5" in row["subject"])
@@ -95,7 +95,7 @@ def test_too_few_partitions(bare: Bare, limit: float | None) -> None:
     with pushing(bare, lambda id: {"id": id}):
         cause = named(bare, "v", "partitions", limit)
         assert (cause["subject"], cause["helps"]) == ("t", "partitions") and "1 partition for 2 workers" in cause["finding"]
-        assert metric(bare, "nodes_needed") == 1
+        until("no call for more nodes", lambda: metric(bare, "nodes_needed") == 1)
 
 
 @TIMED
@@ -122,7 +122,7 @@ def test_a_slow_sink_a_paused_source_and_a_large_view(bare: Bare, folder: Path, 
 
     bare.sql("ALTER MATERIALIZED VIEW pairs SET (memory = '1GB')")
     bare.sql("TABLE pairs", after=bare.append("t", [{"id": id} for id in range(10_000)])["token"])
-    size = until("its size", lambda: bare.sql("SELECT memory FROM dataprism.rates WHERE name = 'pairs' AND memory > 200000"))[0]["memory"]
+    size = until("its size", lambda: bare.sql("SELECT memory FROM dataprism.rates WHERE name = 'pairs' AND memory > 200000 AND rows_in = 0"))[0]["memory"]
     bare.sql(f"ALTER MATERIALIZED VIEW pairs SET (memory = '{size * 3 >> 10}kB')")
     [cause] = until("a large view", lambda: [row for row in bare.sql("EXPLAIN WHY pairs") if row["problem"] == "large"])
     assert cause["subject"] == 'the join (ON id = id) in "pairs"' and "Nothing lets it drop" in cause["finding"]
