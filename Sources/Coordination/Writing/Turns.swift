@@ -121,7 +121,12 @@ package final class TableTurn: Sendable {
         // No epoch reads the topic of a table that was dropped.
         let read: Frontier = Frontier(frontier.offsets.filter { control.state.topics[$0.key.topic] != nil })
         guard await served.gate.wait(for: read, atMost: Self.reachTime) else { return false }
-        return relations.allSatisfy { control.state.catalog[$0] == nil || served.serving?.isActive($0) == true }
+        return relations.allSatisfy { id in
+            guard let relation: Relation = control.state.catalog[id] else { return true }
+            // A release's version has its rows before queries know it by its name.
+            return served.serving?.isActive(id) == true
+                && (relation.standby != nil || served.catalog[id]?.standby == nil)
+        }
     }
 
     // MARK: Requests

@@ -11,6 +11,8 @@ package struct Releaser: Sendable {
 
     /// For how many microseconds the other version of a file's release runs on, unless the user says otherwise.
     package static let standardKeep: Int64 = 3_600_000_000
+    /// How long a step waits for a cluster that recovers.
+    private static let recoveryLimit: Duration = .seconds(600)
 
     init(_ platform: Platform) { self.platform = platform }
 
@@ -291,16 +293,31 @@ package struct Releaser: Sendable {
         guard let begun, await platform.catalog().0.releases[begun.number]?.isOpen == true else {
             return (begun, notes)
         }
-        do {
-            try await wait(for: begun.number)
-            return (try await exchange(begun.number, toNew: true), notes)
-        } catch {
-            // What it has changed besides its relations stays, so it must go on.
-            if Task.isCancelled ? draft.operations.isEmpty : error.isFinal {
-                // A task of its own, because this one may have been cancelled.
-                _ = await Task { try await end(begun.number, ifOpen: true, note: error.message) }.result
+        var firstFailure: ContinuousClock.Instant?
+        while true {
+            do throws(SessionError) {
+                try await wait(for: begun.number)
+                return (try await exchange(begun.number, toNew: true), notes)
+            } catch {
+                // What it has changed besides its relations stays, so it must go on.
+                if Task.isCancelled ? draft.operations.isEmpty : error.isFinal {
+                    // A task of its own, because this one may have been cancelled.
+                    _ = await Task { try await end(begun.number, ifOpen: true, note: error.message) }.result
+                }
+                guard !Task.isCancelled, !error.isFinal, case .node(let code) = error.origin, code != .diskFull else {
+                    throw error
+                }
+                // The driver will switch it. A client that is told to try again would make its change twice.
+                let since: ContinuousClock.Instant = firstFailure ?? .now
+                guard code != .stopped, .now < since + Self.recoveryLimit else {
+                    throw SessionError(
+                        .node(.indefinite), .transactionResolutionUnknown,
+                        "release \(begun.number) goes on by itself: \(error.message)",
+                        hint: "Do not run the statement again. SHOW RELEASES says when it is switched.")
+                }
+                firstFailure = since
+                await Doorbell().wait(atMost: .milliseconds(100))
             }
-            throw error
         }
     }
 
@@ -321,23 +338,12 @@ package struct Releaser: Sendable {
 
     /// Lets the other version serve, which must have its rows. It asks no gate.
     func exchange(_ number: Int, toNew: Bool, note: String? = nil) async throws(SessionError) -> Release {
-        try await retrying { catalog, version async throws(SessionError) in
+        let release: Release = try await retrying { catalog, version async throws(SessionError) in
             guard let release: Release = catalog.releases[number], release.state != .discarded else {
                 throw Self.refusal("release \(number) was discarded")
             }
-            guard (release.state == .switched) != toNew else {
-                // Another has made the change, and queries may not see it yet.
-                let ids: [RelationID] = release.members.compactMap { (toNew ? $0.new : $0.old)?.id }
-                let end: ContinuousClock.Instant = .now + .seconds(600)
-                while .now < end {
-                    let (shown, newest): (Catalog, Catalog) = (
-                        await platform.catalogForQueries(), await platform.catalog().0
-                    )
-                    if ids.allSatisfy({ id in newest[id].map { shown[named: $0.name]?.id == id } != false }) { break }
-                    do { try await Task.sleep(for: .milliseconds(2)) } catch { throw .cancelled }
-                }
-                return release
-            }
+            // Another has made the change.
+            guard (release.state == .switched) != toNew else { return release }
             // The old version of an amendment has given its state away.
             guard release.isKept, toNew || release.keep > 0 else {
                 throw Self.refusal("the other version of release \(number) is no longer kept")
@@ -364,6 +370,27 @@ package struct Releaser: Sendable {
             }
             try await change(operations, after: version)
             return await platform.catalog().0.releases[number] ?? release
+        }
+        await awaitReaders(of: release.members.compactMap { (toNew ? $0.new : $0.old)?.id })
+        return release
+    }
+
+    /// Waits until queries on all nodes get these versions. If the nodes change at a switch, queries have the former
+    /// ones until the next generation has caught up, and that may have to build the new ones again.
+    private func awaitReaders(of ids: [RelationID]) async {
+        let end: ContinuousClock.Instant = .now + Self.recoveryLimit
+        for id in ids {
+            while await isUnseen(id), .now < end, !Task.isCancelled { await Doorbell().wait(atMost: .milliseconds(2)) }
+        }
+        _ = await coordinator.spread(Frontier(), created: ids, until: end)
+    }
+
+    private func isUnseen(_ id: RelationID) async -> Bool {
+        guard let relation: Relation = await platform.catalog().0[id] else { return false }
+        if await platform.catalogForQueries()[named: relation.name]?.id != id { return true }
+        guard relation.hasShards || relation.schema != nil else { return false }
+        do throws(CoordinationError) { return try await coordinator.isBeingBuilt(id) } catch {
+            return error.code == .notReady
         }
     }
 
