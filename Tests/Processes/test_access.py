@@ -102,6 +102,9 @@ STATEMENTS = {
     **dict.fromkeys([f"{verb} RELEASE 999" for verb in ("DIFF", "SWITCH", "ROLLBACK", "DISCARD", "FINISH")], EVERYBODY),
     "CREATE EXPECTATION {n} AS SELECT 1 AS a": "deployer", "CREATE EXPECTATION {n} ON clicks CHECK (id > 0)": "",
     "CREATE ALERT {n} AS SELECT 1 WHERE false": "deployer", "CREATE ALERT {n} AS TABLE teams": "",
+    "CREATE FUNCTION {n}() RETURNS int RETURN 1": "deployer", "CREATE OR REPLACE FUNCTION own() RETURNS text RETURN '{n}'": "",
+    "CREATE FUNCTION {n}() RETURNS bigint RETURN (SELECT count(*) FROM staff)": "", "ALTER FUNCTION own OWNER TO admin": "",
+    "COMMENT ON FUNCTION own IS '{n}'": "", "DROP FUNCTION IF EXISTS nothing": EVERYBODY,
     "DROP EXPECTATION IF EXISTS nothing": EVERYBODY, "DROP ALERT IF EXISTS nothing": EVERYBODY,
     "CREATE OR REPLACE MATERIALIZED VIEW {n} AS SELECT 1 AS a": "deployer",
     "SELECT 1": EVERYBODY, "TABLE teams": "reader", "SELECT n FROM teams WHERE team = 'sales'": "reader", "TABLE sales": "reader",
@@ -152,6 +155,7 @@ STATEMENTS = {
 def test_every_statement_has_a_rule(admin, users, folder):
     admin.sql(f"CREATE SINK out FROM teams WITH (connector = 'file', path = '{folder}')")
     admin.sql("CREATE CONNECTION bus WITH (connector = 'kafka', brokers = '127.0.0.1:1')")
+    admin.sql("CREATE FUNCTION own() RETURNS text RETURN ''")
     # Whoever adds a statement must add it above.
     sources = "".join(path.read_text() for path in Path(ROOT, "Sources").glob("S*/**/*.swift"))
     forms = re.findall(r'static let form(?:: String)? =\s+"([A-Z]+ ?[A-Z]*)', sources)

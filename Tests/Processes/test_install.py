@@ -4,6 +4,7 @@ import gzip
 import re
 from pathlib import Path
 
+import plugins
 import pytest
 from node import ROOT, binary
 from support import succeed
@@ -25,6 +26,13 @@ def test_installed_command_needs_no_swift(folder):
           WITH (connector = 'file', path = '{folder}/orders.csv', format = 'csv');
         CREATE MATERIALIZED VIEW revenue AS SELECT customer, sum(amount) AS total FROM orders GROUP BY customer""")
     assert "13.50" in succeed(command, "run", folder / "job.sql", "--data", folder / "data")
+
+    # A plug-in in Swift has a runtime of its own.
+    loaded = plugins.folder_with(folder, "Toolbox")
+    assert "swift" not in succeed("ldd", f"{loaded}/libToolbox.so", environment={"LD_LIBRARY_PATH": ""})
+    with open(folder / "job.sql", "a", encoding="utf-8") as job:
+        job.write("; CREATE MATERIALIZED VIEW greeted AS SELECT greeting(customer, NULL), heaviest(customer, 1) FROM orders GROUP BY 1")
+    assert "Hello, Zoë" in succeed(command, "run", folder / "job.sql", "--data", folder / "other", "--plugins", loaded)
 
 
 def test_manual_and_man_page_are_installed(folder):
