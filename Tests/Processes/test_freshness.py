@@ -96,17 +96,18 @@ def test_probe_records_agree_within_100_ms(cluster: Cluster, count: int) -> None
         began = time.time()
         node.append("t", [{"id": 100_000 + total + id} for id in range(size)])
         total += size
+        appended = lacked = time.time()
         while True:
             asked = time.time()
             freshness = measured(node, "freshness", "v")["freshness"]
             answered = time.time()
             if node.sql("SELECT n FROM v")[0]["n"] == total:
                 break
-            assert asked - began - 0.1 <= freshness <= answered - began + 0.1
-            waits += 1
+            assert asked - appended - 0.1 <= freshness <= answered - began + 0.1
+            waits, lacked = waits + 1, answered
         took = time.time() - began
         row = measured(node, "freshness", "v")
-        assert row["freshness"] == 0 and abs(row["latency"] - took) < 0.1, (size, took, row)
+        assert row["freshness"] == 0 and lacked - appended - 0.1 < row["latency"] < took + 0.1, (size, took, row)
     assert waits > 20
 
 

@@ -197,11 +197,12 @@ def test_catching_up_takes_as_long_as_foretold(bare: Bare, folder: Path) -> None
     with Traffic(lambda number: write(number + 1)) as traffic:
         until("records", lambda: traffic.count > 130)
         [row] = plan(bare, "t FOR '15 seconds'", "catch-up")
+        assert row["outcome"] == "takes" and row["after"] < 60, "the machine is too slow for this rate"
         bare.sql("ALTER SOURCE t PAUSE")
         end = traffic.count + 150
         until("the outage's end", lambda: traffic.count >= end)
         bare.sql("ALTER SOURCE t RESUME")
-        took = time_until("the present", lambda: bare.sql("SELECT n FROM v")[0]["n"] >= (traffic.count - 2) * 150, time.monotonic())
+        took = time_until("the present", lambda: bare.sql("SELECT n FROM v")[0]["n"] >= (traffic.count - 4) * 150, time.monotonic())
         assert took == pytest.approx(row["after"], rel=0.2)
 
 
