@@ -82,11 +82,16 @@ struct Pipeline: Sendable {
     }
 
     /// Deploys the file on the node of this process. Returns nil if it changes nothing.
+    ///
+    /// - Parameter atStart: whether it may leave a release open that waits for a database.
     @discardableResult
-    func deploy(to node: NodeAssembly, replacing: Bool, force: Bool = false) async throws -> Release? {
+    func deploy(to node: NodeAssembly, replacing: Bool, force: Bool = false, atStart: Bool = false) async throws
+        -> Release?
+    {
         let releaser: Releaser = Releaser(node.sessions, for: .node)
         // The last process has begun it, and the driver completes it.
-        while await node.coordinator.catalog().0.releases.open?.isAutomatic == true {
+        while let open: Release = await node.coordinator.catalog().0.releases.open, open.isAutomatic {
+            if atStart, try await releaser.mayStart(draft, beside: open) { return open }
             try await Task.sleep(for: .milliseconds(100))
         }
         var draft: ReleaseDraft = draft
@@ -94,7 +99,7 @@ struct Pipeline: Sendable {
         if !replacing, await !node.coordinator.catalog().0.ordered.isEmpty {
             try Self.refuseChanges(try await releaser.plan(draft, measuring: false))
         }
-        return try await releaser.run(draft)
+        return try await releaser.run(draft, atStart: atStart)
     }
 
     /// Deploys the file on a cluster, through one of its nodes.

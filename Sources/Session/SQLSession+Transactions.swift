@@ -30,7 +30,12 @@ extension SQLSession {
         case .create(let deployment, _):
             return StatementResult(deployment.relation.creation, notice: catalog.notice(of: deployment))
         case .drop(let ids): return StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))
-        case .change(let operations, let tag): return StatementResult(.session(tag), notice: operations.notice)
+        case .change(let operations, let tag):
+            let after: Catalog = open.work.catalog ?? catalog
+            let notices: [String] =
+                [operations.notice].compactMap { $0 }
+                + operations.deployments.compactMap(\.relation.schema).compactMap { platform.copyNotice(of: $0, after) }
+            return StatementResult(.session(tag), notice: notices.isEmpty ? nil : notices.joined(separator: "; "))
         case .write(let plan): return try await write(plan, in: open)
         case .action(let action):
             try await (action as? Action)?.onSession?(self)

@@ -212,6 +212,28 @@ def test_answers_in_other_formats(bare):
         bare.sql(f"CREATE SOURCE bad (id bigint) WITH (connector = 'api', url = '{server.url}', format = 'csv', records = 'data')")
 
 
+def test_protobuf_and_raw_answers(bare):
+    state = [(1, "a"), (2, "b{"), (3, "c}")]
+
+    def answer(request):
+        now = list(state)
+        messages = [bytes([8, number, 18, len(note)]) + note.encode() for number, note in now]
+        return {"/one": (200, messages[-1]), "/lines": (200, "".join(f"{note}\r\n" for _, note in now)),
+                "/all": (200, b"".join(bytes([len(one)]) + one for one in messages), {"Content-Type": "application/x-protobuf; delimited=true"})}[request.path]
+
+    server = Server(answer)
+    protobuf = """format = 'protobuf', schema = 'syntax = "proto3"; message R { int64 id = 1; string note = 2; }'"""
+    bare.start()
+    for name, columns, path, more in (("newest", "", "one", protobuf), ("whole", "(id bigint PRIMARY KEY, note text)", "all", f"{protobuf}, mode = 'state'"),
+                                      ("notes", "(note text PRIMARY KEY)", "lines", "format = 'raw', mode = 'state'")):
+        bare.sql(f"CREATE SOURCE {name} {columns} WITH (connector = 'api', url = '{server.url}/{path}', interval = '300 milliseconds', {more})")
+    for last in (3, 4):
+        has(bare, "newest", range(3, last + 1))
+        until("the messages", lambda: bare.sql("SELECT * FROM whole ORDER BY id") == [{"id": number, "note": note} for number, note in state])
+        until("the lines", lambda: bare.sql("SELECT * FROM notes ORDER BY note") == [{"note": note} for _, note in state])
+        state[:] = [(2, "b"), (3, "c}"), (4, "d")]
+
+
 def test_a_whole_state_with_etags(bare):
     state = {"rows": [{"id": 1, "v": "a"}, {"id": 2, "v": "b"}]}
 

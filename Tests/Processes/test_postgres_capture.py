@@ -11,8 +11,9 @@ import conformance
 import databases
 import pytest
 from databases import Database, capture, copied, database, rows, same, says, status
-from node import Node, Refused, free_port
-from support import Bare, Cluster, until
+from node import Node, Refused, binary, free_port
+from postgres_client import connect
+from support import PATIENCE_SECONDS, Bare, Cluster, Single, until
 
 
 @pytest.fixture
@@ -102,6 +103,47 @@ def test_new_columns_leave_the_pipeline_file_and_sinks_as_they_are(folder: Path)
             same(node, pg, "SELECT id, note FROM written", "SELECT * FROM written")
         finally:
             node.stop()
+
+
+@pytest.mark.seconds(30)
+def test_a_changed_file_starts_without_its_database(folder: Path) -> None:
+    with database("postgres") as pg:
+        pg("CREATE TABLE t (id int PRIMARY KEY, a int)", "INSERT INTO t VALUES (1, 2)")
+        text = f"CREATE SOURCE t (id int PRIMARY KEY) WITH (connector = 'postgres', table = 't', {conformance.listed(pg.options())})"
+        node = Single(folder)
+        try:
+            same(node.deploy(text), pg, "SELECT id FROM t")
+            node.kill()
+            pg("ALTER ROLE dataprism NOLOGIN")
+            Path(node.pipeline).write_text(text.replace("KEY)", "KEY, a int)"))
+            with open(node.log_path, "ab") as log:
+                node.process = subprocess.Popen([binary(), "dev", node.pipeline, "--replace", "--data", node.data, "--http", f"127.0.0.1:{node.port}"],
+                                                stdout=log, stderr=log, env=node.environment)
+            node.wait_ready(PATIENCE_SECONDS)
+            assert "waits for the copy" in Path(node.log_path).read_text()
+            node.kill()
+            same(node.start(PATIENCE_SECONDS), pg, "SELECT id FROM t", "SELECT * FROM t")
+            pg("ALTER ROLE dataprism LOGIN")
+            same(node, pg, "SELECT * FROM t")
+        finally:
+            node.stop()
+
+
+def test_a_statement_that_waits_for_no_copy_says_so(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE t (id int PRIMARY KEY, a int, b int, c int)", "INSERT INTO t VALUES (1, 2, 3, 4)", "CREATE TABLE plain (n int, m int)")
+    capture(bare, "t", "(id int PRIMARY KEY)")
+    capture(bare, "plain", "(n int)")
+    with connect(bare) as own:
+        notices: list[str] = []
+        own.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        for statements, count in ((["ALTER TABLE t ADD COLUMN a int"], 0), (["ALTER TABLE plain ADD COLUMN m int"], 1),
+                                  (["BEGIN", "ALTER TABLE t ADD COLUMN b int", "COMMIT"], 1),
+                                  (["ALTER SOURCE t PAUSE", "ALTER TABLE t ADD COLUMN c int", "ALTER SOURCE t RESUME"], 1)):
+            notices.clear()
+            for statement in statements:
+                own.execute(statement)
+            assert sum("NULL in new columns" in text for text in notices) == count, notices
+    same(bare, pg, "SELECT * FROM t")
 
 
 def test_keys_truncates_and_polling(bare: Bare, pg: Database) -> None:

@@ -44,7 +44,12 @@ struct DevCommand: AsyncParsableCommand {
         try await assembly.run(serving: true) { assembly in
             var display = Display(json: json, settings: assembly.settings)
             try await display.waitUntilReady(assembly.coordinator)
-            try await pipeline.deploy(to: assembly, replacing: replace, force: force)
+            try await pipeline.deploy(to: assembly, replacing: replace, force: force, atStart: true)
+            if let open: Release = await assembly.coordinator.catalog().0.releases.open, open.isAutomatic {
+                Logger.node(json: json).warning(
+                    "a release waits for the copy of a source, and the last version serves until then",
+                    metadata: ["release": "\(open.number)"])
+            }
             await assembly.coordinator.awaitPipeline(false)
             let news: Mutexed<[String]> = display.news
             let watcher: Task<Void, Never>? =

@@ -1,7 +1,7 @@
 internal import Actors
 internal import Coordination
-internal import Dataflow
-internal import SQL
+package import Dataflow
+package import SQL
 
 /// Releases of tables that are copied from a database. The log has only the columns that were asked for, so a new
 /// column needs a new copy.
@@ -55,6 +55,32 @@ extension Releaser {
         }
     }
 
+    /// Whether a node that starts with this file need not wait for an open release. It waits for a copy, which may take
+    /// hours, and the file asks for nothing else.
+    ///
+    /// - Throws: if the file must wait, and the source does not go on.
+    package func mayStart(_ file: ReleaseDraft, beside open: Release) async throws(SessionError) -> Bool {
+        let catalog: Catalog = await platform.catalog().0
+        guard await awaitedCopy(of: open, catalog) != nil else { return false }
+        let plan: ReleasePlan = try await permitted(file, catalog).plan
+        if open.file == nil ? plan.isEmpty : plan.release.digest == open.digest { return true }
+        try await awaitCopies(of: open.number)
+        return false
+    }
+
+    /// What a release that has just switched cannot show in its new columns.
+    func copyNotes(of release: Release) async -> [String] {
+        let catalog: Catalog = await platform.catalog().0
+        var notes: [String] = []
+        for table in copiedTables(of: release, catalog).compactMap({ catalog[$0]?.schema }) {
+            let isPaused: Bool = await coordinator.sourceGroup(of: table.id)?.isPaused == true
+            guard isPaused || table.primaryKey.isEmpty, let note: String = platform.copyNotice(of: table, catalog)
+            else { continue }
+            notes.append(note)
+        }
+        return notes
+    }
+
     /// On the driver: gives a source that names no columns those that its database's table has got.
     ///
     /// - Parameter tried: what was tried with this catalog.
@@ -89,6 +115,17 @@ extension Releaser {
 }
 
 extension Platform {
+    /// For a client that does not wait for the copy of a table's new columns. nil if it has none.
+    func copyNotice(of table: TableSchema, _ catalog: Catalog) -> String? {
+        guard coordinator.connectors.copiesTables(table), table.lineage?.origins.contains(nil) == true else {
+            return nil
+        }
+        let name: String = catalog.name(of: table.id)
+        return table.primaryKey.isEmpty
+            ? "\"\(name)\" has no key, so it is not copied again: its old rows have NULL in new columns"
+            : "the old rows of \"\(name)\" have NULL in new columns until its source has copied them again"
+    }
+
     /// Refuses new sources for which their database lacks a table, a column, a right or a setting. One that cannot be
     /// asked may come later.
     func checkSources(of operations: [CatalogOperation], _ before: Catalog) async throws(SessionError) {

@@ -285,19 +285,29 @@ package struct Releaser: Sendable {
     }
 
     /// All steps of a release without a gate. Returns nil if it changes nothing.
+    ///
+    /// - Parameter atStart: a source that does not go on must not keep a node from starting. The release then stays
+    ///   open, and the driver switches it when it has the copy.
     @discardableResult
-    package func run(_ draft: ReleaseDraft) async throws(SessionError) -> Release? { try await runWithNotes(draft).0 }
+    package func run(_ draft: ReleaseDraft, atStart: Bool = false) async throws(SessionError) -> Release? {
+        try await runWithNotes(draft, atStart: atStart).0
+    }
 
-    func runWithNotes(_ draft: ReleaseDraft) async throws(SessionError) -> (Release?, [String]) {
+    func runWithNotes(_ draft: ReleaseDraft, atStart: Bool = false) async throws(SessionError) -> (Release?, [String]) {
         let (begun, notes): (Release?, [String]) = try await begin(draft, isAutomatic: true)
         guard let begun, await platform.catalog().0.releases[begun.number]?.isOpen == true else {
+            return (begun, notes)
+        }
+        do throws(SessionError) { if atStart { try await awaitCopies(of: begun.number) } } catch {
+            guard error.isFinal else { throw error }
             return (begun, notes)
         }
         var firstFailure: ContinuousClock.Instant?
         while true {
             do throws(SessionError) {
                 try await wait(for: begun.number)
-                return (try await exchange(begun.number, toNew: true), notes)
+                let release: Release = try await exchange(begun.number, toNew: true)
+                return (release, notes + (await copyNotes(of: release)))
             } catch {
                 // What it has changed besides its relations stays, so it must go on.
                 if Task.isCancelled ? draft.operations.isEmpty : error.isFinal {
