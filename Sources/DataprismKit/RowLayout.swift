@@ -26,7 +26,10 @@ struct RowLayout<Row>: Sendable {
             if let value { properties.append(Property(name: name, offset: offset, type: value)) }
             return true
         }
-        if !isPlain { fields = [Field(nil, SQLType("Swift's \(Row.self), which is no struct or tuple", .bytes))] }
+        // An enum has bytes, but no fields.
+        if !isPlain || fields.isEmpty && MemoryLayout<Row>.size > 0 {
+            fields = [Field(nil, SQLType("Swift's \(Row.self), which is no struct or tuple", .bytes))]
+        }
     }
 
     static func columnName(_ label: String, place: Int) -> String {
