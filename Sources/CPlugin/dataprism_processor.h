@@ -27,7 +27,7 @@ typedef struct DataprismProcessorCall {
     /// taken. To keep the output small, it may stop after any row or timer: the node then calls again.
     void (*keep)(struct DataprismProcessorCall *call, const void *state, int64_t size, int64_t wake, int32_t taken);
     /// Makes a dead letter of a row, or of a timer if `row` is -1. The plug-in must leave the state as it was before
-    /// that. Key -1 stands for the whole call, which then changes nothing.
+    /// that. Key -1 stands for the whole call, which then changes nothing. The node then calls for each key alone.
     void (*fail)(struct DataprismProcessorCall *call, int32_t key, int32_t row, int64_t time, const char *message);
     /// For `keep` and `fail`.
     void *node;

@@ -9,8 +9,6 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
     private let item: PluginItem
     private let methods: DataprismProcessor
 
-    /// The most that one key may keep. So the states of a call fit into a column.
-    private static let stateBytesMax: Int = 2 << 20
     private static let messageBytesMax: Int = 2_000
 
     /// What the plug-in tells during a call.
@@ -19,8 +17,6 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
         var wakes: [Int64] = []
         var taken: [Int32] = []
         var failures: [(key: Int, row: Int, time: Int64, message: String)] = []
-        /// The keys whose states are too large.
-        var overgrown: [Int] = []
 
         init(keys: Int) {
             states = ColumnBuilder(type: .bytea, capacity: keys)
@@ -75,12 +71,6 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
                 .init(key: $0.key, time: $0.time, row: $0.row < 0 ? nil : $0.row, reason: failure($0.message))
             })
         try checkProgress(answer, of: call)
-        for key in told.overgrown {
-            let reason: RowFailure = failure(
-                "the key's state has grown beyond \(Self.stateBytesMax >> 20) MiB, and was dropped",
-                .programLimitExceeded)
-            answer.failures.append(.init(key: key, time: Self.latest(of: key, in: call), row: nil, reason: reason))
-        }
         if output.release != nil { try take(made, of: call, into: &answer) }
         return answer
     }
@@ -96,8 +86,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
         own.node = Unmanaged.passUnretained(told).toOpaque()
         own.keep = { call, state, size, wake, taken in
             let told: Told = Told.of(call)
-            if size > PluginProcessor.stateBytesMax { told.overgrown.append(told.wakes.count) }
-            let count: Int = state == nil || size < 0 || size > PluginProcessor.stateBytesMax ? 0 : Int(size)
+            let count: Int = state == nil || size < 0 ? 0 : Int(size)
             told.states.append(
                 utf8: UnsafeBufferPointer(start: state?.assumingMemoryBound(to: UInt8.self), count: count))
             told.wakes.append(wake)

@@ -202,6 +202,27 @@ def test_order_errors_and_timers(bare: Bare, folder: Path) -> None:
         assert reason in refusal.value.body.decode(), statement
 
 
+def test_large_states_are_kept_and_a_key_fails_alone(node: Single, folder: Path) -> None:
+    load(node, folder, "Machines").workers = 1
+    node.deploy("""
+        CREATE TABLE sizes (k int, ts timestamp, n bigint) WITH (event_time = 'ts', partitions = 1);
+        CREATE MATERIALIZED VIEW kept AS SELECT * FROM hoard(sizes PARTITION BY k, ts, n);""")
+    sizes = {1: 3 << 20, 2: 13, 3: 17 << 20, 4: 5}
+
+    def send(second: int, counts: dict[int, int]) -> list[tuple[int, int]]:
+        records = [{"k": k, "ts": time(second), "n": n} for k, n in counts.items()] + [{"k": 0, "ts": time(second + 1), "n": 0}]
+        token = node.append("sizes", records)["token"]
+        return [(row["k"], row["hoard"]) for row in node.sql(f"SELECT k, hoard FROM kept WHERE k > 0 AND ts = '{time(second)}' ORDER BY k", token)]
+
+    assert send(0, sizes) == [(1, 0), (3, 0), (4, 0)]
+    node.command("snapshot", "create")
+    node.kill()
+    node.start()
+    assert send(10, dict.fromkeys(sizes, 1)) == list((sizes | {2: 0}).items())
+    [letter] = until("the dead letter", lambda: node.sql('TABLE "kept.dead"'))
+    assert "an unlucky state" in json.dumps(letter)
+
+
 def test_impure_processors_are_named_and_a_trap_suspends_its_view(bare: Bare, folder: Path) -> None:
     load(bare, folder, "Machines").start().sql("""
         CREATE TABLE numbers (ts timestamp, n bigint) WITH (event_time = 'ts', partitions = 1);

@@ -34,6 +34,8 @@ final class KeyStates {
 
     func wake(of slot: Int32) -> Int64 { entries[Int(slot)].wake }
 
+    func stateBytes(of slot: Int32) -> Int { Int(entries[Int(slot)].length) }
+
     /// The keys with a timer up to this time, each once. They are about to change, and must all get new states.
     func due(through limit: Int64) -> [Int32] {
         var slots: [Int32] = []

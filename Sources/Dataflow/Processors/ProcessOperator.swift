@@ -17,6 +17,8 @@ final class ProcessOperator: Operator {
 
     /// A call has at most so many rows and keys.
     private static let (callRowsMax, callKeysMax): (Int32, Int) = (8192, 1024)
+    /// The states of a call, or of a snapshot's block, have at most so many bytes. A key with more is alone in it.
+    private static let callBytesMax: Int = 16 << 20
     /// At the end of a query, keys may be called so often for their timers alone.
     private static let lastCallsMax: Int = 256
 
@@ -99,10 +101,11 @@ final class ProcessOperator: Operator {
         var (open, next, lastCalls): ([Int], Int, Int) = ([], 0, 0)
         while next < rows.groups.count || !open.isEmpty, stop?.endsWork() != true {
             if open.isEmpty {
-                var count: Int32 = 0
+                var (count, bytes): (Int32, Int) = (0, 0)
                 while next < rows.groups.count, open.count < Self.callKeysMax {
                     count += rows.groups[next].end - rows.groups[next].next
-                    if count > Self.callRowsMax, !open.isEmpty { break }
+                    bytes += states.stateBytes(of: rows.groups[next].slot)
+                    if count > Self.callRowsMax || bytes > Self.callBytesMax, !open.isEmpty { break }
                     open.append(next)
                     next += 1
                 }
@@ -147,6 +150,11 @@ final class ProcessOperator: Operator {
             }
             answer = try processor.run(call)
         } catch {
+            // A key's fate must not depend on the keys that share its call.
+            guard open.count == 1 else {
+                for place in open { self.call([place], &rows, until: until, isEndless: isEndless, emit) }
+                return
+            }
             answer = refusal(of: call, slots, error)
         }
         slots.withUnsafeBufferPointer { states.set(answer.states, wakes: answer.wakes, of: $0) }
@@ -229,8 +237,15 @@ final class ProcessOperator: Operator {
         let keys: StateTable = StateTable(
             keys: states.keys, key: spec.partitionBy, types: types + [.bytea, .bigint],
             write: { [self] all, body in
-                for start in stride(from: 0, to: all.count, by: Self.callKeysMax) {
-                    let slots: UnsafeBufferPointer<Int32> = .init(rebasing: all[start...].prefix(Self.callKeysMax))
+                var start: Int = 0
+                while start < all.count {
+                    var bytes: Int = 0
+                    let fitting: Slice<UnsafeBufferPointer<Int32>> = all[start...].prefix(Self.callKeysMax).prefix {
+                        bytes += states.stateBytes(of: $0)
+                        return bytes <= Self.callBytesMax
+                    }
+                    let slots: UnsafeBufferPointer<Int32> = .init(rebasing: all[start..<start + max(fitting.count, 1)])
+                    start += slots.count
                     let own: [Column] = [states.states(of: slots), Column.bigints(slots.map(states.wake))]
                     body(0, Delta(columns: keyColumns(slots) + own, count: slots.count))
                 }

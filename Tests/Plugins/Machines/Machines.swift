@@ -79,6 +79,26 @@ struct Beats: Processor {
     }
 }
 
+/// Keeps as many bytes as a row says, and tells how many it had. A state of 13 bytes cannot be stored.
+struct Hoard: Processor {
+    static let name = "hoard"
+
+    struct State: Codable {
+        var bytes: [UInt8]
+
+        func encode(to encoder: any Encoder) throws {
+            guard bytes.count != 13 else { throw PluginError("an unlucky state") }
+            var container = encoder.container(keyedBy: CodingKeys.self)
+            try container.encode(bytes, forKey: .bytes)
+        }
+    }
+
+    func process(_ count: Int, state: inout State?, context: inout ProcessorContext<Int>) {
+        context.emit(state?.bytes.count ?? 0)
+        state = State(bytes: Array(repeating: 7, count: count))
+    }
+}
+
 /// It is not pure.
 struct Dice: Processor {
     static let name = "dice"
@@ -105,6 +125,7 @@ public func plugin() -> UnsafeRawPointer {
         HourlyCount()
         Trail()
         Beats()
+        Hoard()
         Dice()
         Fragile()
     }.export()
