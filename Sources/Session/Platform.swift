@@ -24,6 +24,7 @@ struct Platform: Sendable {
     func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
         let before: Catalog = await catalog().0
         try await checkSources(of: operations, before)
+        await endAlerts(of: operations, before)
         let operations: [CatalogOperation] = operations.map { $0.withStoredOwner(coordinator.lastPolicy?.access) }
         try await caller.audited(operations.text(before)) { () async throws(SessionError) in
             try await watching(operations) { () async throws(SessionError) in

@@ -76,6 +76,18 @@ def test_an_alert_fires_resolves_and_tells_when_its_query_fails(node, folder):
     assert node.sql("TABLE tables") == []
 
 
+def test_an_alert_follows_new_versions_of_renamed_inputs_and_tells_its_end(bare, folder):
+    bare.start().sql(STOCK + "CREATE MATERIALIZED VIEW few AS SELECT item FROM stock WHERE n < 3;"
+                     + f"CREATE ALERT low WITH ({FAST}) AS SELECT item FROM few JOIN stock USING (item);" + sink(folder, "low"))
+    for text in ["ALTER TABLE stock RENAME TO parts", "ALTER MATERIALIZED VIEW few RENAME TO scarce", "CREATE TABLE few (item text)",
+                 "CREATE OR REPLACE MATERIALIZED VIEW scarce AS SELECT item FROM parts WHERE n < 5",
+                 "ALTER TABLE parts ADD COLUMN a int", "ALTER TABLE parts ADD COLUMN b int", "INSERT INTO parts VALUES ('nuts', 4)"]:
+        bare.sql(text)
+    until("the firing", lambda: ("firing", "nuts") in told(folder, "low"))
+    bare.sql("DROP ALERT low CASCADE")
+    assert [status for status, item in told(folder, "low") if item] == ["firing", "resolved"]
+
+
 def test_alertmanager_is_told(node, folder):
     (folder / "manager.yml").write_text("route: {receiver: nobody}\nreceivers: [{name: nobody}]\n")
     url = f"http://127.0.0.1:{free_port()}"

@@ -151,6 +151,27 @@ def test_views_are_held_at_their_last_good_epoch(node, folder, table):
     until("the bad rows", lambda: read(node) == ([(0, 21), (1, -893)], False) and written(folder) == [(0, 21), (1, -893)])
 
 
+def test_a_hold_keeps_its_rows_from_a_retention(node):
+    node.environment["DATAPRISM_SNAPSHOT_INTERVAL"] = "1"
+    node.deploy(KEYED.replace(";", " WITH (retention = '0 seconds');") + TOTAL + POSITIVE.format("HOLD"))
+
+    def status():
+        return json.loads(node.request("GET", "/status")[2])
+
+    assert read(node, after=push(node, (1, 5))) == ([(1, 5)], False)
+    until("deleted records", lambda: "oldestAge" not in status()["sources"]["orders"])
+    assert read(node, after=push(node, (3, -1000))) == ([(1, 5)], True)
+    until("the warning", lambda: 'expectation "positive" needs them' in "".join(status().get("warnings", [])))
+    for id in range(10, 16):
+        read(node, after=push(node, (id, 1)))
+        until("a snapshot", lambda: node.request("POST", "/admin/v1/snapshots/create", timeout=120)[0] == 200)
+    node.kill()
+    node.start(120)
+    assert until("the held rows", lambda: read(node)) == ([(1, 5)], True)
+    assert read(node, after=push(node, (3, 1))) == ([(0, 3), (1, 9)], False)
+    until("deleted records", lambda: "oldestAge" not in status()["sources"]["orders"])
+
+
 def test_a_subscriber_never_sees_unbalanced_books(node):
     node.deploy("""CREATE TABLE debits (amount int); CREATE TABLE credits (amount int);
         CREATE MATERIALIZED VIEW balance AS SELECT (SELECT coalesce(sum(amount), 0) FROM debits) AS debit, (SELECT coalesce(sum(amount), 0) FROM credits) AS credit;

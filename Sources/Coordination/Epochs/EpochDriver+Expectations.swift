@@ -116,10 +116,18 @@ extension EpochDriver {
         holding.checked.formIntersection(holding.watched ?? [])
         (holding.holds, holding.isDue, holding.replayed) = (holds, false, [])
     }
+}
 
-    /// Where records are deleted, a held epoch can only be computed from an older snapshot. New ones would push that out.
-    func holdsSnapshots(_ fold: ControlState) -> Bool {
-        holding.holds.contains { fold.catalog[$0.expectation]?.standby == nil }
-            && (fold.hasCutTables || fold.catalog.ordered.contains { $0.schema?.retention != nil })
+extension ControlState {
+    /// The snapshots from which held rows are computed, each with the expectation that needs it.
+    func heldSnapshots(by holds: [ViewHold]) -> [Epoch: Relation] {
+        var found: [Epoch: Relation] = [:]
+        for hold in holds {
+            guard let expectation: Relation = catalog[hold.expectation], expectation.standby == nil,
+                let snapshot: SnapshotManifest = snapshots.last(where: { $0.epoch <= hold.since.epoch })
+            else { continue }
+            found[snapshot.epoch] = expectation
+        }
+        return found
     }
 }

@@ -28,7 +28,6 @@ extension EpochDriver {
     /// What the step of the epoch that begins does for a snapshot.
     mutating func beginSnapshot(_ turn: Turn) -> SnapshotOrder? {
         guard let interval = settings.snapshotInterval, turn.fold.readsSnapshots else { return nil }
-        guard snapshots.isWanted || !holdsSnapshots(turn.fold) else { return nil }
         var order = snapshots.order(clock.epoch, now: turn.now, interval: interval)
         order?.packs = turn.fold.readsPackedSnapshots
         order?.derives = turn.fold.derivesViews

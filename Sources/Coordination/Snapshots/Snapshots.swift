@@ -288,7 +288,9 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         do throws(CoordinationError) {
             let (manifest, grown) = try await write(draft, content, part)
             await context.log.lendRoom(toSnapshotsIn: nil)
+            let held: [Epoch: Relation] = state.heldSnapshots(by: generation.progress.holds)
             let gone = state.expiredSnapshots(after: manifest, last: context.configuration.snapshots?.kept)
+                .filter { held[$0] == nil }
             let record = ControlRecord.Snapshot(made: manifest, gone: gone, author: seat.own?.incarnation)
             _ = try await control.decide(.snapshot(record))
             unwritten = nil

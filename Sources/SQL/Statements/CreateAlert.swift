@@ -102,16 +102,13 @@ struct DropAlert: OwnStatement {
 }
 
 extension SQLText {
-    /// The query of an alert, with the present names of its inputs. One that a release has replaced is found by its name.
+    /// The query of an alert, with the present names of its inputs. One that is gone is found by its name.
     package static func query(of alert: Alert, in catalog: Catalog) -> String {
         var inputs: [String: RelationID] = [:]
         for (name, id) in alert.inputs {
-            let first: Relation? = catalog[id].flatMap {
-                $0.standby == nil ? $0 : $0.standby?.serving.flatMap { catalog[$0] }
-            }
             inputs[name] =
-                (first ?? catalog[named: name] ?? catalog.ordered.last { $0.id.label == id.label && $0.standby == nil })?
-                .id
+                (catalog.heir(of: id) ?? catalog[named: name]
+                ?? catalog.ordered.last { $0.firstName == id.label && $0.standby == nil })?.id
         }
         guard inputs.contains(where: { catalog[$0.value]?.name != $0.key }) else { return alert.query }
         var view: Relation = Relation(
@@ -120,5 +117,23 @@ extension SQLText {
         view.bindings = inputs
         let text: String = query(of: view, in: catalog)
         return text == view.statement ? alert.query : text
+    }
+}
+
+extension Catalog {
+    /// The relation itself, or the version that releases have put in its place.
+    fileprivate func heir(of first: RelationID) -> Relation? {
+        if let own: Relation = self[first], own.standby == nil { return own }
+        var id: RelationID = first
+        for release in releases.all where release.state == .switched || release.state == .rolledBack {
+            for member in release.members {
+                guard let old: RelationID = member.old?.id, let new: RelationID = member.new?.id else { continue }
+                if id == old || id == new { id = release.state == .switched ? new : old }
+            }
+        }
+        if let last: Relation = self[id], last.standby == nil { return last }
+        // Old releases are forgotten, but a table knows its first version.
+        return self[id]?.standby?.serving.flatMap { self[$0] }
+            ?? ordered.last { $0.standby == nil && $0.schema?.lineage?.first == first }
     }
 }

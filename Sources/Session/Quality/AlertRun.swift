@@ -13,6 +13,8 @@ struct AlertRun {
 
     /// The id of the row that says that the query fails. The ids of pending rows end with `pendingMark`.
     static let (failedID, pendingMark): (String, String) = ("failed", " pending")
+    /// The id of a pending row that keeps the alert from firing while it is dropped, for so many microseconds at most.
+    static let (endingID, endingTime): (String, Int64) = ("ending", 60_000_000)
     private static let firingsMax: Int = 1_000
     /// Microseconds for which a resolved row stays.
     private static let keptTime: Int64 = 86_400_000_000
@@ -34,6 +36,9 @@ struct AlertRun {
         let session: SQLSession = sessions.open()
         // The states come first. So findings that another driver has overtaken are noticed.
         let states: [[Datum]] = try await session.rows(of: statesQuery)
+        for row in states where row[0] == .text(Self.endingID) {
+            if case .timestamptz(let start) = row[2], abs(WallClock.microseconds - start) < Self.endingTime { return }
+        }
         let mayLack: Bool = await buildsExpectations()
         let found: [String: Finding] = try await findings()
         let statements: [String] = changes(of: states, for: found, isBlind: mayLack || found[Self.failedID] != nil)
@@ -49,6 +54,32 @@ struct AlertRun {
             _ = await Task { try await session.execute("ROLLBACK") }.result
             throw error
         }
+    }
+
+    /// Resolves all firings of an alert that is about to be dropped. Returns whether there were some.
+    static func end(_ table: Relation, _ sessions: Sessions) async -> Bool {
+        var settings: SessionSettings = SessionSettings()
+        (settings.statementLimit, settings.waitLimit, settings.lockLimit) = (.seconds(10), .seconds(10), .seconds(10))
+        let session: SQLSession = sessions.open(settings)
+        let (name, now): (String, String) = (SQLText.typed(table), time(WallClock.microseconds))
+        do throws(SessionError) {
+            try await session.execute("BEGIN; LOCK TABLE \(name)")
+            let ended: [[Datum]] = try await session.rows(
+                of: "\(resolving(name, at: now)) WHERE status = 'firing' RETURNING id")
+            try await session.execute(
+                """
+                INSERT INTO \(name) VALUES ('\(endingID)', 'pending', '{}', '{}', \(now), NULL, NULL)
+                ON CONFLICT (id) DO UPDATE SET starts_at = excluded.starts_at; COMMIT
+                """)
+            return !ended.isEmpty
+        } catch {
+            _ = await Task { try await session.execute("ROLLBACK") }.result
+            return false
+        }
+    }
+
+    private static func resolving(_ name: String, at time: String) -> String {
+        "UPDATE \(name) SET status = 'resolved', ends_at = greatest(starts_at, \(time)), expires_at = NULL"
     }
 
     // MARK: The query
@@ -174,11 +205,10 @@ struct AlertRun {
         }
         let update: String = table.columns.dropFirst().map { "\($0.name) = excluded.\($0.name)" }.joined(
             separator: ", ")
-        let end: String = "greatest(starts_at, \(Self.time(now)))"
         var statements: [String] = Self.parts(rows).map {
             "INSERT INTO \(name) VALUES \($0) ON CONFLICT (id) DO UPDATE SET \(update)"
         }
-        statements += each(resolved, "UPDATE \(name) SET status = 'resolved', ends_at = \(end), expires_at = NULL")
+        statements += each(resolved, Self.resolving(name, at: Self.time(now)))
         return statements + each(kept, "UPDATE \(name) SET expires_at = \(expiry)") + each(gone, "DELETE FROM \(name)")
     }
 

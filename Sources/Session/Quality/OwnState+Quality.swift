@@ -52,7 +52,8 @@ extension OwnState {
             let query: String = """
                 SELECT CASE WHEN id LIKE '\(AlertRun.failedID)%' THEN 'failed' ELSE status END, labels, annotations, starts_at,
                 CASE WHEN id LIKE '\(AlertRun.failedID)%' THEN annotations ->> 'error' END
-                FROM \(SQLText.typed(relation)) WHERE status <> 'resolved' ORDER BY starts_at, id
+                FROM \(SQLText.typed(relation)) WHERE status <> 'resolved' AND id <> '\(AlertRun.endingID)'
+                ORDER BY starts_at, id
                 """
             let (found, failure): ([[Datum]]?, String?) = try await context.rows(of: relation, query, session)
             let isShown: Bool = context.showsState(of: relation)
