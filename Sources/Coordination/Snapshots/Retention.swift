@@ -146,7 +146,8 @@ internal import Logging
             return "\(subject), and is all that is left of \"\(relation.name)\"; mend or drop that relation"
         }
         if let rule: Relation = state.heldSnapshots(by: generation.progress.holds)[snapshot.epoch] {
-            return "expectation \"\(rule.name)\" needs them for the views that it holds; mend its violations, or drop it"
+            return
+                "expectation \"\(rule.name)\" needs them for the views that it holds; mend its violations, or drop it"
         }
         let stays = min(state.retention ?? .max, 86_400_000_000)
         guard let imported = snapshot.imported, WallClock.microseconds - imported < stays else { return nil }

@@ -30,7 +30,11 @@ struct WhyCommand: AsyncParsableCommand {
                 print(finding)
                 continue
             }
-            if problem != last { print("What makes \(TableText.printable(view)) \(problem):") }
+            if last == nil, finding.hasSuffix("No view waits for it.") {
+                print("\(TableText.printable(view)) keeps up, but a sink that reads it is late:")
+            } else if problem != last {
+                print("What makes \(TableText.printable(view)) \(problem):")
+            }
             print("  \(row.shown("cause")): \(finding)")
             if row["advice"] != nil { print("    \(row.shown("advice"))") }
         }

@@ -201,7 +201,9 @@ struct Diagnosis {
     private static let waiting: Cause = Cause(
         kind: .log, subject: "the log",
         finding: "The workers are mostly idle: they wait for the log, or for other nodes.",
-        advice: "Look at the log's disk or brokers, and at the network.")
+        advice:
+            "After a start or a recovery, that passes in seconds. Else look at the log's disk or brokers, and at the network."
+    )
 
     private func otherWork(_ work: Double) -> Cause {
         let busy: Double = measures.workers.reduce(0) { $0 + $1.busy }
@@ -404,11 +406,15 @@ struct Diagnosis {
             cause.advice = "Give it a shorter interval, or a longer promise."
             return cause
         }
-        let speed: String =
-            flow.speed.map {
-                " It takes \(Figure.number($0)) rows a second, and \(Figure.number(flow.rowsIn ?? 0)) come."
-            } ?? ""
-        cause.finding = "The target of the sink \(name) is slow: changes wait for \(Figure.time(delay)).\(speed)"
+        // The speed of former batches says nothing about one that takes far longer.
+        if let speed: Double = flow.speed, let usual: Int64 = flow.latency, delay <= interval + 4 * usual {
+            cause.finding =
+                "The target of the sink \(name) is slow: changes wait for \(Figure.time(delay)). "
+                + "It takes \(Figure.number(speed)) rows a second, and \(Figure.number(flow.rowsIn ?? 0)) come."
+        } else {
+            cause.finding =
+                "The target of the sink \(name) is slow, or hangs: it has not confirmed changes from \(Figure.time(delay)) ago."
+        }
         let options: [ConnectorOption] = survey.connectors.description(of: status.connector)?.sink?.options ?? []
         if !options.contains(where: { $0.name == "tasks" }) {
             cause.advice = "More nodes or tasks do not help. Make the target faster, or send it fewer rows."

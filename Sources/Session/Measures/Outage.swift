@@ -232,6 +232,10 @@ struct Outage {
                 var detail: String =
                     relation.schema == nil
                     ? "It keeps its last rows, and queries see these." : "It takes no records. Pushes are refused."
+                if relation.alert != nil { detail = "This alert neither fires nor resolves." }
+                if measures.connectors[relation.id].map({ $0.state != .passive }) == true {
+                    detail = "Its source is not read."
+                }
                 if case .node = part { detail = "No other node is there to take over, or to answer queries." }
                 return (relation, fate(relation, "freezes", relation.kind == .sink ? "It writes nothing." : detail))
             }
