@@ -64,6 +64,12 @@ CREATE FUNCTION share(who text) RETURNS numeric RETURN round(total(who) / (SELEC
 SELECT DISTINCT customer, share(customer) FROM orders ORDER BY 1
 CREATE FUNCTION squares(list int[]) RETURNS bigint LANGUAGE sql AS 'SELECT sum(x * x) FROM unnest(list) x'
 SELECT squares(ARRAY[id, 2]), squares('{1,2,3}') FROM orders ORDER BY id
+CREATE FUNCTION known(x numeric) RETURNS bigint LANGUAGE sql AS 'SELECT count(x)'
+CREATE FUNCTION summed(x bigint) RETURNS numeric LANGUAGE sql AS 'SELECT sum(x) FROM orders'
+CREATE FUNCTION deep(x bigint) RETURNS numeric LANGUAGE sql AS 'SELECT (SELECT sum(x) FROM orders) + (SELECT sum(o.id * x)) FROM orders o'
+CREATE FUNCTION inner_sum(x bigint) RETURNS numeric RETURN (SELECT sum(x) FROM orders)
+SELECT id, known(amount), summed(id), deep(id), inner_sum(id) FROM orders ORDER BY id
+SELECT customer, known(sum(amount)), summed(count(*)), inner_sum(count(*)) FROM orders GROUP BY 1 ORDER BY 1
 CREATE FUNCTION chance() RETURNS float8 RETURN random()
 SELECT chance() = chance()
 INSERT INTO orders VALUES (6, add('d', 'i'), tax(total('bob')))

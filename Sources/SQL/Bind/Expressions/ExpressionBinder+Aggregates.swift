@@ -107,8 +107,11 @@ extension ExpressionBinder {
     func aggregate(
         _ use: AggregateUse, _ location: Int, since marks: ArraySlice<OuterFrame.Mark>, isNested: Bool? = nil
     ) throws(Failure) -> Expression {
-        if let outer, try isAround(use, location) { return try outer.aggregate(use, location, since: marks) }
-        let inner = use.expressions.slots(.aggregate).min().map { aggregatePlaces[$0] }
+        if let outer, !outer.hasOnlyParameters(in: use.expressions), try isAround(use, location) {
+            return try outer.aggregate(use, location, since: marks)
+        }
+        // The aggregates in a function's arguments are those of its caller.
+        let inner = values != nil ? nil : use.expressions.slots(.aggregate).min().map { aggregatePlaces[$0] }
         if isNested ?? isInAggregate || inner != nil {
             throw Failure(.groupingError, "aggregate function calls cannot be nested", at: inner ?? location)
         }

@@ -92,6 +92,15 @@ final class OuterFrame {
     /// The marks of this frame and all outer ones.
     var marks: [Mark] { [(correlations.count, binder.references.count)] + (binder.outer?.marks ?? []) }
 
+    /// Whether all that these expressions read of outer queries are a function's parameters. For an aggregate, those are
+    /// constants.
+    func hasOnlyParameters(in expressions: [Expression]) -> Bool {
+        guard binder.values == nil else { return true }
+        guard let outer: OuterFrame = binder.outer else { return false }
+        let read: [Expression] = expressions.slots(.outer).compactMap { correlations.dropFirst($0).first }
+        return !read.isEmpty && read.allSatisfy { $0.readsOnly(.outer) } && outer.hasOnlyParameters(in: read)
+    }
+
     /// An aggregate over columns of outer queries only. It belongs to one of these queries. So the sub-query does not
     /// read what was noted for its arguments since `marks`.
     func aggregate(_ use: ExpressionBinder.AggregateUse, _ location: Int, since marks: ArraySlice<Mark>) throws(Failure)
