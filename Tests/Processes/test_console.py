@@ -1,16 +1,21 @@
 """The web console, in a real browser."""
 
+import io
 import json
 import re
+import threading
 import time
 from collections.abc import Iterator
 from urllib.parse import quote
 
+import fastavro
 import pytest
 from browser import Tab, chromium
 from node import log_of
 from playwright.sync_api import Browser, expect
+from stand_ins import Server
 from support import until
+from traffic import Traffic, slow
 from users import User
 
 PAGES = ["pipeline", "relations", "sql", "new", "new/connection", "releases", "quality", "dead", "connectors", "nodes", "snapshots"]
@@ -40,6 +45,9 @@ def test_its_files_need_no_log_in_and_come_under_a_strict_policy(bare):
     status, _, answer = bare.request("POST", "/admin/v1/describe?name=My+Orders.csv&option=delimiter%3D%7C", b"a,b|c\nx,y|3.50\n")
     assert (status, json.loads(answer)["rows"]) == (200, [{"a_b": "x,y", "c": 3.5}])
     assert re.fullmatch(r"CREATE TABLE my_orders \(.*\) WITH \(format = 'csv'.*\);", json.loads(answer)["statement"], re.DOTALL)
+    packed = io.BytesIO()
+    fastavro.writer(packed, {"type": "record", "name": "r", "fields": [{"name": "a", "type": "long"}]}, [{"a": 7}])
+    assert json.loads(bare.request("POST", "/admin/v1/describe?name=Packed.AVRO", packed.getvalue())[2])["rows"] == [{"a": 7}]
     for target, body, reason in [("name=empty.csv", b"", "empty.csv: the file holds no records"), ("option=colour%3Dred", b"a\n1\n", "one of these names")]:
         status, _, answer = bare.request("POST", f"/admin/v1/describe?{target}", body)
         assert (status, reason in json.loads(answer)["message"]) == (400, True), answer
@@ -149,7 +157,16 @@ def test_the_editor_completes_marks_errors_and_repeats_only_queries(bare, browse
     expect(cells).to_have_text(["6"])
     tab.command("Live")
     expect(tab.card("Answer")).to_contain_text("Only a query can be live")
+    run("COMMIT; UPDATE orders SET quantity = quantity + 1 WHERE id = 2 RETURNING quantity")
+    expect(cells).to_have_text(["7"])
+    expect(tab.card("Answer")).to_contain_text("Only a query can be live")
     until("one update", lambda: bare.sql("SELECT quantity FROM orders WHERE id = 1") == [{"quantity": 6}])
+
+    # A chart over time goes on after the first 200 points.
+    bare.sql("""CREATE MATERIALIZED VIEW daily AS
+        SELECT DATE '2020-01-01' + n AS day, sum(quantity) AS sold FROM orders, generate_series(0, 365) n GROUP BY 1""")
+    tab.open("relations/public/daily/chart")
+    expect(tab.page.get_by_role("img", name="2020-12-30 13, 2020-12-31 13")).to_be_visible()
     tab.check(400, 400)
 
 
@@ -234,12 +251,13 @@ def test_hostile_text_stays_text_and_all_pages_fit_a_phone(bare, browser):
             expect(tab.page.locator("main")).to_contain_text("<img src=x onerror=alert(1)>")
         assert tab.page.locator("main :is(img, script, .notice.bad)").all_inner_texts() == [], path
         assert tab.page.evaluate("document.documentElement.scrollWidth") <= 375, path
+    expect(tab.open("relations/public/loud").card("Lineage").get_by_role("link")).to_have_text([text])
     tab.command(text)
     expect(tab.page.get_by_role("heading", level=1)).to_have_text(text)
     tab.check()
 
 
-@pytest.mark.parametrize("views", [60, pytest.param(500, marks=pytest.mark.long)])
+@pytest.mark.parametrize("views", [60, pytest.param(500, marks=[pytest.mark.long, pytest.mark.alone])])
 def test_many_views_are_shown_one_part_at_a_time(node, browser, views):
     node.deploy("CREATE TABLE t (a bigint);" + "".join(
         f"CREATE MATERIALIZED VIEW v{n} AS SELECT a + {n} AS a FROM {f'v{n - 1}' if n % 3 else 't'};" for n in range(views)))
@@ -283,6 +301,43 @@ def test_many_views_are_shown_one_part_at_a_time(node, browser, views):
     assert tab.page.evaluate("window.asked") == asked
     tab.page.evaluate("() => { delete document.hidden; document.dispatchEvent(new Event('visibilitychange')); }")
     until("a new request", lambda: tab.page.evaluate("window.asked"))
+    tab.check()
+
+
+SLOW = f"max({slow('id::text')})"
+HOLDUPS = {
+    "Operator": (f"CREATE TABLE t (id int, k text); CREATE MATERIALIZED VIEW v WITH (freshness = '1 ms') AS SELECT {SLOW} FROM t", "md5("),
+    "Hot key": (f"""CREATE TABLE t (id int, k text); CREATE TABLE salts (k text PRIMARY KEY, salt text); INSERT INTO salts VALUES ('whale', 's');
+        CREATE MATERIALIZED VIEW v WITH (freshness = '1 ms') AS SELECT max({slow('id || salt')}) FROM t JOIN salts USING (k)""", "k = whale"),
+    "Partitions": (f"""CREATE TABLE t (id int, k text) WITH (partitions = 1);
+        CREATE MATERIALIZED VIEW v WITH (freshness = '1 ms') AS SELECT {SLOW} FROM t""", "1 partition for 2 workers"),
+    "Sink": ("""CREATE TABLE t (id int, k text); CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t;
+        CREATE SINK slow FROM v WITH (connector = 'http', url = 'URL', interval = '50 ms')""", "is slow"),
+}
+
+
+@pytest.mark.long
+@pytest.mark.alone
+@pytest.mark.parametrize("cause", HOLDUPS)
+def test_it_names_what_holds_things_up_within_ten_seconds(bare, browser, cause):
+    statements, words = HOLDUPS[cause]
+    server = Server(lambda request: threading.Event().wait(3) or (200, ""))
+    bare.extra = ["--post-to", "127.0.0.1"]
+    bare.start().sql(statements.replace("URL", server.url))
+    tab = tab_of(browser, bare).open()
+    tab.settle()
+
+    def send(number):
+        rows = [{"id": 100_000 + number * 400 + id, "k": "whale"} for id in range(400)]
+        bare.sql("TABLE v", after=[bare.append("t", rows[part::4])["token"] for part in range(4)])
+
+    with Traffic(send, each_second=100):
+        began = time.monotonic()
+        found = tab.card("What is late, and why").locator(".finding", has=tab.page.get_by_text(cause, exact=True))
+        expect(found).to_contain_text(words)
+        seconds = time.monotonic() - began
+    print(f"named after {seconds:.1f} s")
+    assert seconds < 10
     tab.check()
 
 

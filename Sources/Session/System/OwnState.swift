@@ -135,8 +135,10 @@ enum OwnState {
         "dependencies", of: Of<Relation>.self,
         Of.names + [.text("input_schema") { $0.part.schemaName }, .text("input_name") { $0.part.localName }]
     ) { context in
-        each(context) {
-            context.catalog.inputs(of: $0).filter { context.allows(.see($0)) }.compactMap { context.catalog[$0] }
+        each(context) { (relation: Relation) -> [Relation] in
+            let watched: [RelationID] = relation.alert.map { Set($0.inputs.values).sorted() } ?? []
+            return (context.catalog.inputs(of: relation) + watched).compactMap { context.catalog[$0] }
+                .filter { $0.id != relation.id && $0.function == nil && context.allows(.see($0.id)) }
         }
     }
 

@@ -35,13 +35,16 @@ async function request(method, path, {body, signal, headers = {}}) {
   throw new Refusal(response.status, await response.json().catch(() => ({message: `The answer has the status ${response.status}.`})));
 }
 
+/** @param {AbortSignal} [signal] @returns {(error: unknown) => never} */
+const brokenOff = signal => error => {
+  throw signal && signal.aborted ? signal.reason || error : new Refusal(0, {message: 'The answer broke off, so rows are missing.'});
+};
+
 /** @param {string} path @param {AbortSignal} [signal] @returns {Promise<Row>} */
-export async function get(path, signal) {
-  return (await request('GET', path, {signal})).json();
-}
+export const get = async (path, signal) => (await request('GET', path, {signal})).json().catch(brokenOff(signal));
 
 /** @param {string} path @param {Options} options */
-export const postForText = async (path, options) => (await request('POST', path, options)).text();
+export const postForText = async (path, options) => (await request('POST', path, options)).text().catch(brokenOff(options.signal));
 
 /** @param {string} path @param {Options} options @returns {Promise<Row>} */
 export const post = async (path, options = {}) => JSON.parse(await postForText(path, options));
@@ -70,9 +73,7 @@ export async function query(text, signal) {
   let lines = [];
   let rest = '';
   while (lines.length <= rowsMax) {
-    const {value} = await reader.read().catch(error => {
-      throw signal.aborted ? error : new Refusal(0, {message: 'The answer broke off, so rows are missing.'});
-    });
+    const {value} = await reader.read().catch(brokenOff(signal));
     if (value === undefined) break;
     const parts = value.split('\n');
     parts[0] = rest + parts[0];

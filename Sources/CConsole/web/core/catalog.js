@@ -39,7 +39,8 @@ export const isMaintained = relation => ['materialized view', 'expectation'].inc
 export const figuresSQL = `SELECT schema, name, r.kind, coalesce(a.state, e.state, nullif(s.state, 'passive'), k.state, v.state) AS state,
        t.rows_in, t.rows_out, t.lag, v.rows, v.memory, f.broken,
        extract(epoch FROM f.freshness) AS freshness, extract(epoch FROM f.promise) AS promise,
-       coalesce(s.connector, k.connector) AS connector, coalesce(v.error, s.error, k.error) AS error
+       CASE WHEN r.kind <> 'alert' THEN coalesce(s.connector, k.connector) END AS connector,
+       coalesce(v.error, s.error, k.error) AS error
 FROM dataprism.relations r
 LEFT JOIN dataprism.views v USING (schema, name)
 LEFT JOIN dataprism.sources s USING (schema, name)

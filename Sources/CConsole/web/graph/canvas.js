@@ -34,6 +34,7 @@ function layOut(dagre, members) {
 /** @param {Relation} relation @param {Row} row */
 function figuresLine(relation, row) {
   if (relation.kind === 'view') return h('span', '', 'computed when it is read');
+  if (relation.kind === 'alert') return h('span', '', 'fires for each row of its query');
   return [
     h('span', {title: 'Rows that come in'}, h('b', '', rate(relation.kind === 'table' ? row.rows_out : row.rows_in))),
     h('span', {title: 'Records that wait'}, 'lag ', h('b', '', compact(row.lag))),

@@ -70,7 +70,7 @@ export function page(root, signal) {
       {title: 'State', cell: row => [h('span', 'actions', badge(row.state === 'alive' && !row.ready ? 'starting' : row.state),
         row.coordinator && badge('coordinator'), row.draining && badge('draining')), row.error && h('p', 'muted', row.error)]},
       {title: 'Address', cell: row => row.http || location.host}, {title: 'Zone', cell: row => row.zone || '–'},
-      {title: 'Vnodes', cell: row => count(row.vnodes), style: 'number'}, {title: 'Epoch', cell: row => count(row.epoch), style: 'number'},
+      {title: 'Vnodes', cell: row => count(row.name == null ? 256 : row.vnodes), style: 'number'}, {title: 'Epoch', cell: row => count(row.epoch), style: 'number'},
       {title: 'Lag', cell: row => count(row.lag), style: 'number'}, {title: 'Actions', cell: actions, style: 'actions'},
     ], row => row.name)}),
     h('div', 'columns',

@@ -60,12 +60,18 @@ function overview(relation, signal) {
 }
 
 /**
- * A table without a key is the log itself, so only its end is read.
+ * Of rows that go by time, the newest are read. A table without a key is the log itself, so only its end is read.
  * @param {Relation} relation @param {AbortSignal} signal
  */
 async function rowsSQL(relation, signal) {
   const all = `SELECT * FROM ${sqlName(relation)}`;
-  if (relation.key.length) return `${all} ORDER BY ${relation.key.map(quoted).join(', ')} LIMIT 200`;
+  if (relation.key.length || isMaintained(relation)) {
+    const [clock] = await sql(`SELECT column_name FROM dataprism.columns
+WHERE ${isNamed(relation)} AND type ~ '^(timestamp.*zone|date)$' ${relation.key.length ? 'AND in_key' : ''} ORDER BY position`, {signal});
+    const others = relation.key.filter(name => !clock || name !== clock.column_name).map(quoted);
+    const order = clock ? [`${quoted(clock.column_name)} DESC NULLS LAST`, ...others] : others;
+    return `${all}${order.length ? ` ORDER BY ${order.join(', ')}` : ''} LIMIT 200`;
+  }
   const [end] = relation.kind === 'table' ? await sql(`SELECT (last_record - INTERVAL '5 seconds')::timestamp AS start
 FROM dataprism.rates WHERE ${isNamed(relation)}`, {signal}) : [];
   return end && end.start ? `${all} WHERE _append_time > ${literal(end.start)} ORDER BY _append_time DESC LIMIT 200` : `${all} LIMIT 200`;
@@ -79,13 +85,13 @@ function liveRows(relation, signal, title, display) {
   poll(signal, 1, async () => {
     if (performance.now() >= plainUntil) text = await rowsSQL(relation, signal);
     let answer = await query(text, signal);
-    if (!answer.rows.length && text.includes('_append_time')) {
+    if (!answer.rows.length && text.includes('WHERE _append_time')) {
       // The records of a virtual table have other times.
       [text, plainUntil] = [`SELECT * FROM ${sqlName(relation)} LIMIT 200`, performance.now() + 30000];
       answer = await query(text, signal);
     }
     display.show(answer);
-    patch(state, h('i', 'dot live'), answer.rows.length === 200 && (text.includes('_append_time') ? 'The newest ' : 'The first '), summary(answer));
+    patch(state, h('i', 'dot live'), answer.rows.length === 200 && (text.includes(' DESC ') ? 'The newest ' : 'The first '), summary(answer));
     patch(trouble);
   }, error => patch(trouble, problem(error)));
   return card(title, [state, sqlButton(title, () => [text])], trouble, display.element);

@@ -15,7 +15,7 @@ const shownMax = 100;
 /** @type {Record<string, string>} */
 const orders = {
   'By name': 'name, schema', 'Largest first': 'v.memory DESC NULLS LAST, name', 'Busiest first': 't.rows_in DESC NULLS LAST, name',
-  'Latest first': 'f.freshness DESC NULLS LAST, name',
+  'Stalest first': 'f.freshness DESC NULLS LAST, name',
 };
 
 /** @type {Column[]} */

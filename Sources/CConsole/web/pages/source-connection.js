@@ -16,7 +16,8 @@ const usual = ['topic', 'table', 'format', 'kind', 'rate', 'url', 'host', 'datab
 /** @param {Row} option @param {string} help */
 const optionField = ({option, example, default_value: standard, required}, help) => field(required ? `${option} (required)` : option,
   h('input', {name: option, placeholder: example ? example.replace(/^\w+ = '(.*)'$/, '$1') : standard, autocomplete: 'off', spellcheck: 'false'}),
-  help.replace(/\[([^\]]*)\]\([^)]*\)/g, '$1').replaceAll('`', ''));
+  help.replace(/\[([^\]]*)\]\([^)]*\)/g, '$1').replaceAll('`', '')
+    .replace(/^Where .* is\.$/, '$& Write env:NAME or file:PATH, and not the secret itself.'));
 
 /** @param {AbortSignal} signal @param {HTMLElement} steps */
 export async function connectionForm(signal, steps) {

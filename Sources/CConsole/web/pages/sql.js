@@ -16,6 +16,8 @@ const historyMax = 20;
 /** Such a text is kept nowhere. */
 const secret = /password|dp_\w{8}/i;
 
+const quotedOrComment = /\b[eE]'(?:[^'\\]|\\[^]|'')*'|'[^']*'|"[^"]*"|(\$\w*\$)[^]*?\1|--.*|\/\*[^]*?\*\//g;
+
 /** @returns {string[]} */
 const earlier = () => JSON.parse(sessionStorage.getItem('statements') || '[]');
 
@@ -66,15 +68,22 @@ export async function page(root, signal) {
   function repeat() {
     const [life, ran] = [nextRepeat(), last];
     if (!isLive || !ran || !ran.answer.hasRows) return;
+    const refuse = () => patch(trouble, notice('warn', 'Only a query can be live, and only one. This has run once.'));
+    // A second statement could end the transaction below, or let it write.
+    if (/;\s*[^\s;]/.test(ran.text.replace(quotedOrComment, ' '))) {
+      refuse();
+      return;
+    }
     poll(life, 1, async () => {
       // So a statement that writes is never done twice.
       ran.answer = await query(`BEGIN READ ONLY;\n${ran.text}\n;COMMIT`, life);
       patch(trouble);
       show();
     }, error => {
-      const writes = error instanceof Refusal && error.body.code === '25006';
-      patch(trouble, writes ? notice('warn', 'Only a query can be live. This has run once.') : problem(error));
-      if (writes) nextRepeat();
+      const writes = error instanceof Refusal && ['25001', '25006'].includes(error.body.code);
+      if (!writes) return patch(trouble, problem(error));
+      nextRepeat();
+      return refuse();
     });
   }
 

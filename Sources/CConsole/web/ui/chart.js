@@ -1,7 +1,7 @@
 // A chart of lines or bars, in the colours of the theme.
 
 import {h} from '../core/dom.js';
-import {compact, count} from '../core/format.js';
+import {bytes, compact, count} from '../core/format.js';
 import {loadCharts} from '../core/libraries.js';
 import {theme} from '../core/theme.js';
 
@@ -24,6 +24,8 @@ function data({kind, labels, series}) {
 /** @param {Plot} plot @param {(value: number) => string} write */
 function options(plot, write) {
   const text = {color: token('muted'), font: {family: token('sans'), size: 11}};
+  // Sizes are round in steps of a power of two.
+  const stepSize = write === bytes ? 2 ** Math.ceil(Math.log2(Math.max(5, ...plot.series[0].values.map(Number)) / 5)) : undefined;
   return {
     animation: false, maintainAspectRatio: false, interaction: {mode: 'index', intersect: false},
     plugins: {
@@ -34,7 +36,7 @@ function options(plot, write) {
       x: {grid: {display: false, borderColor: token('line')},
         ticks: {...text, maxRotation: plot.kind === 'bar' ? 45 : 0, autoSkipPadding: plot.kind === 'bar' ? 4 : 32}},
       y: {beginAtZero: true, grid: {color: token('line'), drawBorder: false, drawTicks: false},
-        ticks: {...text, padding: 8, maxTicksLimit: 6, precision: write === count ? 0 : undefined, callback: write}},
+        ticks: {...text, padding: 8, maxTicksLimit: 6, stepSize, precision: write === count ? 0 : undefined, callback: write}},
     },
   };
 }
@@ -51,7 +53,7 @@ export function makeChart(signal, write = compact) {
   async function draw(plot, isAnew = false) {
     const Chart = await loadCharts();
     if (signal.aborted) return;
-    if (chart && shown && !isAnew && shown.kind === plot.kind && shown.series.length === plot.series.length) {
+    if (chart && shown && !isAnew && shown.kind === plot.kind && shown.series.length === plot.series.length && write !== bytes) {
       chart.data = data(plot);
       chart.update();
     } else {

@@ -36,7 +36,9 @@ extension AdminRoute {
     private static func describe(_ body: [UInt8], named name: String, _ options: [String]) throws -> String {
         let scratch: ScratchFolder = ScratchFolder()
         defer { withExtendedLifetime(scratch) {} }
-        let path: String = scratch.path + "/file"
+        // These formats are known by the file's name.
+        let ending: String = [".avro", ".parquet"].first { name.lowercased().hasSuffix($0) } ?? ""
+        let path: String = scratch.path + "/file" + ending
         do {
             let given: [String: String] = Dictionary(try options.map { try DescribeCommand.parse($0) }) { $1 }
             try FileManager.default.createDirectory(
