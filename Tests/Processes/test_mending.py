@@ -251,6 +251,25 @@ def test_trimmed_records_refuse_and_a_kill_does_not_stop_it(cluster):
     assert node.sql("TABLE totals") == [{"shop": 0, "total": 5}]
 
 
+def test_an_amendment_outlives_the_coordinator_and_all_nodes_see_it(cluster):
+    nodes = cluster.start(3)
+    nodes[0].sql("""CREATE TABLE t (k int, v int); CREATE MATERIALIZED VIEW v AS SELECT k, sum(v) AS total FROM t GROUP BY k;
+                    INSERT INTO t SELECT n % 20, 1 FROM generate_series(1, 2000) n""")
+    name = until("the coordinator", lambda: nodes[0].cluster()["coordinator"])
+    asked, third, coordinator = sorted(nodes, key=lambda node: node.name == name)
+
+    def total(node):
+        return until("an answer", lambda: node.sql("SELECT total FROM v WHERE k = 7"))[0]["total"]
+
+    with ThreadPoolExecutor() as pool:
+        update = pool.submit(asked.sql, "UPDATE t SET v = v + 1 WHERE k = 7", timeout=600)
+        until("the release", lambda: "UPDATE" in json.dumps(asked.sql("SHOW RELEASES")))
+        coordinator.kill()
+        # A client that is told to try again would add 2.
+        assert update.result()[0] == {"result": "UPDATE 100"}
+    assert [total(third), total(asked)] == [200, 200]
+
+
 def test_a_table_with_a_key_takes_corrections(bare, db):
     db.execute("CREATE TABLE sales (shop int PRIMARY KEY, amount int, at timestamp)")
     push(bare, sale("x", "01:00"))

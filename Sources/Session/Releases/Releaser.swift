@@ -206,8 +206,24 @@ package struct Releaser: Sendable {
                 throw Self.refusal("a node runs a build without releases", hint: "Upgrade all nodes first.")
             }
             if isAutomatic { try Self.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss) }
-            try await change(prelude + plan.staging(isAutomatic: isAutomatic).dropFirst(prelude.count), after: version)
+            try await stage(plan, prelude, isAutomatic: isAutomatic, after: version)
             return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes)
+        }
+    }
+
+    /// If the driver fails before it answers, the control log says whether the release is staged.
+    private func stage(_ plan: ReleasePlan, _ prelude: [CatalogOperation], isAutomatic: Bool, after version: Int64)
+        async throws(SessionError)
+    {
+        do throws(SessionError) {
+            try await change(prelude + plan.staging(isAutomatic: isAutomatic).dropFirst(prelude.count), after: version)
+        } catch {
+            guard [.node(.indefinite), .node(.stopped)].contains(error.origin) else { throw error }
+            let failure: SessionError = error
+            do throws(CoordinationError) { try await coordinator.readControlLog() } catch { throw failure }
+            guard await platform.catalog().0.releases[plan.release.number]?.staged == plan.release.staged else {
+                throw failure
+            }
         }
     }
 
@@ -321,7 +337,7 @@ package struct Releaser: Sendable {
                 let since: ContinuousClock.Instant = firstFailure ?? .now
                 guard code != .stopped, .now < since + Self.recoveryLimit else {
                     throw SessionError(
-                        .node(.indefinite), .transactionResolutionUnknown,
+                        .execution, .transactionResolutionUnknown,
                         "release \(begun.number) goes on by itself: \(error.message)",
                         hint: "Do not run the statement again. SHOW RELEASES says when it is switched.")
                 }
