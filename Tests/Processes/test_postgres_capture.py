@@ -301,3 +301,21 @@ def test_the_contract_on_one_node(bare: Bare) -> None:
 def test_the_contract_in_a_cluster(cluster: Cluster) -> None:
     with database("postgres") as pg:
         conformance.check_cluster(cluster, databases.Captured(pg))
+
+
+@pytest.mark.seconds(30)
+def test_a_release_of_one_table_leaves_the_stream_on_its_node(cluster: Cluster) -> None:
+    with database("postgres") as pg:
+        node = cluster.start(2)[0]
+        pg.name_in(node)
+        for name in "ab":
+            pg(f"CREATE TABLE {name} (id serial PRIMARY KEY, n int)", f"INSERT INTO {name} (n) VALUES (1)")
+            capture(node, name, "(id int PRIMARY KEY)")
+        generation = node.cluster()["generation"]
+        until("counted records", lambda: pg("INSERT INTO b (n) VALUES (2)") or status(node, "b")["records"])
+        same(node, pg, "SELECT id FROM b ORDER BY id")
+        node.sql("ALTER TABLE a ADD COLUMN n int", timeout=PATIENCE_SECONDS)
+        pg("INSERT INTO a (n) VALUES (3)")
+        same(node, pg, "SELECT * FROM a ORDER BY id")
+        # A task that began anew would count from 0. That is right only if the nodes have changed.
+        until("the same task", lambda: status(node, "b")["records"] or node.cluster()["generation"] != generation)

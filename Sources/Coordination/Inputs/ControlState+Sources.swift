@@ -60,6 +60,12 @@ extension ControlState {
 
     /// What users call a task of an assignment: its table's name, and for later tasks a slash and their number.
     func name(ofTask task: String) -> String {
+        // Only the id of a shared source has a blank.
+        if task.contains(" "), let shared: SourceGroup = sourceGroups.first(where: { $0.id == task }),
+            let oldest: SourceGroup.Member = shared.members.min(by: { $0.createdVersion < $1.createdVersion })
+        {
+            return catalog.name(of: oldest.schema.id)
+        }
         guard catalog[RelationID(task)] == nil, let slash: String.Index = task.lastIndex(of: "/"),
             Int(task[slash...].dropFirst()) != nil
         else { return catalog.name(of: RelationID(task)) }

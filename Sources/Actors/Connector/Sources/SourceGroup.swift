@@ -43,10 +43,11 @@ package struct SourceGroup: Sendable, Equatable, Codable {
 
     package var tables: [RelationID] { members.map(\.schema.id) }
 
-    /// What the control log calls a task: the id of the oldest table, and for later tasks a slash and their number.
+    /// What the control log calls a task: the id of its table, and for later tasks a slash and their number. A source
+    /// that tables share has its own id, so that it is not placed anew when one of them gets another version.
     package func name(ofTask index: Int) -> String {
-        let oldest: Member? = members.min { $0.createdVersion < $1.createdVersion }
-        return (oldest?.schema.id.rawValue ?? id) + (index == 0 ? "" : "/\(index)")
+        let own: Member? = members.first { $0.schema.topic == id }
+        return (own?.schema.id.rawValue ?? id) + (index == 0 ? "" : "/\(index)")
     }
 
     /// Whether its tasks can go on from positions that were written for `earlier`, at this version of the catalog.
