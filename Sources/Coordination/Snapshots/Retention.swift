@@ -109,6 +109,11 @@ internal import Logging
             return "the node makes no snapshots; start it with --snapshots"
         }
         let epochs = generation.progress
+        // Without a snapshot from before a hold, its rows are computed from all records.
+        for hold in epochs.holds where state.heldSnapshots(by: [hold]).isEmpty {
+            guard let rule: Relation = state.catalog[hold.expectation], rule.standby == nil else { continue }
+            if relations(of: topic).contains(where: { hold.behind.contains($0.id) }) { return Self.need(of: rule) }
+        }
         for relation in relations(of: topic) {
             if let reason = state.suspension(of: relation.id) { return reason }
             if let reason = epochs.lostReason(relation.id, state) {
@@ -139,6 +144,10 @@ internal import Logging
         for snapshot in old where state.snapshots.contains(snapshot) { try await snapshots.delete(snapshot.epoch) }
     }
 
+    private static func need(of rule: Relation) -> String {
+        "expectation \"\(rule.name)\" needs them for the views that it holds; mend its violations, or drop it"
+    }
+
     /// Why an old snapshot does not give way to a retention. nil if it does.
     private func reasonToKeep(_ snapshot: SnapshotManifest) -> String? {
         let subject = "the snapshot of epoch \(snapshot.epoch) needs them"
@@ -146,8 +155,7 @@ internal import Logging
             return "\(subject), and is all that is left of \"\(relation.name)\"; mend or drop that relation"
         }
         if let rule: Relation = state.heldSnapshots(by: generation.progress.holds)[snapshot.epoch] {
-            return
-                "expectation \"\(rule.name)\" needs them for the views that it holds; mend its violations, or drop it"
+            return Self.need(of: rule)
         }
         let stays = min(state.retention ?? .max, 86_400_000_000)
         guard let imported = snapshot.imported, WallClock.microseconds - imported < stays else { return nil }

@@ -71,6 +71,8 @@ struct AlertRun {
                 INSERT INTO \(name) VALUES ('\(endingID)', 'pending', '{}', '{}', \(now), NULL, NULL)
                 ON CONFLICT (id) DO UPDATE SET starts_at = excluded.starts_at; COMMIT
                 """)
+            // This waits for their epoch, so that the sinks are known to lack them.
+            _ = try await session.rows(of: "SELECT count(*) FROM \(name)")
             return !ended.isEmpty
         } catch {
             _ = await Task { try await session.execute("ROLLBACK") }.result
