@@ -250,6 +250,8 @@ def test_rights_and_limits(bare: Bare) -> None:
                           ("CREATE FUNCTION now() RETURNS int RETURN 1", "is built in"),
                           ("CREATE FUNCTION double(x int) RETURNS int RETURN x + x; SELECT " + "double(" * 40 + "length(word)" + ")" * 40 + " FROM open", "too large"),
                           ("CREATE FUNCTION luck() RETURNS float8 RETURN random(); CREATE MATERIALIZED VIEW m AS SELECT luck() FROM open", "random"),
+                          ("CREATE FUNCTION known(x int) RETURNS bigint LANGUAGE sql AS 'SELECT count(x)'; SELECT known(GROUPING(word)) FROM open GROUP BY ROLLUP (word)",
+                           "in a sub-query"),
                           ('SELECT * FROM "peek()"', "does not exist")]:
         with pytest.raises(Refused) as refusal:
             bare.sql(text)
