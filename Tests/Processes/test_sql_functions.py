@@ -70,6 +70,7 @@ CREATE FUNCTION deep(x bigint) RETURNS numeric LANGUAGE sql AS 'SELECT (SELECT s
 CREATE FUNCTION inner_sum(x bigint) RETURNS numeric RETURN (SELECT sum(x) FROM orders)
 SELECT id, known(amount), summed(id), deep(id), inner_sum(id) FROM orders ORDER BY id
 SELECT customer, known(sum(amount)), summed(count(*)), inner_sum(count(*)) FROM orders GROUP BY 1 ORDER BY 1
+SELECT summed(GROUPING(customer)), GROUPING(customer) IN (SELECT 1) FROM orders GROUP BY ROLLUP (customer) ORDER BY 1
 CREATE FUNCTION chance() RETURNS float8 RETURN random()
 SELECT chance() = chance()
 INSERT INTO orders VALUES (6, add('d', 'i'), tax(total('bob')))
@@ -250,8 +251,6 @@ def test_rights_and_limits(bare: Bare) -> None:
                           ("CREATE FUNCTION now() RETURNS int RETURN 1", "is built in"),
                           ("CREATE FUNCTION double(x int) RETURNS int RETURN x + x; SELECT " + "double(" * 40 + "length(word)" + ")" * 40 + " FROM open", "too large"),
                           ("CREATE FUNCTION luck() RETURNS float8 RETURN random(); CREATE MATERIALIZED VIEW m AS SELECT luck() FROM open", "random"),
-                          ("CREATE FUNCTION known(x int) RETURNS bigint LANGUAGE sql AS 'SELECT count(x)'; SELECT known(GROUPING(word)) FROM open GROUP BY ROLLUP (word)",
-                           "in a sub-query"),
                           ('SELECT * FROM "peek()"', "does not exist")]:
         with pytest.raises(Refused) as refusal:
             bare.sql(text)

@@ -180,14 +180,9 @@ extension QueryBinder {
         guard caller.readsOtherRows else {
             throw .unsupported("a function that has a query in \(caller.clause)", at: nil)
         }
-        func hasGrouping(_ part: Expression) -> Bool {
-            if case .call(GroupingSets.functionKey, _, _) = part { return true }
-            return part.children.contains(where: hasGrouping)
-        }
-        guard arguments.slots(.window).isEmpty, arguments.slots(.set).isEmpty, !arguments.contains(where: hasGrouping)
-        else {
+        guard arguments.slots(.window).isEmpty, arguments.slots(.set).isEmpty else {
             throw .unsupported(
-                "a window function, a set or GROUPING as the argument of a function that has a query", at: nil,
+                "a window function or a set as the argument of a function that has a query", at: nil,
                 hint: "Compute the argument in a sub-query.")
         }
         let frame: OuterFrame = OuterFrame(parameters(of: body, arguments))

@@ -245,6 +245,12 @@ extension QueryBinder {
         let having = try selection.having.map { (condition) throws(Failure) in
             try grouped(condition, keys, binder, &groupings)
         }
+        // GROUPING may be compared with a sub-query, or be the argument of a function that has one.
+        func note(_ part: Expression) {
+            if case .call(GroupingSets.functionKey, let arguments, _) = part { _ = groupings.note(arguments, keys) }
+            for child in part.children { note(child) }
+        }
+        for expression in binder.subqueries.flatMap(\.expressions) { note(expression) }
         let known = groupings
         let onGroups = SubqueryPlacement(uses: binder.subqueries) { (expression) throws(Failure) in
             var noted = known
