@@ -19,8 +19,9 @@ ORDER BY number DESC`;
 
 const refusal = () => !session.may_create && 'Releases need the role deployer, and are for the owner of what they change.';
 
-/** @param {string[]} changes */
-const brief = changes => changes.slice(0, 6).join(', ') + (changes.length > 6 ? ` and ${changes.length - 6} more` : '');
+/** @param {string[]} changes A release keeps only the first 100. */
+const brief = changes =>
+  changes.slice(0, 6).join(', ') + (changes.length > 6 ? ` and ${changes.length < 100 ? changes.length - 6 : 'many'} more` : '');
 
 /** @param {Row} release @param {HTMLElement} report where differences are shown */
 function openRelease(release, report) {
