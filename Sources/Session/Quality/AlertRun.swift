@@ -45,7 +45,9 @@ struct AlertRun {
         guard !statements.isEmpty else { return }
         do throws(SessionError) {
             try await session.execute("BEGIN; LOCK TABLE \(SQLText.typed(table))")
-            if try await session.rows(of: statesQuery) == states {
+            // A release may have put another version in its place meanwhile.
+            let present: Relation? = await sessions.coordinator.currentCatalog()[table.id]
+            if let present, present.standby == nil, try await session.rows(of: statesQuery) == states {
                 for statement in statements { try await session.execute(statement) }
             }
             try await session.execute("COMMIT")

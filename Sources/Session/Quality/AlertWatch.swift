@@ -24,7 +24,9 @@ extension Sessions {
         while true {
             let (began, catalog): (ContinuousClock.Instant, Catalog) = (.now, await coordinator.currentCatalog())
             var pause: Duration = .milliseconds(500)
-            if let table: Relation = catalog[id], let alert: Alert = table.alert, await coordinator.findsRows {
+            if let table: Relation = catalog[id], table.standby == nil, let alert: Alert = table.alert,
+                await coordinator.findsRows
+            {
                 do throws(SessionError) {
                     try await AlertRun(table: table, alert: alert, catalog: catalog, sessions: self).run()
                     told = nil
