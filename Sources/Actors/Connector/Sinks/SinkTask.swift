@@ -198,7 +198,8 @@ package actor SinkTask {
         undone = end != nil ? [] : sink.key.isEmpty ? hashes : skipped.undone(by: changes, shaped)
         let all: Int64 = SinkBatch.count(nets ? parts.values.flatMap { $0 } : changes)
         let gone: Set<UInt64?> = Set(undone)
-        let again: [SinkLetter] = wanted.filter { !gone.contains(SinkLetter.hash(in: $0.key)) }
+        // A batch is known by its last epoch, so they wait for a new one.
+        let again: [SinkLetter] = wanted.filter { point.epoch > epoch && !gone.contains(SinkLetter.hash(in: $0.key)) }
         let rows: [Delta] = again.compactMap(\.row)
         if !rows.isEmpty { (changes, isNetted) = (netted(changes + rows), true) }
         resent = end == nil ? again.map(\.key) : []
