@@ -71,7 +71,7 @@ def test_a_pod_answers_its_probes(folder):
 
 @pytest.mark.seconds(20)
 def test_prometheus_answers_each_query_of_the_dashboard(folder, bare):
-    bare.sql(f"""CREATE TABLE t (id int); CREATE MATERIALIZED VIEW v WITH (freshness = '1 minute') AS SELECT count(*) AS n FROM t;
+    bare.start().sql(f"""CREATE TABLE t (id int); CREATE MATERIALIZED VIEW v WITH (freshness = '1 minute') AS SELECT count(*) AS n FROM t;
                  CREATE SINK s FROM v WITH (connector = 'file', path = '{folder}/out')""")
     (folder / "prometheus.yml").write_text(yaml.safe_dump({"scrape_configs": [
         {"job_name": "dataprism", "scrape_interval": "1s", "static_configs": [{"targets": [bare.url.removeprefix("http://")]}]}]}))
