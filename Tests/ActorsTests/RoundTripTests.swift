@@ -24,8 +24,10 @@ import Testing
         (.array(of: .text), ["{}", #"{"a,b",NULL,"NULL",""}"#]), (.array(of: .integer), ["{1,NULL}"]),
     ]
     /// Formats with schemas need a sink or a file of their own. Tests/Processes/test_formats.py has their round trips.
+    /// Alertmanager's is never read.
     static let formats = ConnectorRegistry.shared.formats.all.filter {
         $0.description.output != nil && $0.description.isText && !($0 is any PreparedFormat)
+            && $0.description.name != "alertmanager"
     }.map(
         \.description.name)
 
