@@ -17,13 +17,26 @@ extension SQLSession {
     {
         if let asOf: AsOf = settings.asOf { return relations.isEmpty ? nil : .past(asOf) }
         guard pinsEpoch, let transaction else { return nil }
-        if let pin: PinnedEpoch = transaction.pin { return .pinned(pin) }
+        if let pin: PinnedEpoch = transaction.pin {
+            if let first: Catalog = transaction.firstCatalog { try await requireVersions(of: first, relations) }
+            return .pinned(pin)
+        }
         do throws(CoordinationError) {
             let pin: PinnedEpoch = try await platform.coordinator.pin(
                 after: settings.after.merging(seen), needsClock: needsClock, timeout: timeout)
             transaction.pin = pin
             return .pinned(pin)
         } catch { throw SessionError(error) }
+    }
+
+    /// Refuses to read a relation that has taken the place of one that the transaction began with.
+    private func requireVersions(of first: Catalog, _ relations: [RelationID]) async throws(SessionError) {
+        for id in relations where first[id] == nil {
+            guard let name: String = await platform.catalog().0[id]?.name, first[named: name] != nil else { continue }
+            throw SessionError(
+                .node(.conflict), .serializationFailure, "could not serialize access due to concurrent update",
+                hint: "\"\(name)\" was replaced since the transaction's first query. Run the transaction again.")
+        }
     }
 
     /// Refuses a write if the transaction has pinned an epoch, and the table has got records since, up to `frontier`.

@@ -319,6 +319,8 @@ def test_an_amendment_holds_only_its_rows_twice(bare, count):
         # It is answered from the rows that both versions share, unless the old one is gone already.
         with contextlib.suppress(psycopg.errors.SerializationFailure, psycopg.errors.UndefinedTable):
             assert [rows(early, query) for query in queries] == before
+            until("the old version's end", lambda: rows(early, queries[0]) != before[0])
+            pytest.fail("the transaction has seen the new rows")
     twice, entries = (int(re.findall(rf"slice was joined.*\b{name}\W+(\d+)", Path(bare.log_path).read_text())[0]) for name in ("built", "entries"))
     assert 0 < twice <= entries * 0.05
     db.execute("INSERT INTO t VALUES (7, 107)")
