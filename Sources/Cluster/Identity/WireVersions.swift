@@ -12,7 +12,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     }
 
     /// The versions that this build writes and reads.
-    package static let current = WireVersions(lowest: 1, highest: 9)
+    package static let current = WireVersions(lowest: 1, highest: 10)
 
     /// The version that a node must speak to read new relations in full. Earlier builds skip what they do not know.
     package static let relations = 2
@@ -55,6 +55,21 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
 
     /// What a node must speak to run some of the tasks of a source or a sink, and to read connections.
     package static let tasks: Int = 9
+
+    /// What a node must speak to read epochs and notices that name only the offsets that moved, and short tokens.
+    package static let movedOffsets: Int = 10
+
+    /// What a node must speak to read a folded state in pieces.
+    package static let statePieces: Int = 10
+
+    /// What a node must speak to exchange rows over one resumable stream for each pair of nodes, with any number of vnodes.
+    package static let nodeStreams: Int = 10
+
+    /// What a node must speak to know the topics that no table reads, and to read indexes from snapshots.
+    package static let unreadTopics: Int = 10
+
+    /// What a node must speak to judge grant options, rights on columns and row policies.
+    package static let finerRights: Int = 10
 
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.
