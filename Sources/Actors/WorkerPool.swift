@@ -67,10 +67,12 @@ package final class WorkerPool: Sendable {
     }
 
     package func openLane(_ id: LaneID) async {
+        fabric.open(id)
         for processor in processors { await processor.openLane(id) }
     }
 
     package func closeLane(_ id: LaneID) async {
+        fabric.close(id)
         for processor in processors { await processor.closeLane(id) }
     }
 
@@ -96,6 +98,7 @@ package final class WorkerPool: Sendable {
     }
 
     package func adopt(_ nodes: Set<OperatorID>, tables: Set<RelationID>, from lane: LaneID) async {
+        fabric.close(lane)
         for processor in processors { await processor.adopt(nodes, tables: tables, from: lane) }
     }
 

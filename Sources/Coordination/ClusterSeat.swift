@@ -7,6 +7,8 @@ package struct ClusterSeat: Sendable {
     /// Identifies the data directory as long as it exists.
     package var directory: String
     package var description: NodeDescription
+    /// How many vnodes the cluster must have. nil for any number.
+    package var vnodes: Int?
     /// The way to call other nodes.
     package var actors: ClusterActorSystem
     /// Asks a node to serve a ``RowsRequest`` within a time limit. It sends the request's bytes and returns the bytes
@@ -18,9 +20,9 @@ package struct ClusterSeat: Sendable {
     /// Reports where nodes are and which life this one has, according to the control log.
     package var located: @Sendable (_ own: NodeID?, _ nodes: [NodeID: Endpoint]) -> Void
     /// From now on, only streams of these edges are accepted.
-    package var acceptEdges: @Sendable (RemoteExchange) -> Void
-    /// Opens the exchange edges from this node's workers to all nodes of the generation, including this one, in order.
-    package var openEdges: @Sendable (RemoteExchange, [NodeID]) async throws(CoordinationError) -> Void
+    package var acceptEdges: @Sendable (any ClusterExchange) -> Void
+    /// Provides the connection for exchange streams to a node.
+    package var connectEdges: ClusterExchange.Connect
 
     package init(
         name: NodeName, directory: String, description: NodeDescription, actors: ClusterActorSystem,
@@ -28,8 +30,8 @@ package struct ClusterSeat: Sendable {
             @escaping @Sendable (_ request: [UInt8], NodeID, Duration) async throws(CoordinationError) -> [UInt8],
         gossip: @escaping @Sendable (_ bytes: [UInt8], _ sequence: UInt32?, NodeID) -> Void,
         located: @escaping @Sendable (NodeID?, [NodeID: Endpoint]) -> Void,
-        acceptEdges: @escaping @Sendable (RemoteExchange) -> Void,
-        openEdges: @escaping @Sendable (RemoteExchange, [NodeID]) async throws(CoordinationError) -> Void
+        acceptEdges: @escaping @Sendable (any ClusterExchange) -> Void,
+        connectEdges: @escaping ClusterExchange.Connect
     ) {
         self.name = name
         self.directory = directory
@@ -39,6 +41,6 @@ package struct ClusterSeat: Sendable {
         self.gossip = gossip
         self.located = located
         self.acceptEdges = acceptEdges
-        self.openEdges = openEdges
+        self.connectEdges = connectEdges
     }
 }

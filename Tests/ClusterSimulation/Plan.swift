@@ -78,6 +78,9 @@ package struct Plan: Sendable {
     package var cutPair: (Int, Int)?
     /// Not a single fault: no node may be removed.
     package var isCalm = false
+    /// The workers of each node, and the cluster's vnodes. nil for some, and for the standard number.
+    package var workers: Int?
+    package var vnodes: Int?
 
     package init(seed: UInt64) {
         self.seed = seed

@@ -66,6 +66,7 @@ extension World {
         default: break
         }
         if case .pingRequest = message.kind { helpRequests += 1 }
+        bill?.add(message)
         // One seed in sixteen sends the bytes that a real node would.
         if plan.seed % 16 == 0 {
             do throws(MembershipCodecError) {

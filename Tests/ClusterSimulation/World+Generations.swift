@@ -135,6 +135,7 @@ extension World {
             number: machines[index].calls, command: command, generation: drive.generation, from: index,
             boot: machines[index].boot, sender: drive.own, node: node)
         drive.calls[call.number] = call
+        bill?.add(call, among: drive.nodes.count)
         if keepsTrace { note("\(drive.own) calls \(node) of \(drive.generation): \("\(command)".prefix(120))") }
         if node == drive.own {
             queue.push(.command(call, to: index), at: now + 10)

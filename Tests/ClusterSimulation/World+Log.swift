@@ -47,6 +47,10 @@ extension World {
     }
 
     mutating func append(_ pending: Pending) {
+        if bill != nil {
+            let readers: Int = machines.count(where: \.isUp)
+            bill?.add(pending, readers: readers)
+        }
         switch pending {
         case .control(let record):
             let offset = control.count

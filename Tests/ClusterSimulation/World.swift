@@ -81,6 +81,8 @@ package struct World {
     /// What the workers of a life have done in a generation.
     var progress: [Generation: [NodeID: Workers]] = [:]
     var tasks = ["a", "b", "c"]
+    /// What has been sent. nil unless a ``Scale`` is measured.
+    var bill: Bill?
 
     var violation: Violation?
     var coverage = Coverage()
@@ -123,7 +125,7 @@ package struct World {
             let text = index < 10 ? "n0\(index)" : "n\(index)"
             guard let name = NodeName(text) else { preconditionFailure("\(text) is a name") }
             let description = NodeDescription(
-                cluster: Endpoint(host: "10.0.0.1", port: 7_000 + index), workers: 1 + random.below(4),
+                cluster: Endpoint(host: "10.0.0.1", port: 7_000 + index), workers: plan.workers ?? 1 + random.below(4),
                 zone: "z\(index % zones)")
             machines.append(
                 Machine(
@@ -140,7 +142,8 @@ package struct World {
             queue.push(.fault(index, isStart: false), at: min(plan.safety, fault.at + fault.duration))
         }
         queue.push(.traffic, at: 500_000)
-        queue.push(.append(.control(.cluster(.found(ClusterRecord.Found(id: "simulated"))))), at: 1)
+        queue.push(
+            .append(.control(.cluster(.found(ClusterRecord.Found(id: "simulated", vnodes: plan.vnodes))))), at: 1)
         queue.push(.append(.control(Self.first)), at: 2)
     }
 
@@ -179,7 +182,7 @@ package struct World {
 
     // MARK: Steps
 
-    private mutating func step(_ event: SimulationEvent) {
+    mutating func step(_ event: SimulationEvent) {
         traceHash.mix(now << 4 ^ event.number)
         if let index = event.machine {
             if case .timer(_, let at) = event {

@@ -30,7 +30,7 @@ struct ClusterNode: Sendable {
                 throw CoordinationError(.superseded, "there is no other node")
             },
             gossip: { _, _, _ in }, located: { own, _ in actors.setNode(own ?? unjoined) }, acceptEdges: { _ in },
-            openEdges: { (_, _) async throws(CoordinationError) in })
+            connectEdges: { (_) async throws(CallError) in throw CallError(.unavailable, "there is no other node") })
         var configuration = CoordinatorConfiguration(workers: 2, connectors: .standard())
         configure(&configuration)
         let coordinator = Coordinator(log: log, configuration: configuration, logger: Self.logger, cluster: seat)

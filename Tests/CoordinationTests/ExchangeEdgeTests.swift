@@ -45,8 +45,7 @@ import Testing
         pool.fabric.attach(exchange)
         var routes = TransportRoutes()
         routes.stream(RemoteExchange.path) { (stream, metadata) throws(CallError) in
-            guard let edge = RemoteExchange.Edge(metadata) else { throw CallError(.invalidArgument, "no edge") }
-            return try exchange.accept(edge, stream)
+            try exchange.accept(stream, metadata: metadata)
         }
         try await ClusterNode.connected(from: b, to: a, routes, purpose: .data) { connection in
             let taken = Self.open(Self.edge(1, 0), on: connection)

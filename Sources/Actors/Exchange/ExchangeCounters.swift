@@ -16,6 +16,8 @@ package struct ExchangeCounts: Sendable, Equatable {
     package var framesFenced = 0
     /// Edges that broke.
     package var broken = 0
+    /// Streams whose connection broke, so that they were tried again.
+    package var resumed: Int = 0
     /// How many nanoseconds were spent on encoding and decoding frames.
     package var codingNanoseconds: Int64 = 0
 

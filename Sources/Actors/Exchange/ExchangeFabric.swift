@@ -1,83 +1,157 @@
+package import Dataflow
 internal import Synchronization
 
 /// The connection to the workers of other nodes.
 ///
-/// Messages from one worker to another arrive in order and once. If that fails, the link is broken, and with it the
-/// generation.
+/// What one node sends to another arrives in order and once. If that fails, the link is broken, and with it the
+/// generation. Sending never waits. The link tells the fabric which bytes it holds: see ``ExchangeFabric/queued(_:from:to:)``.
 package protocol ExchangeLink: AnyObject, Sendable {
-    /// Sends messages and never waits. When their bytes have left for good, the link reports it
-    /// (``ExchangeFabric/drained(_:from:to:)``).
-    func send(_ messages: [WorkerMessage], from sender: Int, to receiver: Int)
-    /// A worker of this node has processed `bytes` from a worker of another node. So that worker may send as much
-    /// again.
+    /// The member that collects barriers (``BarrierTally``). nil if each worker sends its own to all others, as wire
+    /// version 9 needs.
+    var collector: Int? { get }
+    /// Sends a worker's messages to workers of one other member.
+    func send(_ messages: [OutboundMessage], lane: LaneID, step: Int64, from sender: Int, toMember member: Int)
+    func send(_ notes: [BarrierTally.Note], toMember member: Int)
+    /// A worker of this node has processed `bytes` from a worker of another node. So that node may send as much again.
     func processed(_ bytes: Int, from sender: Int, to receiver: Int)
 }
 
-/// The exchange edges of one node's workers. Each worker has a mailbox, and a link leads to workers of other nodes. For
-/// each local sender and each receiver, an account counts the bytes that were sent but not yet processed. For a
-/// receiver on another node, it counts the bytes that the link has not yet taken.
+/// The exchange edges of one node's workers. Each worker has a mailbox, and a link leads to workers of other nodes. Each
+/// local sender has an account for each local receiver, with the bytes that were sent but not yet processed. It also has
+/// one for each other node, with the bytes that the link holds.
 ///
 /// A sender never waits while it sends. If an account exceeds the limit, the sender stops reading sources
-/// (``isCongested(from:)``) but still receives. The receiver wakes it when the account falls below half the limit. The
-/// limit is soft, because the output of a barrier is always sent as a whole.
+/// (``isCongested(from:)``) but still receives. It is woken when the account falls below half the limit. The limit is
+/// soft, because the output of a barrier is always sent as a whole.
 package final class ExchangeFabric: Sendable {
     private final class Account: Sendable {
         let bytes = Atomic<Int>(0)
     }
 
+    /// The least limit of an account: some batches.
+    package static let edgeBytesMin: Int = 256 << 10
+
     package let placement: Placement
     /// The workers of this node.
     package let local: Range<Int>
     package let workerCount: Int
+    /// The limit of an account.
+    package let edgeBytesMax: Int
+    /// The member that runs each worker.
+    package let members: [Int]
     private let mailboxes: [Mailbox]
-    /// By local sender, then by receiver.
-    private let accounts: [Account]
-    private let edgeBytesMax: Int
+    /// By local sender: first those for local receivers, then those for members.
+    private let accounts: [[Account]]
     private let link = Mutex<(any ExchangeLink)?>(nil)
+    private let tally: Mutex<BarrierTally>
 
     package init(placement: Placement, local: Range<Int>, executors: [WorkerExecutor], edgeBytesMax: Int) {
         precondition(executors.count == local.count)
         self.placement = placement
         self.local = local
         workerCount = placement.workerCount
+        members = placement.members.enumerated().flatMap { repeatElement($0.offset, count: $0.element.workers) }
         mailboxes = executors.map { Mailbox(executor: $0) }
-        accounts = (0..<local.count * workerCount).map { _ in Account() }
-        self.edgeBytesMax = edgeBytesMax
+        accounts = local.map { _ in (0..<local.count + placement.members.count).map { _ in Account() } }
+        self.edgeBytesMax = max(edgeBytesMax, Self.edgeBytesMin)
+        tally = Mutex(BarrierTally(node: 0, of: 1, collector: 0, workers: local.count))
     }
 
-    /// Sets the link to other nodes' workers. Call it before the first step.
-    package func attach(_ link: any ExchangeLink) { self.link.withLock { $0 = link } }
+    /// Sets the link to other nodes' workers. Call it before a lane is opened.
+    package func attach(_ link: any ExchangeLink) {
+        self.link.withLock { $0 = link }
+        guard let collector: Int = link.collector else { return }
+        tally.withLock {
+            $0 = BarrierTally(
+                node: members[local.lowerBound], of: placement.members.count, collector: collector,
+                workers: local.count)
+        }
+    }
+
+    /// See ``Worker/gathersBarriers``.
+    var gathersBarriers: Bool { link.withLock { $0 == nil || $0?.collector != nil } }
+
+    func open(_ lane: LaneID) { tally.withLock { $0.open(lane) } }
+
+    func close(_ lane: LaneID) { tally.withLock { $0.close(lane) } }
 
     /// The queue of a worker of this node.
     package func mailbox(of worker: Int) -> Mailbox { mailboxes[worker - local.lowerBound] }
 
     private func account(from sender: Int, to receiver: Int) -> Account {
-        accounts[(sender - local.lowerBound) * workerCount + receiver]
+        let place: Int = local.contains(receiver) ? receiver - local.lowerBound : local.count + members[receiver]
+        return accounts[sender - local.lowerBound][place]
     }
 
-    func send(_ messages: [WorkerMessage], bytes: Int, from sender: Int, to receiver: Int) {
-        account(from: sender, to: receiver).bytes.add(bytes, ordering: .relaxed)
-        if local.contains(receiver) {
-            mailbox(of: receiver).post(messages)
-        } else {
-            guard let link = link.withLock({ $0 }) else {
-                preconditionFailure("worker \(sender) has no way to worker \(receiver)")
+    /// Sends what a worker has in its outbox: one batch of messages for each local worker and each other node.
+    func send(_ outbox: [OutboundMessage], lane: LaneID, step: Int64, from sender: Int) {
+        var near: [[WorkerMessage]] = Array(repeating: [], count: local.count)
+        var far: [Int: [OutboundMessage]] = [:]
+        var finished: [OperatorID] = []
+        for entry in outbox {
+            if entry.target == OutboundMessage.everyone {
+                finished.append(entry.message.edge)
+            } else if local.contains(entry.target) {
+                var bytes: Int = 0
+                if case .rows(_, let delta) = entry.message { bytes = delta.byteCount }
+                queued(bytes, from: sender, to: entry.target)
+                near[entry.target - local.lowerBound].append(
+                    .exchange(from: sender, lane: lane, step: step, message: entry.message, bytes: bytes))
+            } else {
+                far[members[entry.target], default: []].append(entry)
             }
-            link.send(messages, from: sender, to: receiver)
+        }
+        for (mailbox, messages) in zip(mailboxes, near) { mailbox.post(messages) }
+        for (member, messages) in far {
+            attached.send(messages, lane: lane, step: step, from: sender, toMember: member)
+        }
+        guard !finished.isEmpty || !far.isEmpty && gathersBarriers else { return }
+        // The rows are on their way before the tally hears of them, so no barrier can overtake them.
+        update { tally, effects in
+            for (member, messages) in far {
+                for entry in messages {
+                    tally.sentRows(BarrierTally.Edge(lane: lane, step: step, exchange: entry.message.edge), to: member)
+                }
+            }
+            for edge in finished {
+                tally.finished(BarrierTally.Edge(lane: lane, step: step, exchange: edge), into: &effects)
+            }
         }
     }
 
-    /// Whether any outgoing edge holds more than the limit.
-    func isCongested(from sender: Int) -> Bool {
-        for receiver in 0..<workerCount
-        where account(from: sender, to: receiver).bytes.load(ordering: .relaxed) > edgeBytesMax {
-            return true
+    /// Takes notes of another member. The rows that it sent before them must be in the mailboxes.
+    package func take(_ notes: [BarrierTally.Note], fromMember member: Int) {
+        update { tally, effects in
+            for note in notes { tally.take(note, from: member, into: &effects) }
         }
-        return false
+    }
+
+    private func update(_ body: (inout BarrierTally, inout BarrierTally.Effects) -> Void) {
+        var effects = BarrierTally.Effects()
+        tally.withLock { body(&$0, &effects) }
+        for (member, notes) in effects.notes { attached.send(notes, toMember: member) }
+        guard !effects.complete.isEmpty else { return }
+        for worker in local {
+            let barriers: [WorkerMessage] = effects.complete.map {
+                .exchange(from: worker, lane: $0.lane, step: $0.step, message: .barrier(edge: $0.exchange), bytes: 0)
+            }
+            mailbox(of: worker).post(barriers)
+        }
+    }
+
+    private var attached: any ExchangeLink {
+        guard let link = link.withLock({ $0 }) else { preconditionFailure("workers \(local) have no way to others") }
+        return link
+    }
+
+    /// Whether any account of the sender exceeds the limit.
+    func isCongested(from sender: Int) -> Bool {
+        accounts[sender - local.lowerBound].contains { $0.bytes.load(ordering: .relaxed) > edgeBytesMax }
     }
 
     /// The receiver, a worker of this node, has processed `bytes` from `sender`.
-    func processed(_ bytes: Int, from sender: Int, to receiver: Int) {
+    package func processed(_ bytes: Int, from sender: Int, to receiver: Int) {
+        guard bytes > 0 else { return }
         if local.contains(sender) {
             drained(bytes, from: sender, to: receiver)
         } else {
@@ -85,13 +159,17 @@ package final class ExchangeFabric: Sendable {
         }
     }
 
-    /// These `bytes` of an edge that begins here no longer count.
+    /// These `bytes` of a worker of this node count until they are drained.
+    package func queued(_ bytes: Int, from sender: Int, to receiver: Int) {
+        account(from: sender, to: receiver).bytes.add(bytes, ordering: .relaxed)
+    }
+
     package func drained(_ bytes: Int, from sender: Int, to receiver: Int) {
         let (old, new) = account(from: sender, to: receiver).bytes.subtract(bytes, ordering: .relaxed)
         if old > edgeBytesMax / 2 && new <= edgeBytesMax / 2 { mailbox(of: sender).wake() }
     }
 
-    /// How many bytes wait on all edges from workers of this node to `receiver`.
+    /// How many bytes wait on all edges from workers of this node to `receiver`, or to its node if that is another.
     package func pendingBytes(to receiver: Int) -> Int {
         local.reduce(0) { $0 + account(from: $1, to: receiver).bytes.load(ordering: .relaxed) }
     }

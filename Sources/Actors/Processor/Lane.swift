@@ -93,6 +93,7 @@ final class Lane {
         worker = Worker(
             index: index, workerCount: fabric.workerCount, owners: fabric.placement.owners)
         worker.clock = { MonotonicClock.nanoseconds }
+        worker.gathersBarriers = fabric.gathersBarriers
     }
 
     var isRunning: Bool { running != nil }
@@ -201,6 +202,11 @@ final class Lane {
         precondition(step == self.step, "a message of step \(step) reached lane \(id.rawValue) at step \(self.step)")
         worker.receive(message, from: sender)
         fabric.processed(bytes, from: sender, to: index)
+    }
+
+    /// Gives the senders back the room of messages for a step that will not begin.
+    func dropEarly() {
+        for message in exchange(&early, with: []) { fabric.processed(message.bytes, from: message.from, to: index) }
     }
 
     private func setAside(_ part: StepPlan.SetAside) {
@@ -416,18 +422,7 @@ final class Lane {
         guard !waiting.isEmpty, isWhole || waitingBytes >= Self.sentBytesMin else { return }
         let outbox = waiting
         (waiting, waitingBytes) = ([], 0)
-        var messages: [[WorkerMessage]] = Array(repeating: [], count: fabric.workerCount)
-        var bytes: [Int] = Array(repeating: 0, count: fabric.workerCount)
-        for entry in outbox {
-            var size = 0
-            if case .rows(_, let delta) = entry.message { size = delta.byteCount }
-            bytes[entry.target] += size
-            messages[entry.target].append(
-                .exchange(from: index, lane: id, step: step, message: entry.message, bytes: size))
-        }
-        for target in messages.indices where !messages[target].isEmpty {
-            fabric.send(messages[target], bytes: bytes[target], from: index, to: target)
-        }
+        fabric.send(outbox, lane: id, step: step, from: index)
     }
 
     func finish(_ plan: StepPlan) -> StepReport {

@@ -230,6 +230,7 @@ package actor Processor {
         // Its work may still be running further down on this thread's stack.
         if let lane = lanes.first(where: { $0.id == id }) {
             lane.worker.end()
+            lane.dropEarly()
             lanes.first?.release(lane.taps)
         }
         lanes.removeAll { $0.id == id }

@@ -200,7 +200,7 @@ package struct SnapshotFile {
                 case .integer(let list) = delta.columns[2].datum(at: row),
                 case .smallint(let first) = delta.columns[3].datum(at: row),
                 case .smallint(let last) = delta.columns[4].datum(at: row),
-                first >= 0, first <= last, last < VNode.count,
+                first >= 0, first <= last, last < VNode.countMax,
                 case .bigint(let offset) = delta.columns[5].datum(at: row),
                 case .bigint(let length) = delta.columns[6].datum(at: row),
                 case .bigint(let checksum) = delta.columns[7].datum(at: row),

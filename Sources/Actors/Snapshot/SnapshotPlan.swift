@@ -63,6 +63,28 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     /// Relations that it lacks, and that begin with the state of their former versions. nil for none.
     package var heirs: [RelationID: Inheritance]?
 
+    /// In a ``packed`` one: how many former workers there are.
+    private var formerWorkers: Int?
+
+    /// For the way to another node. A cluster with more vnodes may have thousands of workers, and all its nodes can
+    /// find their files' names from those of the first.
+    package var packed: SnapshotSource {
+        guard owners.count > VNode.standardCount else { return self }
+        var packed: SnapshotSource = self
+        packed.formerWorkers = files.count
+        packed.files = Array(files.prefix(1))
+        return packed.unpacked == self ? packed : self
+    }
+
+    package var unpacked: SnapshotSource {
+        guard let count: Int = formerWorkers, let first: [String] = files.first else { return self }
+        let stems: [Substring] = first.map { $0.dropLast("0\(SnapshotStore.ending)".count) }
+        var whole: SnapshotSource = self
+        whole.formerWorkers = nil
+        whole.files = (0..<max(count, 0)).map { worker in stems.map { "\($0)\(worker)\(SnapshotStore.ending)" } }
+        return whole
+    }
+
     /// Tells the snapshot from all others: the newest file of its first worker.
     var name: String { files.first?.first ?? "" }
 

@@ -15,6 +15,7 @@ package enum ActorTermination: Sendable, Equatable {
 /// - Only methods and errors in the ``ActorMethodTable`` can cross the wire.
 /// - A call takes at most the time of ``withTimeout(_:_:)``, 10 seconds by default. If the caller's task is cancelled,
 ///   so is the method's.
+/// - If its connection breaks, a call is repeated on a new one. The method still runs only once.
 /// - Errors in the table arrive as they were thrown, all others as ``CallError``.
 /// - The system does not keep its actors alive. Their creators must.
 package final class ClusterActorSystem: DistributedActorSystem, Sendable {
@@ -146,7 +147,9 @@ package final class ClusterActorSystem: DistributedActorSystem, Sendable {
         let message = try ActorCall(target: id, method: method.name, arguments: invocation.arguments)
             .encoded(limits: limits)
         do throws(CallError) {
-            return try await connect(id.node).call(ActorCall.path, message, within: Self.timeout)
+            return try await Reconnection.call(ActorCall.path, message, within: Self.timeout, once: true) {
+                () async throws(CallError) in try await self.connect(id.node)
+            }
         } catch {
             throw table.thrown(error)
         }

@@ -254,8 +254,10 @@ package struct Membership: Sendable {
             if !hasLeft { probeNext(now: now, using: &rng, into: &effects) }
         }
         if now >= nextExchange {
-            nextExchange =
-                now + settings.exchangeInterval + Int64.random(in: 0...settings.exchangeInterval / 2, using: &rng)
+            let interval: Int64 =
+                settings.exchangeInterval * Int64(max(members.count, settings.exchangeMembers))
+                / Int64(settings.exchangeMembers)
+            nextExchange = now + interval + Int64.random(in: 0...interval / 2, using: &rng)
             if !hasLeft { exchange(using: &rng, into: &effects) }
         }
         if now >= nextReconnect {

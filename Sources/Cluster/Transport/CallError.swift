@@ -34,6 +34,8 @@ package struct CallError: Error, Equatable, CustomStringConvertible {
     package var message: String
     /// With ``CallStatus/failed``: the method's own error, encoded by the node that served the call.
     package var payload: [UInt8]
+    /// Whether a connection could not be made, although the peer may still be there. It is not sent.
+    package var mayPass: Bool = false
 
     package init(_ status: CallStatus, _ message: String, payload: [UInt8] = []) {
         self.status = status

@@ -291,10 +291,13 @@ package final class ClusterTransport: Sendable {
             } onCancel: {
                 channel.close(promise: nil)
             }
-        } catch let error as CallError {
+        } catch var error as CallError {
+            // A handshake that was cut can look like a refusal.
+            error.mayPass = true
             throw error
         } catch {
-            let failure = CallError(.unavailable, "cannot connect to \(endpoint): \(SocketFailure.text(error))")
+            var failure = CallError(.unavailable, "cannot connect to \(endpoint): \(SocketFailure.text(error))")
+            failure.mayPass = !SocketFailure.isRefusal(error)
             opened.fail(failure)
             throw failure
         }

@@ -88,9 +88,9 @@ extension HTTP2Handler {
             return
         }
         do throws(CallError) {
-            let stream = try submit(
-                call.path, HTTP2Header(WirePath.timeout, String(call.timeout.nanoseconds / 1_000_000)),
-                endOfStream: call.body.isEmpty)
+            var headers = [HTTP2Header(WirePath.timeout, String(call.timeout.nanoseconds / 1_000_000))]
+            if let ticket: CallTicket = call.ticket { headers.append(HTTP2Header(WirePath.ticket, ticket.header)) }
+            let stream = try submit(call.path, headers, endOfStream: call.body.isEmpty)
             session.enqueue(call.body, on: stream)
             session.end(stream)
             call.stream = stream
@@ -109,13 +109,13 @@ extension HTTP2Handler {
     private var name: String { peer.map { "\($0)" } ?? connection.address }
 
     private func submit(
-        _ path: String, _ header: HTTP2Header, endOfStream: Bool
+        _ path: String, _ headers: [HTTP2Header], endOfStream: Bool
     ) throws(CallError) -> HTTP2StreamID {
         let head = [
             HTTP2Header(":method", "POST"), HTTP2Header(":scheme", shared.tls == nil ? "http" : "https"),
-            HTTP2Header(":authority", "dataprism"), HTTP2Header(":path", path), header,
+            HTTP2Header(":authority", "dataprism"), HTTP2Header(":path", path),
         ]
-        let stream = try session.submitRequest(head, endOfStream: endOfStream)
+        let stream = try session.submitRequest(head + headers, endOfStream: endOfStream)
         // A client's streams have odd numbers.
         if Int(stream) / 2 + 1 >= limits.connectionStreamsMax { connection.wearOut() }
         return stream
@@ -199,7 +199,7 @@ extension HTTP2Handler {
                     .unavailable, "only the side that made the connection can open streams, once it is open")
             }
             let id = try submit(
-                stream.path, HTTP2Header(WirePath.metadata, WirePath.hexadecimal(metadata)), endOfStream: false)
+                stream.path, [HTTP2Header(WirePath.metadata, WirePath.hexadecimal(metadata))], endOfStream: false)
             register(stream, id, receiver)
             service(stream)
             return

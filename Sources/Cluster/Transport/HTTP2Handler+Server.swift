@@ -15,7 +15,10 @@ struct ServedRequest {
     /// In nanoseconds of the monotonic clock.
     var expiresAt: Int64
     let timeout: Duration
+    var ticket: CallTicket?
     var running: IncomingCall?
+    /// How often its caller had asked for the call when this request came.
+    var tries: Int = 0
     var isAnswered = false
 }
 
@@ -33,6 +36,7 @@ extension HTTP2Handler {
         let timeout = min(asked ?? limits.callTimeoutMax, limits.callTimeoutMax)
         var request = ServedRequest(
             path: path, kind: .refused, expiresAt: Self.now + limits.callTimeoutMax.nanoseconds, timeout: timeout)
+        request.ticket = value(WirePath.ticket).flatMap { CallTicket(header: $0) }
         do throws(CallError) {
             if peer != nil, let acceptor = shared.routes.streams[path] {
                 try accept(stream, path, value(WirePath.metadata) ?? "", acceptor, isEnd: isEnd)
@@ -121,20 +125,44 @@ extension HTTP2Handler {
     ) {
         guard let peer, let purpose else { return }
         let connection = connection
-        let call = IncomingCall(
-            context: CallContext(path: request.path, peer: peer, purpose: purpose, timeout: request.timeout),
-            body: request.body, handler: handler
-        ) { outcome in
-            connection.onLoop { $0?.answer(stream, outcome) }
+        let kept: KeptCalls = shared.keptCalls
+        var onEnd: IncomingCall.Answer?
+        if let ticket: CallTicket = request.ticket {
+            onEnd = { outcome in
+                switch outcome {
+                case .success(let body): kept.ended(ticket, of: peer.node.name, bytes: body.count)
+                case .failure(let error): kept.ended(ticket, of: peer.node.name, bytes: error.payload.count)
+                }
+            }
         }
+        let new = IncomingCall(
+            context: CallContext(path: request.path, peer: peer, purpose: purpose, timeout: request.timeout),
+            body: request.body, handler: handler, onEnd: onEnd)
+        var call: IncomingCall = new
         requests[stream]?.body = []
+        do throws(CallError) {
+            if let ticket: CallTicket = request.ticket { call = try kept.call(for: ticket, of: peer.node.name, new) }
+        } catch {
+            return answer(stream, .failure(error))
+        }
+        let tries: Int = call.answer { outcome in connection.onLoop { $0?.answer(stream, outcome) } }
         requests[stream]?.running = call
+        requests[stream]?.tries = tries
         requests[stream]?.expiresAt = Self.now + request.timeout.nanoseconds
+        guard call === new else { return }
         guard shared.enqueue(call) else {
-            answer(stream, .failure(CallError(.overloaded, "more than \(limits.callQueueMax) calls wait to be served")))
+            call.end(.failure(CallError(.overloaded, "more than \(limits.callQueueMax) calls wait to be served")))
             return
         }
         shared.counters.update { $0.callsServed += 1 }
+    }
+
+    /// The request's connection has ended. A call with a ticket goes on for a while, as its caller may ask again.
+    func cutOff(_ request: ServedRequest) {
+        guard let call: IncomingCall = request.running else { return }
+        guard request.ticket != nil, let context else { return call.cancel() }
+        let tries: Int = request.tries
+        context.eventLoop.scheduleTask(in: TimeAmount(Reconnection.grace)) { call.cancel(after: tries) }
     }
 
     /// Sends the answer to a request, unless the request has ended or was answered already.

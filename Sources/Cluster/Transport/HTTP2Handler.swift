@@ -390,8 +390,10 @@ final class HTTP2Handler: ChannelInboundHandler {
         tick?.cancel()
         handshakeTimer?.cancel()
         let ended = reason ?? CallError(.unavailable, "the connection to \(connection.address) has ended")
+        // Those who hear of the failure look for another connection at once.
+        connection.markDraining()
         for (_, call) in calls { call.fail(ended) }
-        for (_, request) in requests { request.running?.cancel() }
+        for (_, request) in requests { cutOff(request) }
         for (stream, _) in streams { byteStreamFailed(stream, ended) }
         calls = [:]
         requests = [:]

@@ -1,33 +1,67 @@
 internal import Synchronization
 
-/// A complete call from a peer. It waits for a task or is running.
+/// A complete call from a peer. It waits for a task, is running, or has ended.
 final class IncomingCall: Sendable {
+    typealias Answer = @Sendable (OutgoingCall.Outcome) -> Void
+
+    private struct State {
+        var body: [UInt8]
+        var answer: Answer?
+        var outcome: OutgoingCall.Outcome?
+        /// How often the caller has asked.
+        var tries: Int = 0
+    }
+
     let context: CallContext
-    let body: [UInt8]
     private let handler: TransportRoutes.CallHandler
-    private let answer: @Sendable (OutgoingCall.Outcome) -> Void
+    private let onEnd: Answer?
+    private let state: Mutex<State>
     private let cancellation = CancellationSignal()
 
-    init(
-        context: CallContext, body: [UInt8], handler: @escaping TransportRoutes.CallHandler,
-        answer: @escaping @Sendable (OutgoingCall.Outcome) -> Void
-    ) {
+    init(context: CallContext, body: [UInt8], handler: @escaping TransportRoutes.CallHandler, onEnd: Answer?) {
         self.context = context
-        self.body = body
         self.handler = handler
-        self.answer = answer
+        self.onEnd = onEnd
+        state = Mutex(State(body: body))
+    }
+
+    /// The outcome goes here instead of to an earlier try, at once if it is known. Returns the number of this try.
+    func answer(to answer: @escaping Answer) -> Int {
+        let (outcome, tries) = state.withLock { state -> (OutgoingCall.Outcome?, Int) in
+            state.tries += 1
+            if state.outcome == nil { state.answer = answer }
+            return (state.outcome, state.tries)
+        }
+        if let outcome { answer(outcome) }
+        return tries
     }
 
     /// Cancels the handler's task, because the caller has gone.
     func cancel() { cancellation.give() }
 
+    /// The same, unless the caller has asked again since this try.
+    func cancel(after tries: Int) {
+        if state.withLock({ $0.tries == tries }) { cancel() }
+    }
+
+    func end(_ outcome: OutgoingCall.Outcome) {
+        let answer = state.withLock { state -> Answer? in
+            state.body = []
+            state.outcome = outcome
+            return state.answer.take()
+        }
+        answer?(outcome)
+        onEnd?(outcome)
+    }
+
     /// Runs the handler and sends the answer. If the caller goes away meanwhile, it cancels the handler's task and
     /// waits for its end.
     func run() async {
-        guard !cancellation.isGiven else { return }
+        guard !cancellation.isGiven else { return end(Self.givenUp) }
+        let body: [UInt8] = state.withLock { $0.body }
         let handler = handler
         let outcome = await withTaskGroup(of: OutgoingCall.Outcome?.self) { group -> OutgoingCall.Outcome? in
-            group.addTask { [context, body] in
+            group.addTask { [context] in
                 do throws(CallError) {
                     return .success(try await handler(context, body))
                 } catch {
@@ -42,8 +76,10 @@ final class IncomingCall: Sendable {
             group.cancelAll()
             return first ?? nil
         }
-        if let outcome { answer(outcome) }
+        if let outcome { end(outcome) } else if cancellation.isGiven { end(Self.givenUp) }
     }
+
+    private static let givenUp: OutgoingCall.Outcome = .failure(CallError(.cancelled, "the caller had given up"))
 }
 
 /// A signal that is given at most once. One task can wait for it.

@@ -13,9 +13,11 @@ final class OutgoingCall: Sendable {
     let path: String
     let body: [UInt8]
     let timeout: Duration
+    let ticket: CallTicket?
     private let state = Mutex(State())
 
-    init(path: String, body: [UInt8], timeout: Duration) {
+    init(path: String, body: [UInt8], timeout: Duration, ticket: CallTicket? = nil) {
+        self.ticket = ticket
         self.path = path
         self.body = body
         self.timeout = timeout

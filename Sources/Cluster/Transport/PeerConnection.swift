@@ -49,9 +49,9 @@ package final class PeerConnection: Sendable {
     /// - Throws: the peer's status, or `deadlineExceeded`, `cancelled` or `unavailable`. After these three, the call
     ///   may or may not have run.
     package func call(
-        _ path: String, _ body: [UInt8] = [], within timeout: Duration
+        _ path: String, _ body: [UInt8] = [], within timeout: Duration, ticket: CallTicket? = nil
     ) async throws(CallError) -> [UInt8] {
-        let call = OutgoingCall(path: path, body: body, timeout: timeout)
+        let call = OutgoingCall(path: path, body: body, timeout: timeout, ticket: ticket)
         let outcome = await withTaskCancellationHandler {
             await withCheckedContinuation { (continuation: CheckedContinuation<OutgoingCall.Outcome, Never>) in
                 call.onCompletion { continuation.resume(returning: $0) }

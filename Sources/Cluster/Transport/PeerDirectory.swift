@@ -38,6 +38,8 @@ package actor PeerDirectory {
     private static let datagramsMax = 4_096
     /// After this time, a datagram counts as lost.
     private static let datagramLimit = Duration.seconds(2)
+    /// How long a datagram tries to get a connection.
+    private static let datagramPatience: Duration = .milliseconds(20)
 
     package init(_ transport: ClusterTransport) {
         self.transport = transport
@@ -139,8 +141,10 @@ package actor PeerDirectory {
 
     private func deliver(_ datagram: Datagram) async {
         do throws(CallError) {
-            let connection = try await connection(to: datagram.node, for: .membership)
-            _ = try await connection.call(datagram.path, datagram.body, within: Self.datagramLimit)
+            // A cut connection must not make a node suspect. It does no harm if gossip arrives twice.
+            _ = try await Reconnection.call(
+                datagram.path, datagram.body, within: Self.datagramLimit, once: false, patience: Self.datagramPatience
+            ) { () async throws(CallError) in try await self.connection(to: datagram.node, for: .membership) }
         } catch {
             await datagram.onFailure()
         }

@@ -18,6 +18,12 @@ enum SocketFailure {
         return error.dnsAError == nil && error.dnsAAAAError == nil ? "nobody answers" : "the host is unknown"
     }
 
+    /// Whether the host has said that no process listens at the address.
+    static func isRefusal(_ error: any Error) -> Bool {
+        if let error = error as? IOError { return error.errnoCode == ECONNREFUSED }
+        return (error as? NIOConnectionError)?.connectionErrors.contains { isRefusal($0.error) } == true
+    }
+
     /// Why a node cannot listen on an address, and what to do about it.
     static func text(ofListening error: any Error) -> String {
         guard let error = error as? IOError, error.errnoCode == EADDRINUSE else { return text(error) }

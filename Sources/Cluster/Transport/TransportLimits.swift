@@ -23,7 +23,7 @@ package struct TransportLimits: Sendable, Equatable {
     /// How many streams a peer may have open on a connection: first before it has authenticated, then for each purpose.
     package var strangerStreamsMax = 8
     package var controlStreamsMax = 256
-    /// One exchange stream for each pair of workers of two nodes, at most 64 × 64, for one generation and the next.
+    /// Wire version 9 has a stream for each pair of workers of two nodes: at most 64 × 64, for one generation and the next.
     package var dataStreamsMax = 2 * 64 * 64
     /// After this many streams, a connection's owner gets a new one. It is half of HTTP/2's stream numbers, so that
     /// present users can continue.
@@ -53,6 +53,11 @@ package struct TransportLimits: Sendable, Equatable {
     package var callsMax = 1024
     /// How many calls from all connections may wait to be served.
     package var callQueueMax = 4096
+    /// How many answers are kept for callers whose connection may have broken, of how many bytes, and for how long. The
+    /// newest one is always kept.
+    package var keptAnswersMax: Int = 4096
+    package var keptAnswerBytesMax: Int = 8 * 1024 * 1024
+    package var keptAnswerTime: Duration = .seconds(30)
 
     /// How many streams the peer may reset, including resets that it provokes.
     package var resets = RateLimit(burst: 200, perSecond: 33)

@@ -50,6 +50,7 @@ enum WirePath {
     static let message = "dp-message"
     static let timeout = "dp-timeout-ms"
     static let metadata = "dp-metadata"
+    static let ticket: String = "dp-ticket"
 
     /// Metadata of a stream as a header value: hexadecimal.
     static func hexadecimal(_ bytes: [UInt8]) -> String {

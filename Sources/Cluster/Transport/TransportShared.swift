@@ -16,6 +16,7 @@ final class TransportShared: Sendable {
     let routes: TransportRoutes
     let tls: TLSFiles?
     let counters = TransportCounters()
+    let keptCalls: KeptCalls
     private let logger: Logger
     private let events: TransportEvents
     private let throttle = LogThrottle()
@@ -27,6 +28,7 @@ final class TransportShared: Sendable {
         calls: AsyncStream<IncomingCall>.Continuation, logger: Logger
     ) {
         limits = configuration.limits
+        keptCalls = KeptCalls(configuration.limits)
         self.routes = routes
         self.tls = tls
         self.logger = logger

@@ -36,12 +36,12 @@ package struct StartingPoint: Hashable, Sendable, Codable {
 }
 
 /// Who owns what in one generation: vnodes and connector tasks.
-package struct Assignment: Hashable, Sendable, Codable {
+package struct Assignment: Hashable, Sendable {
     /// Counts from 1. 0 means that nothing has been assigned.
     package var generation: Generation
     /// The workers of all nodes that take part, in ascending order, including workers that own nothing.
     package var workers: [WorkerID]
-    /// The owner of each of the 256 vnodes, as an index into ``workers``.
+    /// The owner of each vnode, as an index into ``workers``.
     package var owners: [Int]
     /// Where each connector task runs, in order of the task's name.
     package var tasks: [TaskPlacement]
@@ -57,7 +57,8 @@ package struct Assignment: Hashable, Sendable, Codable {
         }
     }
 
-    package static let vnodes = VNode.count
+    /// How many vnodes a cluster has that has not chosen more.
+    package static let vnodes = VNode.standardCount
 
     package init(
         generation: Generation, workers: [WorkerID], owners: [Int], tasks: [TaskPlacement] = [],
@@ -98,7 +99,9 @@ package struct Assignment: Hashable, Sendable, Codable {
     /// Why this is no valid assignment in any cluster. nil if it is valid.
     package var flaw: String? {
         guard generation >= 1 else { return "generation \(generation) is below 1" }
-        guard owners.count == Self.vnodes else { return "\(owners.count) vnodes have an owner, not \(Self.vnodes)" }
+        guard VNode.isPossible(count: owners.count) else {
+            return "\(owners.count) vnodes have an owner, not \(VNode.possibleCounts)"
+        }
         guard !workers.isEmpty else { return "it names no worker" }
         for (first, second) in zip(workers, workers.dropFirst()) where first >= second {
             return "worker \(second) follows \(first)"

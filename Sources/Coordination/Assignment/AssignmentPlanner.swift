@@ -19,12 +19,13 @@ package enum AssignmentPlanner {
 
     /// The assignment of generation `previous + 1`. `candidates` must not be empty.
     ///
-    /// Every worker gets ⌊256 / workers⌋ or ⌈256 / workers⌉ vnodes. While a node's life goes on, its workers keep their
+    /// Every worker gets ⌊vnodes / workers⌋ or ⌈vnodes / workers⌉ vnodes. While a node's life goes on, its workers keep their
     /// vnodes, up to their share. So only vnodes without an owner or above a share move. If some workers get one vnode
     /// more than others, it is those that own more now. Tasks stay where they are, unless their node is gone or runs
-    /// two more tasks than another.
+    /// two more tasks than another. Only the first assignment needs to be told the number of `vnodes`.
     package static func plan(
-        candidates: [Candidate], tasks: [String], previous: Assignment?, start: StartingPoint
+        candidates: [Candidate], tasks: [String], previous: Assignment?, start: StartingPoint,
+        vnodes: Int = Assignment.vnodes
     ) -> Assignment {
         precondition(!candidates.isEmpty, "an assignment needs a node")
         let ordered = candidates.sorted { $0.node < $1.node }
@@ -33,14 +34,14 @@ package enum AssignmentPlanner {
             for worker in 0..<max(1, candidate.workers) { workers.append(WorkerID(candidate.node, worker)) }
         }
         return Assignment(
-            generation: (previous?.generation ?? 0) + 1, workers: workers, owners: owners(workers, previous),
+            generation: (previous?.generation ?? 0) + 1, workers: workers,
+            owners: owners(workers, previous, count: previous?.owners.count ?? vnodes),
             tasks: place(tasks, on: ordered.map(\.node), previous), start: start)
     }
 
     // MARK: Vnodes
 
-    private static func owners(_ workers: [WorkerID], _ previous: Assignment?) -> [Int] {
-        let count = Assignment.vnodes
+    private static func owners(_ workers: [WorkerID], _ previous: Assignment?, count: Int) -> [Int] {
         guard let previous else {
             // Each worker gets a contiguous share.
             return (0..<count).map { $0 * workers.count / count }
@@ -50,7 +51,7 @@ package enum AssignmentPlanner {
         var owners = (0..<count).map { indexOf[previous.owner(ofVNode: $0)] }
         var held = Array(repeating: 0, count: workers.count)
         for case .some(let owner) in owners { held[owner] += 1 }
-        let share = shares(held)
+        let share = shares(held, of: count)
         // A worker gives up the vnodes above its share, the highest first.
         for vnode in owners.indices.reversed() {
             guard let owner = owners[vnode], held[owner] > share[owner] else { continue }
@@ -67,9 +68,9 @@ package enum AssignmentPlanner {
     }
 
     /// How many vnodes each worker gets. The remainder goes to those that own more now.
-    private static func shares(_ held: [Int]) -> [Int] {
-        let base = Assignment.vnodes / held.count
-        let remainder = Assignment.vnodes % held.count
+    private static func shares(_ held: [Int], of vnodes: Int) -> [Int] {
+        let base = vnodes / held.count
+        let remainder = vnodes % held.count
         var share = Array(repeating: base, count: held.count)
         let byHeld = held.indices.sorted { held[$0] == held[$1] ? $0 < $1 : held[$0] > held[$1] }
         for worker in byHeld.prefix(remainder) { share[worker] += 1 }
@@ -134,6 +135,8 @@ package enum AssignmentPlanner {
 
     /// How many vnodes change their owner.
     package static func moves(from previous: Assignment, to next: Assignment) -> Int {
-        (0..<Assignment.vnodes).count { previous.owner(ofVNode: $0) != next.owner(ofVNode: $0) }
+        previous.owners.indices.count {
+            !next.owners.indices.contains($0) || previous.owner(ofVNode: $0) != next.owner(ofVNode: $0)
+        }
     }
 }

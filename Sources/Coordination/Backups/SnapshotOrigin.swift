@@ -19,7 +19,8 @@ package struct SnapshotOrigin: Sendable {
 
         @concurrent init(_ state: ControlState) async throws(CoordinationError) {
             var folded = state.folded
-            (folded.cluster, folded.snapshots, folded.traps) = (ClusterState(), nil, nil)
+            (folded.cluster, folded.snapshots, folded.traps) = (state.cluster.inherited, nil, nil)
+            if state.cluster.vnodes != nil { folded.wire = max(folded.wire ?? 1, WireVersions.nodeStreams) }
             (catalogVersion, suspended) = (state.catalogVersion, state.suspended.hashValue)
             access = state.access
             text = String(decoding: try ControlCodec.encodeValue(folded), as: UTF8.self)

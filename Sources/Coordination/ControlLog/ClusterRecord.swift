@@ -24,8 +24,11 @@ package enum ClusterRecord: Hashable, Sendable {
         package var id: String
         /// The release of tzdata that the first node reads time zones from. nil in older logs.
         package var tzdata: String?
+        /// The number of vnodes, if it is not the standard one.
+        package var vnodes: Int?
 
-        package init(id: String, tzdata: String? = nil) {
+        package init(id: String, tzdata: String? = nil, vnodes: Int? = nil) {
+            self.vnodes = vnodes
             self.id = id
             self.tzdata = tzdata
         }

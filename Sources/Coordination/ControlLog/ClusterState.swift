@@ -1,4 +1,5 @@
 package import Cluster
+internal import Dataflow
 package import Log
 
 /// The part of the control state about nodes, leadership and placement.
@@ -25,6 +26,8 @@ package struct ClusterState: Hashable, Sendable, Codable {
     package private(set) var id: String?
     /// The release of tzdata that the first node used. nil in logs that do not record it.
     package private(set) var tzdata: String?
+    /// The number of vnodes, if it is not the standard one. It never changes, because snapshots depend on it.
+    package private(set) var vnodes: Int?
     /// Current lives, in order of name.
     package private(set) var lives: [Life] = []
     /// The last life of each name that has no current one, in order of name.
@@ -45,6 +48,15 @@ package struct ClusterState: Hashable, Sendable, Codable {
     package static let namesMax = 1_024
 
     package init() {}
+
+    package var vnodeCount: Int { vnodes ?? Assignment.vnodes }
+
+    /// What another log keeps of it that is founded on a snapshot.
+    var inherited: ClusterState {
+        var state = ClusterState()
+        state.vnodes = vnodes
+        return state
+    }
 
     package var generation: Generation { assignment?.generation ?? 0 }
 
@@ -115,6 +127,10 @@ package struct ClusterState: Hashable, Sendable, Codable {
         guard id == nil else { return .rejected("the cluster has an id already: \(id ?? "")") }
         guard !found.id.isEmpty, found.id.utf8.count <= 64 else { return .rejected("the id is empty or too long") }
         guard (found.tzdata?.utf8.count ?? 0) <= 64 else { return .rejected("the release of the tzdata is too long") }
+        guard VNode.isPossible(count: found.vnodes ?? vnodeCount) else {
+            return .rejected("the number of vnodes is not \(VNode.possibleCounts)")
+        }
+        vnodes = vnodes ?? found.vnodes
         id = found.id
         tzdata = found.tzdata
         return .accepted
@@ -138,6 +154,9 @@ package struct ClusterState: Hashable, Sendable, Codable {
         guard join.after == newest else { return .stale(expected: join.after?.rawValue ?? -1) }
         guard (1...Assignment.vnodes).contains(join.description.workers) else {
             return .rejected("\(join.description.workers) workers, not 1 to \(Assignment.vnodes)")
+        }
+        guard vnodes == nil || join.description.wire.highest >= WireVersions.nodeStreams else {
+            return .rejected("the build of node \(join.name) cannot use \(vnodeCount) vnodes; start a newer one there")
         }
         guard newest != nil || lives.count + past.count < Self.namesMax else {
             return .rejected("the cluster has \(Self.namesMax) names already")
@@ -216,8 +235,13 @@ package struct ClusterState: Hashable, Sendable, Codable {
             return .stale(expected: assign.after.rawValue)
         }
         if let flaw = assign.assignment.flaw { return .rejected(flaw) }
+        guard assign.assignment.owners.count == vnodeCount else {
+            return .rejected("\(assign.assignment.owners.count) vnodes have an owner, not \(vnodeCount)")
+        }
+        var last: Life?
         for worker in assign.assignment.workers {
-            guard let life = life(worker.node.incarnation), life.node == worker.node, life.isAdmitted else {
+            if last?.node != worker.node { last = life(worker.node.incarnation) }
+            guard let life = last, life.node == worker.node, life.isAdmitted else {
                 return .rejected("\(worker.node) is not a current member")
             }
             guard (0..<life.description.workers).contains(worker.worker) else {

@@ -59,6 +59,9 @@ package enum ControlCodec {
 
     private static func encode(_ record: ClusterRecord) throws(CoordinationError) -> [UInt8] {
         switch record {
+        case .found(let body) where body.vnodes != nil:
+            // Earlier builds stop at a `drop` that they cannot read. Of a `found`, they would pass over the vnodes.
+            try encode(Envelope(version: WireVersions.nodeStreams, kind: Kind.drop.rawValue, body: body))
         case .found(let body): try encode(Envelope(version: version, kind: Kind.found.rawValue, body: body))
         case .join(let body): try encode(Envelope(version: version, kind: Kind.join.rawValue, body: body))
         case .admit(let body): try encode(Envelope(version: version, kind: Kind.admit.rawValue, body: body))
@@ -113,6 +116,7 @@ package enum ControlCodec {
                 ? try body(data) : try (body(data) as EarlierChange.Deploy).change
             change.wire = max(change.wire, header.version)
             return .change(change)
+        case .drop where header.version == WireVersions.nodeStreams: return .cluster(.found(try body(data)))
         case .drop: return .change(try (body(data) as EarlierChange.Drop).change)
         case .suspend: return .suspend(try body(data))
         case .resume: return .resume(try body(data))

@@ -499,7 +499,8 @@ package struct CoordinatorDecisions: Sendable {
                 node: $0.node, workers: $0.description.workers, zone: $0.description.zone)
         }
         let assignment = AssignmentPlanner.plan(
-            candidates: candidates, tasks: facts.tasks, previous: cluster.assignment, start: facts.start)
+            candidates: candidates, tasks: facts.tasks, previous: cluster.assignment, start: facts.start,
+            vnodes: cluster.vnodeCount)
         let record = ClusterRecord.assign(
             ClusterRecord.Assign(
                 assignment: assignment, after: cluster.generation, author: facts.own.incarnation, term: cluster.term,

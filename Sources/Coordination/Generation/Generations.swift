@@ -115,10 +115,11 @@ internal import Synchronization
     private func localMember(_ placement: Placement, index: Int) -> LocalMember {
         let memory = context.configuration.memory
         // The edges that begin here may fill an eighth of what is not for views.
-        let edges = placement.workers(ofMember: index).count * placement.workerCount
+        let workers: Int = placement.members[index].workers
+        let edges: Int = workers * (workers + placement.members.count - 1)
         let pool = WorkerPool(
             placement, member: index, log: context.log, connectors: context.connectors,
-            edgeBytesMax: min(context.configuration.edgeBytesMax, max(memory.others / 8 / edges, Self.edgeBytesMin)),
+            edgeBytesMax: min(context.configuration.edgeBytesMax, memory.others / 8 / edges),
             memory: ViewMemory(limit: memory.views), former: context.cluster == nil ? nil : formerWorkers)
         return LocalMember(pool, memory: memory, snapshots: snapshots.store) {
             [weak self] epoch, error in
@@ -127,20 +128,23 @@ internal import Synchronization
         }
     }
 
-    /// Bytes that an edge may hold however many there are: some batches.
-    private static let edgeBytesMin = 256 << 10
-
     private func makePart(_ assignment: Assignment, own: NodeID) async throws(CoordinationError) -> Part {
         guard let cluster = context.cluster else { preconditionFailure("a node without a seat has no assignment") }
         let nodes = assignment.nodes
         let placement = Placement(assignment)
         guard let index = nodes.firstIndex(of: own) else { preconditionFailure("\(own) is not in its assignment") }
         let member = localMember(placement, index: index)
-        let exchange = RemoteExchange(fabric: member.pool.fabric, nodes: nodes, counters: exchangeCounters) {
-            [weak current] reason in
-            current?.breakOff(assignment.generation, reason)
+        let fabric: ExchangeFabric = member.pool.fabric
+        let breakOff: @Sendable (String) -> Void = { [weak current] in current?.breakOff(assignment.generation, $0) }
+        let exchange: any ClusterExchange
+        if state.cluster.speaks(WireVersions.nodeStreams, in: assignment.generation) {
+            let driver: Int = nodes.firstIndex { $0 == state.cluster.driver } ?? 0
+            exchange = NodeExchange(
+                fabric: fabric, nodes: nodes, collector: driver, counters: exchangeCounters, onBroken: breakOff)
+        } else {
+            exchange = RemoteExchange(fabric: fabric, nodes: nodes, counters: exchangeCounters, onBroken: breakOff)
         }
-        member.pool.fabric.attach(exchange)
+        fabric.attach(exchange)
         cluster.acceptEdges(exchange)
         let members = nodes.map { node -> any Member in
             if node == own { return member }
@@ -157,6 +161,12 @@ internal import Synchronization
             group.addTask {
                 await part.member.pool.service.run()
                 return .background
+            }
+            if let exchange = part.exchange, let cluster = context.cluster {
+                group.addTask {
+                    await exchange.run(cluster.connectEdges)
+                    return .background
+                }
             }
             let board = board
             group.addTask {
@@ -217,10 +227,10 @@ internal import Synchronization
 
     /// Opens the edges from this node's workers to all others.
     func openEdges(of part: Part) async throws(CoordinationError) {
-        guard let cluster = context.cluster, let exchange = part.exchange, let assignment = seat.adopted,
-            assignment.generation == part.generation
+        guard let cluster = context.cluster, let exchange = part.exchange,
+            seat.adopted?.generation == part.generation
         else { return }
-        try await cluster.openEdges(exchange, assignment.nodes)
+        try await exchange.open(cluster.connectEdges)
     }
 
     /// The views over a source that could not be read have missed records. New workers read them.

@@ -22,7 +22,7 @@ package struct Verification: Sendable, Hashable, Codable {
     package var result: Result = .running
     /// The last epoch that was compared.
     package var epoch: Epoch?
-    /// How many of the 256 vnodes were compared, and how many rows these serve.
+    /// How many vnodes were compared, and how many rows these serve.
     package var vnodes: Int = 0
     package var rows: Int64 = 0
     /// How many rows are only on one side. ``differences`` has the first of them.

@@ -29,7 +29,7 @@ extension Coordinator {
     private nonisolated let line: WaitingLine = WaitingLine()
 
     /// How many vnodes one turn in the background compares.
-    private static let turnVNodes: Int = 16
+    private static var turnVNodes: Int { VNode.count / 16 }
     /// How often a comparison begins again because the cluster or its snapshots have changed.
     private static let triesMax: Int = 4
 

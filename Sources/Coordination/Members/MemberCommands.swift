@@ -310,12 +310,14 @@ struct RestoreLane: MemberCommand {
         }
     }
 
-    func call(_ port: MemberPort, _ generation: Generation) async throws { try await port.restore(generation, source) }
+    func call(_ port: MemberPort, _ generation: Generation) async throws {
+        try await port.restore(generation, source.packed)
+    }
 }
 
 extension MemberPort {
     package distributed func restore(_ generation: Generation, _ source: SnapshotSource) async throws {
-        try await perform(RestoreLane(source: source), generation)
+        try await perform(RestoreLane(source: source.unpacked), generation)
     }
 }
 

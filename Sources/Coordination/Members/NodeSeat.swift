@@ -37,6 +37,8 @@ internal import Logging
         self.context = context
         self.control = control
         control.accepted.listen(self) { seat, accepted in
+            let vnodes: Int = seat.control.state.cluster.vnodeCount
+            if vnodes != accepted.before.cluster.vnodeCount { VNode.use(count: vnodes) }
             if case .cluster(let record) = accepted.record { seat.feed(.accepted(record)) }
             seat.tellLack()
         }
@@ -156,16 +158,30 @@ internal import Logging
     /// The cluster's id. The first node creates it together with the log.
     func clusterID() async throws(CoordinationError) -> String {
         while true {
+            let vnodes: Int? = try newVNodes()
             if let id = control.state.cluster.id {
                 reportTimeZones()
                 return id
             }
             // 32 digits.
             let id = String(UInt128.random(in: 1 << 127 ... .max), radix: 16)
-            await control.append(
-                try ControlCodec.encode(.cluster(.found(ClusterRecord.Found(id: id, tzdata: TimeZones.version)))))
+            let found = ClusterRecord.Found(id: id, tzdata: TimeZones.version, vnodes: vnodes)
+            await control.append(try ControlCodec.encode(.cluster(.found(found))))
             try await control.readOn()
         }
+    }
+
+    /// The number of vnodes that this node is to give a new log. nil if the log's number stays.
+    private func newVNodes() throws(CoordinationError) -> Int? {
+        let present: Int = control.state.cluster.vnodeCount
+        guard let wanted: Int = context.cluster?.vnodes, wanted != present else { return nil }
+        guard control.state.version < 0 else {
+            throw CoordinationError(
+                .refused,
+                "vnodes: \(wanted), but this log was made with \(present), and the number cannot change; leave out --vnodes"
+            )
+        }
+        return wanted
     }
 
     /// Warns if the time zone rules have changed. Views depend on them, so a replay may give other rows.

@@ -1,17 +1,17 @@
 package import Actors
 package import Cluster
-internal import Dataflow
+package import Dataflow
 package import Log
 internal import Synchronization
 
-/// The exchange edges between this node's workers and those of the generation's other nodes. Each ordered pair of
-/// workers has a stream, on connections for data.
+/// The exchange of a generation that has a node below ``WireVersions/nodeStreams``. Others use ``NodeExchange``. Each
+/// ordered pair of workers has a stream, and a broken one ends the generation.
 ///
 /// Rows are sent in whole frames. A receiver returns a frame's credit only when its worker has processed the frame. So
 /// a slow worker closes the window of its streams, frames wait at the sender, and the sender stops reading sources. The
 /// memory for a pair of workers is limited: what a sender may queue (``ExchangeFabric``'s limit, plus one step's
 /// barrier output), one window on the way, and one window of frames at the receiver.
-package final class RemoteExchange: ExchangeLink {
+package final class RemoteExchange: ClusterExchange {
     /// Identifies a stream by its generation and workers. So no stream of another generation can be mistaken for it.
     package struct Edge: Hashable, Sendable {
         package var generation: Generation
@@ -79,17 +79,31 @@ package final class RemoteExchange: ExchangeLink {
         self.onBroken = onBroken
     }
 
-    /// The edges from this node's workers to those of the member at `index`.
-    package func edges(toMember index: Int) -> [Edge] {
-        fabric.local.flatMap { sender in
-            fabric.placement.workers(ofMember: index).map {
-                Edge(generation: fabric.placement.generation, sender: sender, receiver: $0)
+    package var collector: Int? { nil }
+
+    package func open(_ connect: Connect) async throws(CoordinationError) {
+        for (index, node) in nodes.enumerated() where fabric.placement.workers(ofMember: index) != fabric.local {
+            let connection: PeerConnection
+            do throws(CallError) {
+                connection = try await connect(node)
+            } catch {
+                throw CoordinationError(.superseded, "no edges to \(node): \(error.message)")
+            }
+            for sender in fabric.local {
+                for receiver in fabric.placement.workers(ofMember: index) {
+                    open(
+                        Edge(generation: fabric.placement.generation, sender: sender, receiver: receiver),
+                        on: connection)
+                }
             }
         }
     }
 
+    /// All streams are open from the start, and none is resumed.
+    package func run(_ connect: @escaping Connect) async {}
+
     /// Opens the stream of an edge on a connection to the receiver's node.
-    package func open(_ edge: Edge, on connection: PeerConnection) {
+    private func open(_ edge: Edge, on connection: PeerConnection) {
         let stream = connection.openStream(
             Self.path, metadata: edge.bytes,
             receiver: StreamReceiver(
@@ -103,7 +117,10 @@ package final class RemoteExchange: ExchangeLink {
     }
 
     /// Accepts the stream of an edge to this node, from the node of the sending worker.
-    package func accept(_ edge: Edge, _ stream: ByteStream) throws(CallError) -> StreamReceiver {
+    package func accept(_ stream: ByteStream, metadata: [UInt8]) throws(CallError) -> StreamReceiver {
+        guard stream.path == Self.path, let edge = Edge(metadata) else {
+            throw CallError(.stale, "the stream is no exchange edge of generation \(fabric.placement.generation)")
+        }
         guard edge.generation == fabric.placement.generation, fabric.local.contains(edge.receiver),
             (0..<fabric.workerCount).contains(edge.sender), !fabric.local.contains(edge.sender)
         else {
@@ -129,44 +146,34 @@ package final class RemoteExchange: ExchangeLink {
 
     // MARK: Sending
 
-    package func send(_ messages: [WorkerMessage], from sender: Int, to receiver: Int) {
-        var entries: [ExchangeFrame.Entry] = []
-        var bytes = 0
-        for message in messages {
-            guard case .exchange(_, let lane, let step, let content, let size) = message else {
-                preconditionFailure("only exchange messages go to other nodes")
+    package func send(_ messages: [OutboundMessage], lane: LaneID, step: Int64, from sender: Int, toMember _: Int) {
+        for (receiver, own) in Dictionary(grouping: messages, by: \.target) {
+            var entries: [ExchangeFrame.Entry] = []
+            var bytes = 0
+            for entry in own {
+                var parts: [ExchangeMessage] = [entry.message]
+                if case .rows(let edge, let delta) = entry.message {
+                    parts = NodeFrame.parts(of: delta).map { .rows(edge: edge, $0) }
+                    bytes += delta.byteCount
+                }
+                entries += parts.map { ExchangeFrame.Entry(lane: lane, step: step, message: $0) }
+                if bytes >= NodeFrame.fullBytes {
+                    put(entries, bytes, from: sender, to: receiver)
+                    entries = []
+                    bytes = 0
+                }
             }
-            for part in Self.parts(content) {
-                entries.append(ExchangeFrame.Entry(lane: lane, step: step, message: part))
-            }
-            bytes += size
-            if bytes >= Self.frameBytes {
-                put(entries, bytes, from: sender, to: receiver)
-                entries = []
-                bytes = 0
-            }
+            if !entries.isEmpty { put(entries, bytes, from: sender, to: receiver) }
         }
-        if !entries.isEmpty { put(entries, bytes, from: sender, to: receiver) }
     }
 
-    /// How many bytes of rows fill a frame. This is large enough for a small cost per row, and far below the
-    /// transport's limit.
-    private static let frameBytes = 1 << 20
-
-    /// Halves a batch of very wide rows until it fits into a frame.
-    private static func parts(_ message: ExchangeMessage) -> [ExchangeMessage] {
-        guard case .rows(let edge, let delta) = message, delta.byteCount > 4 * frameBytes, delta.count > 1 else {
-            return [message]
-        }
-        let middle = delta.count / 2
-        return [0..<middle, middle..<delta.count].flatMap { rows in
-            let indices = rows.map { Int32($0) }
-            return parts(.rows(edge: edge, indices.withUnsafeBufferPointer { delta.gather($0) }))
-        }
+    package func send(_ notes: [BarrierTally.Note], toMember member: Int) {
+        preconditionFailure("without a collector, workers send their own barriers")
     }
 
     private func put(_ entries: [ExchangeFrame.Entry], _ bytes: Int, from sender: Int, to receiver: Int) {
         let edge = Edge(generation: fabric.placement.generation, sender: sender, receiver: receiver)
+        fabric.queued(bytes, from: sender, to: receiver)
         let began = MonotonicClock.nanoseconds
         let frame = ExchangeFrame.encode(entries)
         let rows = Self.rows(entries)
@@ -251,7 +258,6 @@ package final class RemoteExchange: ExchangeLink {
     }
 
     package func processed(_ bytes: Int, from sender: Int, to receiver: Int) {
-        guard bytes > 0 else { return }
         let edge = Edge(generation: fabric.placement.generation, sender: sender, receiver: receiver)
         state.withLock { state in
             // Frames of one lane are processed in order. Those of another lane may overtake a frame that waits for a
@@ -278,11 +284,8 @@ package final class RemoteExchange: ExchangeLink {
         )
     }
 
-    /// Accepts nothing more, because this node has read that the generation is over. The streams end with ``close()``,
-    /// when the workers have stopped.
     package func fence() { state.withLock { $0.isFenced = true } }
 
-    /// Ends all streams. Messages on the way are dropped.
     package func close() {
         let streams = state.withLock { state in
             state.isClosed = true

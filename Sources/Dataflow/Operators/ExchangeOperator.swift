@@ -55,12 +55,15 @@ final class ExchangeOperator: Operator {
             withUnsafeTemporaryAllocation(of: Int.self, capacity: workerCount + 1) { ends in
                 ends.initialize(repeating: 0)
                 let hashes = encoded.hashes
+                let shift: UInt64 = VNode.shift
                 owners.withUnsafeBufferPointer { owners in
-                    for row in 0..<delta.count { ends[Int(owners[VNode.of(hash: hashes[row])]) &+ 1] &+= 1 }
+                    for row in 0..<delta.count {
+                        ends[Int(owners[VNode.of(hash: hashes[row], shift: shift)]) &+ 1] &+= 1
+                    }
                     for target in 0..<workerCount { ends[target + 1] += ends[target] }
                     // Each owner's end moves from its start to its end.
                     for row in 0..<delta.count {
-                        let target = Int(owners[VNode.of(hash: hashes[row])])
+                        let target = Int(owners[VNode.of(hash: hashes[row], shift: shift)])
                         rows[ends[target]] = Int32(truncatingIfNeeded: row)
                         ends[target] &+= 1
                     }

@@ -39,7 +39,8 @@ package struct CarriedRows {
             var converted: Delta = Delta(columns: columns, count: rows.count)
             if moves {
                 let keys: EncodedKeys = heir.keys.encoder.encode(heir.key.map { columns[$0] }, count: rows.count)
-                converted = converted.kept { own[VNode.of(hash: keys.hash(at: $0))] }
+                let shift: UInt64 = VNode.shift
+                converted = converted.kept { own[VNode.of(hash: keys.hash(at: $0), shift: shift)] }
             }
             if converted.count > 0 { heir.takeBack(converted) }
         }

@@ -149,7 +149,8 @@ package final class StateLoader {
                 entry.placed ?? KeyEncoder(types: columns.map { rows.columns[$0].type }, equality: .sql)
             entry.placed = encoder
             let keys = encoder.encode(columns.map { rows.columns[$0] }, count: rows.count)
-            return withExtendedLifetime(keys) { rows.kept { wanted[VNode.of(hash: keys.hashes[$0])] } }
+            let shift: UInt64 = VNode.shift
+            return withExtendedLifetime(keys) { rows.kept { wanted[VNode.of(hash: keys.hashes[$0], shift: shift)] } }
         }
     }
 

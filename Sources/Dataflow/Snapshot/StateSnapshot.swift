@@ -161,8 +161,9 @@ package final class StateSnapshot {
         let table = part.table
         part.found.withUnsafeMutableBufferPointer { found in
             var place = 0
+            let bandBits: Int = StateBlock.bandVNodes.trailingZeroBitCount
             table.forVNodes(of: slots) { _, vnode in
-                found[vnode / StateBlock.bandVNodes].append(numbers[place])
+                found[vnode &>> bandBits].append(numbers[place])
                 place += 1
             }
         }

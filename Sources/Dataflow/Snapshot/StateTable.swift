@@ -81,8 +81,9 @@ package struct StateTable: @unchecked Sendable {
     @inline(__always)
     func forVNodes(of slots: [Int32], _ body: (_ slot: Int32, _ vnode: Int) -> Void) {
         guard let keys, let places = placeInKey else { preconditionFailure("keys of \(name) tell no vnode") }
+        let shift: UInt64 = VNode.shift
         if isKeyedByColumns, keys.encoder.isHashed(by: places) {
-            for slot in slots { body(slot, VNode.of(hash: keys.hash(of: slot))) }
+            for slot in slots { body(slot, VNode.of(hash: keys.hash(of: slot), shift: shift)) }
             return
         }
         let encoder = KeyEncoder(types: places.map { types[key[$0]] }, equality: .sql)
@@ -90,7 +91,7 @@ package struct StateTable: @unchecked Sendable {
             let batch = slots[start..<min(start + Delta.rowsMax, slots.count)]
             let columns = batch.withUnsafeBufferPointer { decode($0) }
             let encoded = encoder.encode(places.map { columns[$0] }, count: batch.count)
-            for (row, slot) in batch.enumerated() { body(slot, VNode.of(hash: encoded.hash(at: row))) }
+            for (row, slot) in batch.enumerated() { body(slot, VNode.of(hash: encoded.hash(at: row), shift: shift)) }
         }
     }
 
@@ -138,9 +139,9 @@ package struct StateBlock: Sendable {
         (self.table, self.kind, self.list, self.vnodes, self.rows) = (table, kind, list, vnodes, rows)
     }
 
-    package static let allVNodes = 0...VNode.count - 1
+    package static var allVNodes: ClosedRange<Int> { 0...VNode.count - 1 }
     /// So many neighbouring vnodes are a band. Their rows are written together.
-    package static let bandVNodes = 8
+    package static var bandVNodes: Int { VNode.count / 32 }
 }
 
 extension RowStore {

@@ -392,7 +392,8 @@ extension VNode {
     /// The slice of each key.
     static func column(_ keys: EncodedKeys) -> Column {
         Column(type: .smallint, count: keys.count) { (out: UnsafeMutableBufferPointer<Int16>) in
-            for row in 0..<keys.count { out[row] = Int16(of(hash: keys.hashes[row])) }
+            let shift: UInt64 = VNode.shift
+            for row in 0..<keys.count { out[row] = Int16(of(hash: keys.hashes[row], shift: shift)) }
         }
     }
 }

@@ -37,7 +37,10 @@ extension Delta {
         guard count > 0, wanted.columns.allSatisfy(columns.indices.contains) else { return self }
         let own: [Column] = wanted.columns.map { columns[$0] }
         let keys: EncodedKeys = KeyEncoder(types: own.map(\.type), equality: .sql).encode(own, count: count)
-        return withExtendedLifetime(keys) { kept { wanted.vnodes.contains(VNode.of(hash: keys.hashes[$0])) } }
+        let shift: UInt64 = VNode.shift
+        return withExtendedLifetime(keys) {
+            kept { wanted.vnodes.contains(VNode.of(hash: keys.hashes[$0], shift: shift)) }
+        }
     }
 }
 

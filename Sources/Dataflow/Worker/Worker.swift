@@ -50,6 +50,9 @@ package final class Worker {
         didSet { sign?.show(working) }
     }
     package var sign: WorkSign?
+    /// Whether it sends one barrier for each edge, to ``OutboundMessage/everyone``, and gets one back when the rows of all
+    /// other workers have come. Otherwise it exchanges barriers with each of them.
+    package var gathersBarriers: Bool = false
     private var unfinished = 0
     private var sourcesFinished = true
 
@@ -61,7 +64,7 @@ package final class Worker {
         var clock: Int64?
         /// The number of inputs that have not reached the barrier.
         var pending = 0
-        /// For an exchange: the number of other workers whose barrier has not come.
+        /// For an exchange: the number of barriers that have not come.
         var awaited = 0
         var barrierSent = false
         var isDone = true
@@ -118,9 +121,8 @@ package final class Worker {
     /// For each vnode, whether this worker owns it.
     var ownVNodes: [Bool] { owners.map { Int($0) == index } }
 
-    /// The vnode of the empty key, whose owner has the global aggregates.
-    private static let emptyKeyVNode = VNode.of(
-        hash: KeyEncoder(types: [], equality: .sql).encode([], count: 1).hash(at: 0))
+    /// The owner of the empty key has the global aggregates.
+    private static let emptyKeyHash: UInt64 = KeyEncoder(types: [], equality: .sql).encode([], count: 1).hash(at: 0)
 
     // MARK: graph
 
@@ -179,7 +181,7 @@ package final class Worker {
     }
 
     func makeOperator(_ spec: GraphNode, _ inputs: [[DataType]]) throws(GraphError) -> Operator {
-        let ownsEmptyKey = Int(owners[Self.emptyKeyVNode]) == index
+        let ownsEmptyKey = Int(owners[VNode.of(hash: Self.emptyKeyHash)]) == index
         switch spec.kind {
         case .source, .scan, .unionAll: return PassOperator()
         case .values(let rows): return ValuesOperator(rows, types: spec.types, isOwner: index == 0)
@@ -330,7 +332,7 @@ package final class Worker {
             node.isDone = false
             // The end of the sources counts as one more input.
             node.pending = node.spec.inputs.count { nodes[$0]?.isActive == true } + 1
-            if node.spec.kind.isExchange { node.awaited = workerCount - 1 }
+            if node.spec.kind.isExchange { node.awaited = gathersBarriers ? min(1, workerCount - 1) : workerCount - 1 }
             if let clock {
                 node.operation.advance(clock: clock)
                 node.clock = clock
@@ -411,8 +413,13 @@ package final class Worker {
         if node.spec.kind.isExchange {
             if !node.barrierSent {
                 node.barrierSent = true
-                for target in 0..<workerCount where target != index {
-                    outbox.messages.append(OutboundMessage(target: target, message: .barrier(edge: node.spec.id)))
+                let barrier: ExchangeMessage = .barrier(edge: node.spec.id)
+                if gathersBarriers, workerCount > 1 {
+                    outbox.messages.append(OutboundMessage(target: OutboundMessage.everyone, message: barrier))
+                } else {
+                    for target in 0..<workerCount where target != index {
+                        outbox.messages.append(OutboundMessage(target: target, message: barrier))
+                    }
                 }
             }
             guard node.awaited == 0 else { return }

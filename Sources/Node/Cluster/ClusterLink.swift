@@ -12,7 +12,7 @@ final class ClusterLink: Sendable {
     private struct State {
         var peers: PeerDirectory?
         var transport: ClusterTransport?
-        var exchange: RemoteExchange?
+        var exchange: (any ClusterExchange)?
         /// The lives that the control log lists.
         var listed: Set<NodeID> = []
     }
@@ -54,7 +54,7 @@ final class ClusterLink: Sendable {
             guard let self else { throw CallError(.unavailable, "this node is stopping") }
             return try await peers().connection(to: node, for: .control)
         }
-        return ClusterSeat(
+        var seat = ClusterSeat(
             name: settings.name, directory: directory,
             description: NodeDescription(
                 cluster: settings.address, http: http, workers: workers, zone: settings.zone, build: Dataprism.build),
@@ -66,9 +66,12 @@ final class ClusterLink: Sendable {
             gossip: { [weak self] bytes, sequence, node in self?.gossip(bytes, sequence, to: node) },
             located: { [weak self] own, nodes in self?.locate(own, nodes, actors) },
             acceptEdges: { [weak self] exchange in self?.state.with { $0.exchange = exchange } },
-            openEdges: { [weak self] (exchange, nodes) async throws(CoordinationError) in
-                try await self?.openEdges(exchange, nodes)
+            connectEdges: { [weak self] (node) async throws(CallError) in
+                guard let self else { throw CallError(.unavailable, "this node is stopping") }
+                return try await peers().connection(to: node, for: .data, isForStreams: true)
             })
+        seat.vnodes = settings.vnodes
+        return seat
     }
 
     private var unjoined: NodeID { NodeID(settings.name, PeerIdentity.noIncarnation) }
@@ -209,14 +212,13 @@ final class ClusterLink: Sendable {
                 throw table.answer(to: error)
             }
         }
-        routes.stream(RemoteExchange.path) { [weak self] (stream, metadata) throws(CallError) in
-            guard let edge = RemoteExchange.Edge(metadata) else {
-                throw CallError(.invalidArgument, "the metadata names no exchange edge")
+        for path in [NodeExchange.path, RemoteExchange.path] {
+            routes.stream(path) { [weak self] (stream, metadata) throws(CallError) in
+                guard let exchange = self?.state.with({ $0.exchange }) else {
+                    throw CallError(.stale, "this node takes part in no generation")
+                }
+                return try exchange.accept(stream, metadata: metadata)
             }
-            guard let exchange = self?.state.with({ $0.exchange }) else {
-                throw CallError(.stale, "this node takes part in no generation")
-            }
-            return try exchange.accept(edge, stream)
         }
         return routes
     }
@@ -230,7 +232,10 @@ final class ClusterLink: Sendable {
         _ request: [UInt8], from node: NodeID, within limit: Duration
     ) async throws(CoordinationError) -> [UInt8] {
         do throws(CallError) {
-            return try await peers().connection(to: node, for: .data).call(Self.rowsPath, request, within: limit)
+            // Reading twice does no harm, and an answer may be too large to keep.
+            return try await Reconnection.call(Self.rowsPath, request, within: limit, once: false) {
+                () async throws(CallError) in try await self.peers().connection(to: node, for: .data)
+            }
         } catch {
             if let thrown = table.thrown(error) as? CoordinationError { throw thrown }
             throw CoordinationError(.superseded, "\(node): \(error.message)")
@@ -246,17 +251,6 @@ final class ClusterLink: Sendable {
         let failures = failures.continuation
         state.with { $0.peers }?.post(Self.gossipPath, bytes, to: node) {
             if let sequence { failures.yield(sequence) }
-        }
-    }
-
-    private func openEdges(_ exchange: RemoteExchange, _ nodes: [NodeID]) async throws(CoordinationError) {
-        for (index, node) in nodes.enumerated() where node.name != settings.name {
-            do throws(CallError) {
-                let connection = try await peers().connection(to: node, for: .data, isForStreams: true)
-                for edge in exchange.edges(toMember: index) { exchange.open(edge, on: connection) }
-            } catch {
-                throw CoordinationError(.superseded, "no edges to \(node): \(error.message)")
-            }
         }
     }
 }

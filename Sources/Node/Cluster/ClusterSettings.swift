@@ -1,4 +1,5 @@
 internal import Cluster
+internal import Dataflow
 internal import Foundation
 
 /// The settings of a node in a cluster.
@@ -10,6 +11,8 @@ struct ClusterSettings: Sendable {
     /// Nodes to shake hands with first.
     var join: [Endpoint]
     var zone: String
+    /// How many vnodes the cluster must have. nil for any number.
+    var vnodes: Int?
     var secret: ClusterSecret?
     var secretFile: SecretFile?
     var tls: TLSPaths?
@@ -21,6 +24,7 @@ struct ClusterSettings: Sendable {
         var advertise: String?
         var join: [String] = []
         var zone: String?
+        var vnodes: Int?
         var secretFile: String?
         var tlsCert: String?
         var tlsKey: String?
@@ -31,7 +35,8 @@ struct ClusterSettings: Sendable {
             try await Flags(
                 name: places.text("name", name), listen: places.text("listen", listen),
                 advertise: places.text("advertise", advertise), join: places.list("join", join, ","),
-                zone: places.text("zone", zone), secretFile: places.file("cluster-secret-file", secretFile),
+                zone: places.text("zone", zone), vnodes: places.number("vnodes", vnodes),
+                secretFile: places.file("cluster-secret-file", secretFile),
                 tlsCert: places.file("tls-cert", tlsCert), tlsKey: places.file("tls-key", tlsKey),
                 tlsCA: places.file("tls-ca", tlsCA))
         }
@@ -42,7 +47,7 @@ struct ClusterSettings: Sendable {
         guard let listen = flags.listen else {
             let given = [
                 ("--name", flags.name != nil), ("--advertise", flags.advertise != nil), ("--join", !flags.join.isEmpty),
-                ("--zone", flags.zone != nil),
+                ("--zone", flags.zone != nil), ("--vnodes", flags.vnodes != nil),
                 ("--cluster-secret-file", flags.secretFile != nil), ("--tls-cert", flags.tlsCert != nil),
                 ("--tls-key", flags.tlsKey != nil), ("--tls-ca", flags.tlsCA != nil),
             ].first { $0.1 }
@@ -81,6 +86,10 @@ struct ClusterSettings: Sendable {
             return endpoint
         }
         zone = flags.zone ?? ""
+        if let count: Int = flags.vnodes, !VNode.isPossible(count: count) {
+            throw ConfigurationFailure("vnodes: \(count); it must be \(VNode.possibleCounts)")
+        }
+        vnodes = flags.vnodes
         secretFile = flags.secretFile.map { SecretFile(path: $0) }
         secret = try secretFile?.read()
         let tls = (flags.tlsCert, flags.tlsKey, flags.tlsCA)

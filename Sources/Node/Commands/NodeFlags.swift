@@ -73,7 +73,7 @@ struct NodeFlags: ParsableArguments {
     @Option(
         parsing: .unconditional,
         help: ArgumentHelp(
-            "Verify views in the background, 16 vnodes at a time, with this pause (default: never).",
+            "Verify views in the background, a 16th of the vnodes at a time, with this pause (default: never).",
             valueName: "seconds"))
     var verifyInterval: Int?
 
@@ -111,6 +111,11 @@ struct ClusterFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
+            "How many vnodes a new cluster has: a power of two from 256 to 16384 (default: 256).", valueName: "count"))
+    var vnodes: Int?
+
+    @Option(
+        help: ArgumentHelp(
             "A file with the cluster's secret. It must be readable only by its owner.", valueName: "file"))
     var clusterSecretFile: String?
 
@@ -130,7 +135,8 @@ struct ClusterFlags: ParsableArguments {
     func given() throws -> ClusterSettings.Flags {
         if nextWireVersion { try Self.useNextVersion() }
         return ClusterSettings.Flags(
-            name: name, listen: listen, advertise: advertise, join: join, zone: zone, secretFile: clusterSecretFile,
+            name: name, listen: listen, advertise: advertise, join: join, zone: zone, vnodes: vnodes,
+            secretFile: clusterSecretFile,
             tlsCert: tlsCert, tlsKey: tlsKey, tlsCA: tlsCA)
     }
 }

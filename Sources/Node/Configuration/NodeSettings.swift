@@ -98,7 +98,7 @@ struct NodeSettings: Sendable {
         "snapshots",
         "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk", "safe",
         "admin-token-file", "proxy", "http-cert", "http-key", "http-client-ca", "name", "listen", "advertise", "join",
-        "zone", "verify-interval", "plugins",
+        "zone", "vnodes", "verify-interval", "plugins",
         "cluster-secret-file", "tls-cert", "tls-key", "tls-ca",
     ]
 
@@ -261,8 +261,7 @@ struct NodeSettings: Sendable {
         }
     }
 
-    /// More workers would not make a node faster: the cost of exchange grows with their square, and there are only 256
-    /// vnodes.
+    /// More workers would not make a node faster: the cost of exchange grows with their square.
     static let workersMax = 64
 
     static func check(workers: Int) throws(ConfigurationFailure) {

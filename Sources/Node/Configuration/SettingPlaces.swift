@@ -36,6 +36,11 @@ struct SettingPlaces {
         return try await asking(key, "text") { try await reader.fetchString(forKey: ConfigKey(key)) }
     }
 
+    func number(_ key: String, _ given: Int?) async throws -> Int? {
+        if let given { return given }
+        return try await asking(key, "a whole number") { try await reader.fetchInt(forKey: ConfigKey(key)) }
+    }
+
     /// For flags that may be repeated. In the other places, one text lists all values.
     func list(_ key: String, _ given: [String], _ separator: Character) async throws -> [String] {
         if !given.isEmpty { return given }

@@ -61,8 +61,8 @@ enum ClusterMetrics {
                 ("received", exchange.framesReceived), ("sent", exchange.framesSent), ("fenced", exchange.framesFenced),
             ])
         counters(
-            "exchange_edges_total", "Exchange edges that broke.", "event",
-            [("refused", exchange.refused), ("broken", exchange.broken)])
+            "exchange_edges_total", "Exchange streams that were refused, broke for good or were resumed.", "event",
+            [("refused", exchange.refused), ("broken", exchange.broken), ("resumed", exchange.resumed)])
         metrics.family(
             "exchange_coding_nanoseconds_total", "counter", "Time spent on encoding and decoding frames.",
             [("", "\(exchange.codingNanoseconds)")])

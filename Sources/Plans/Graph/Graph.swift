@@ -250,11 +250,3 @@ package struct Expiry: Hashable, Sendable, Codable {
         self.sources = sources
     }
 }
-
-/// One of 256 slices of the key space. Placement moves whole slices.
-package enum VNode {
-    package static let count = 256
-
-    /// The slice of a key whose encoding has this `hash` (XXH3, 64 bits, seed 0). Part of the format.
-    package static func of(hash: UInt64) -> Int { Int(hash >> 56) }
-}

@@ -68,10 +68,13 @@ struct SinkShares: Sendable, Equatable {
         let columns: [Int] = sink.key.isEmpty ? Array(sink.columns.indices) : sink.key
         let encoder: KeyEncoder = KeyEncoder(types: columns.map { sink.columns[$0].type }, equality: .sql)
         var shares: [Int: [Delta]] = [:]
+        let shift: UInt64 = VNode.shift
         for delta in changes {
             let keys: EncodedKeys = encoder.encode(columns.map { delta.columns[$0] }, count: delta.count)
             var rows: [[Int32]] = Array(repeating: [], count: (owners.max() ?? 0) + 1)
-            for row in 0..<delta.count { rows[owners[VNode.of(hash: keys.hash(at: row))]].append(Int32(row)) }
+            for row in 0..<delta.count {
+                rows[owners[VNode.of(hash: keys.hash(at: row), shift: shift)]].append(Int32(row))
+            }
             for (task, own) in rows.enumerated() where !own.isEmpty {
                 shares[task, default: []].append(own.withUnsafeBufferPointer { delta.gather($0) })
             }

@@ -1,0 +1,31 @@
+/// A slice of the key space. Placement moves whole slices.
+///
+/// Their number is fixed in the control log when a cluster is made. A process serves one log, so it has one number.
+package enum VNode {
+    /// The number in logs that name none.
+    package static let standardCount: Int = 256
+    package static let countMax: Int = 16_384
+    /// The numbers that are possible, in words.
+    package static let possibleCounts: String = "a power of two from \(standardCount) to \(countMax)"
+
+    // SAFETY: it is set at most once, before the node makes workers or serves anything.
+    nonisolated(unsafe) private static var bits: UInt64 = 8
+
+    package static var count: Int { 1 << Int(bits) }
+
+    package static func isPossible(count: Int) -> Bool {
+        (standardCount...countMax).contains(count) && count.nonzeroBitCount == 1
+    }
+
+    /// Call it when the control log has named the number, before any worker is made.
+    package static func use(count: Int) {
+        precondition(isPossible(count: count), "\(count) vnodes")
+        bits = UInt64(count.trailingZeroBitCount)
+    }
+
+    /// A hash, shifted right by this, is its key's slice. Loops over rows read it once.
+    package static var shift: UInt64 { 64 - bits }
+
+    /// The slice of a key whose encoding has this `hash` (XXH3, 64 bits, seed 0). Part of the format.
+    package static func of(hash: UInt64, shift: UInt64 = VNode.shift) -> Int { Int(truncatingIfNeeded: hash &>> shift) }
+}
